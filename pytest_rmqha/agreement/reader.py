@@ -165,6 +165,11 @@ class _AgreementReader(YamlReader):
             return None
 
         load = Load(**{field: self._read_count(value, field) for field, value in entry.items()})
+        self._refuse_too_many_bytes(load, entry, node)
+        return load
+
+    def _refuse_too_many_bytes(self, load: Load, entry: Mapping[str, yaml.Node], node: yaml.Node) -> None:
+        """Refuse a rate or a backlog that is valid by itself, but too large with messages of this size."""
         for field, most in MOST_BYTES.items():
             count = getattr(load, field)
             if count * load.message_size > most:
@@ -173,7 +178,6 @@ class _AgreementReader(YamlReader):
                 allowed = f"at most {most // MEGABYTE} MB of {meaning}, as all brokers share this machine"
                 remedy = f"set {field} to {most // load.message_size} or less, or lower message_size"
                 raise self._make_error(get_line(entry.get(field, node)), field, got, allowed, remedy)
-        return load
 
     def _read_count(self, node: yaml.Node, field: str) -> int:
         meaning, least, most = LOAD_FIELDS[field]
@@ -205,21 +209,19 @@ class _AgreementReader(YamlReader):
 
     def _read_date(self, node: yaml.Node) -> date:
         text = self._read_text(node, "expires")
+
+        def make_error(expected: str, remedy: str) -> UserInputError:
+            return self._make_error(get_line(node), "expires", f"'{text}'", expected, remedy)
+
         try:
-            dates = parse_dates(text)
+            dates = parse_dates(text)  # 03/04/2027 has two readings
         except ValueError:
-            expected = "a day that exists"
-            remedy = "correct the day or the month"
-        else:
-            if len(dates) == 1:
-                return dates[0]
-            if dates:
-                expected = "a date whose day and month cannot be swapped"
-                remedy = f"write {dates[0]} or {dates[1]}"
-            else:
-                expected = "a date with a four-digit year"
-                remedy = "write year, month and day, such as 2027-03-31"
-        raise self._make_error(get_line(node), "expires", f"'{text}'", expected, remedy)
+            raise make_error("a day that exists", "correct the day or the month") from None
+        if not dates:
+            raise make_error("a date with a four-digit year", "write year, month and day, such as 2027-03-31")
+        if len(dates) > 1:
+            raise make_error("a date whose day and month cannot be swapped", f"write {dates[0]} or {dates[1]}")
+        return dates[0]
 
 
 def _parse_count(text: str, *, allows_unit: bool) -> int | None:

@@ -1,6 +1,10 @@
 """Explains a failure: which host misbehaved, what it reported, and where its files differ from a healthy partner's.
 
 A diagnosis never changes a verdict. Evidence that cannot be read is left out.
+
+1. The *suspects* are chosen. The other hosts with a suspect's role count as *healthy*; the first is its *partner*.
+2. Each suspect's log and state are quoted, without what its partner shows too.
+3. Configuration lines are ranked: those that a symptom's rule blames, and those that differ from the partner's.
 """
 
 from __future__ import annotations
@@ -9,7 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from pytest_rmqha.backends.common.quotes import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
 from pytest_rmqha.balancers import Balancer
@@ -37,6 +41,20 @@ class _SuspectProgram(StrEnum):
     RABBITMQ = "rabbitmq"
     HAPROXY = "haproxy"
     KEEPALIVED = "keepalived"
+
+
+class _BlamedLines(NamedTuple):
+    """The lines that the symptoms' rules blame."""
+
+    lines: list[Location]
+    only_on_suspects: list[Location]  # those of them that no healthy host has too
+
+
+class _DifferingLines(NamedTuple):
+    """The lines that differ between hosts, and that no rule blames."""
+
+    lines: list[Location]
+    in_suspect_programs: list[Location]  # those of them in the files of a program that can cause the symptoms
 
 
 class Diagnosed(Protocol):
@@ -99,17 +117,19 @@ class _Case:
             self.healthy.update(peer for peer in self._list_peers(host) if peer not in self.suspects)
 
     def _choose_balancers(self, misbehaving_hosts: set[str]) -> list[str]:
-        """Return the suspect balancers. A visibly broken one is preferred, as it can make its partner look wrong."""
+        """Return the suspect balancers, which need not be the ones that were seen to misbehave."""
         hosts = [host for host in self.balancers if host in misbehaving_hosts]
-        has_lead = bool(misbehaving_hosts or self.symptoms)
-        if has_lead and not hosts:
+        is_anything_known = bool(misbehaving_hosts or self.symptoms)
+        if is_anything_known and not hosts:  # none of it points at a balancer
             return []
         if len(hosts) == 1:
             return [self._choose_culprit(hosts[0])]
-        other_programs = self.programs - {_SuspectProgram.KEEPALIVED}
-        if other_programs:
-            return hosts
+        if self.programs <= {_SuspectProgram.KEEPALIVED}:
+            return self._choose_vip_culprits(hosts)
+        return hosts
 
+    def _choose_vip_culprits(self, hosts: list[str]) -> list[str]:
+        """Prefer the balancers with a visible defect to ``hosts``. If two hold the VIP, only one may be wrong."""
         broken = [host for host in self.balancers if self._is_visibly_broken(host)]
         if broken:
             return broken
@@ -117,7 +137,7 @@ class _Case:
         return misdirected or hosts
 
     def _is_visibly_broken(self, balancer: str) -> bool:
-        return self.balancers[balancer].check_never_passed or bool(self._find_closed_port(balancer))
+        return self.balancers[balancer].check_never_passed or self._find_closed_port(balancer) is not None
 
     def _choose_culprit(self, misbehaving: str) -> str:
         """Return the one balancer whose defect explains what ``misbehaving`` did, or else that balancer itself."""
@@ -128,22 +148,24 @@ class _Case:
             culprits = [host for host, state in self.balancers.items() if state.check_never_passed]
         return culprits[0] if len(culprits) == 1 else misbehaving
 
-    def _find_closed_port(self, host: str) -> str:
-        """Return the first ``VIP:port`` on which the balancer should listen but does not, or an empty string."""
+    def _find_closed_port(self, host: str) -> str | None:
+        """Return the first ``VIP:port`` on which the balancer should listen but does not, if any."""
         vip = self.stack.topology.vip
         for endpoint in (self.stack.services.amqp_at_vip, self.stack.services.management_at_vip):
             if vip and endpoint and self.balancers[host].refuses(vip, endpoint.port):
                 return f"{vip}:{endpoint.port}"
-        return ""
+        return None
 
     def _has_unknown_address(self, host: str) -> bool:
         """Return whether keepalived's files differ from a partner's by an address that the topology does not have."""
         known = {self.stack.topology.vip, *(member.address for member in self.stack.topology.members)}
         for peer in self._list_peers(host):
             for difference in compare(self.stack.config_files, host, peer):
-                if _identify_program(difference.target) is not _SuspectProgram.KEEPALIVED or difference.is_missing:
+                is_keepalived_file = _identify_program(difference.target) is _SuspectProgram.KEEPALIVED
+                if not is_keepalived_file or difference.is_missing:
                     continue
-                if not known.issuperset(_ADDRESS.findall(difference.location.text)):
+                addresses = _ADDRESS.findall(difference.location.text)
+                if any(address not in known for address in addresses):
                     return True
         return False
 
@@ -173,18 +195,21 @@ class _Case:
         return self._quote_balancer(host, self.balancers[partner] if partner else BalancerState())
 
     def _quote_balancer(self, host: str, healthy: BalancerState) -> list[Quote]:
+        """Quote HAProxy first, and keepalived only if that shows nothing: keepalived reacts to a broken HAProxy."""
         own = self.balancers[host]
         haproxy_answers = own.servers is not None
         only_keepalived_is_suspect = self.programs == {_SuspectProgram.KEEPALIVED} or not own.keepalived_runs
-        concerns_keepalived = not self.programs or _SuspectProgram.KEEPALIVED in self.programs
+        may_be_haproxy = not haproxy_answers or not only_keepalived_is_suspect
+        symptoms_fit_keepalived = not self.programs or _SuspectProgram.KEEPALIVED in self.programs
+        may_be_keepalived = symptoms_fit_keepalived or not own.keepalived_runs
 
         quotes: list[Quote] = []
         closed_port = self._find_closed_port(host)
         if haproxy_answers and closed_port:
-            quotes.append((f"nothing listens on {closed_port}", ""))
-        if not haproxy_answers or not only_keepalived_is_suspect:
+            quotes.append(Quote(f"nothing listens on {closed_port}"))
+        if may_be_haproxy:
             quotes += quote_haproxy(own, healthy)
-        if not quotes and (concerns_keepalived or not own.keepalived_runs):
+        if may_be_keepalived and not quotes:
             quotes += quote_keepalived(own, healthy)
         return quotes
 
@@ -199,19 +224,18 @@ class _Case:
 
     def find_locations(self) -> tuple[Location, ...]:
         """Return the suspect lines. What sets a suspect apart from its partner comes first."""
-        by_rule, only_on_suspects = self._apply_rules()
-        differing, differing_in_suspect_programs = self._locate_differences(by_rule)
+        blamed = self._apply_rules()
+        differing = self._locate_differences(blamed.lines)
         most_likely_first = [
             *self._locate_failing_checks(),
-            *only_on_suspects,
-            *differing_in_suspect_programs,
-            *by_rule,
-            *differing,
+            *blamed.only_on_suspects,
+            *differing.in_suspect_programs,
+            *blamed.lines,
+            *differing.lines,
         ]
         return tuple(dict.fromkeys(most_likely_first))  # a line that is in two groups keeps its first place
 
-    def _apply_rules(self) -> tuple[list[Location], list[Location]]:
-        """Return the lines that the symptoms' rules blame, and those of them that no healthy host has too."""
+    def _apply_rules(self) -> _BlamedLines:
         stack = self.stack
         healthy_files = [files for host, files in stack.config_files.items() if host in self.healthy]
         other_files = [files for host, files in stack.config_files.items() if host not in self.healthy]
@@ -222,20 +246,19 @@ class _Case:
         blamed_on_healthy = find_suspects(self.symptoms, healthy_files, stack.line, beside=other_files)
         shared = {(location.text, location.why) for location in blamed_on_healthy}
         only_on_suspects = [location for location in blamed if (location.text, location.why) not in shared]
-        return blamed, only_on_suspects
+        return _BlamedLines(blamed, only_on_suspects)
 
-    def _locate_differences(self, by_rule: Sequence[Location]) -> tuple[list[Location], list[Location]]:
-        """Return the differing lines that no rule blames, and those of them in the files of a suspect program."""
+    def _locate_differences(self, by_rule: Sequence[Location]) -> _DifferingLines:
         blamed_positions = {location.position for location in by_rule}
         differing = []
         in_suspect_programs = []
-        for difference in self._compare(by_rule):
+        for difference in self._compare_files(by_rule):
             if difference.location.position in blamed_positions:
                 continue
             differing.append(difference.location)
             if _identify_program(difference.target) in self.programs:
                 in_suspect_programs.append(difference.location)
-        return differing, in_suspect_programs
+        return _DifferingLines(differing, in_suspect_programs)
 
     def _locate_failing_checks(self) -> list[Location]:
         """Return the check scripts if they pass on no balancer. If they pass on one, the differences explain more."""
@@ -246,7 +269,7 @@ class _Case:
         scripts = locate_files([CHECK_SCRIPTS], list(self.stack.config_files.values()))
         return [replace(script, text="the check has never passed on any balancer") for script in scripts]
 
-    def _compare(self, by_rule: Sequence[Location]) -> Iterator[FileDifference]:
+    def _compare_files(self, by_rule: Sequence[Location]) -> Iterator[FileDifference]:
         """Yield how the suspects' files differ from a healthy partner's, or without any other lead from a peer's."""
         files = self.stack.config_files
         has_no_lead = not by_rule and not self.healthy
@@ -261,6 +284,6 @@ class _Case:
 
 
 def _identify_program(path: str) -> _SuspectProgram:
-    if "keepalived" in path or path.endswith(".sh"):
+    if "keepalived" in path or path.endswith(".sh"):  # a script is taken for one of its checks
         return _SuspectProgram.KEEPALIVED
     return _SuspectProgram.HAPROXY if "haproxy" in path else _SuspectProgram.RABBITMQ

@@ -15,11 +15,17 @@ from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.topology import Topology
 
 WHOLE_SECONDS_LENGTH = len("2026-01-31T23:59:59")
+AFTER_EVERY_TIME_STAMP = "9"  # time stamps are compared as text
 # "2026-01-31T23:59:59.123456789Z "
-TIME_STAMP = re.compile(r"^(?P<at>\S+?)(?P<us>\.\d{1,6})?\d*Z ")
+TIME_STAMP = re.compile(
+    r"^(?P<at>\S+?)"  # the date and time, in whole seconds
+    r"(?P<us>\.\d{1,6})?\d*Z "  # the microseconds; further digits are dropped
+)
 # "queue 'orders' in vhost '/': detected a new leader {'%2F_orders',rabbit@rmq2} in term 3"
 ELECTED = re.compile(
-    r"queue '(?P<queue>[^']+)' in vhost '(?P<vhost>[^']+)': detected a new leader \{'?[^',]+'?,'?(?P<node>[^}']+)'?\} "
+    r"queue '(?P<queue>[^']+)' in vhost '(?P<vhost>[^']+)': detected a new leader "
+    r"\{'?[^',]+'?,"  # the queue's Raft name; Erlang quotes an atom only if it must
+    r"'?(?P<node>[^}']+)'?\} "
     r"in term (?P<term>\d+)"
 )
 # "queue 'orders' in vhost '/': Promoting mirror <rabbit@rmq2.1.812.0> to leader"
@@ -29,8 +35,10 @@ PROMOTED = re.compile(
 )
 # "2026-01-31T23:59:59.123Z [info] rabbit on node rabbit@rmq2 down"
 PEER_CHANGE = re.compile(
-    r"^(?P<at>\S+?)(?P<us>\.\d{1,6})?\d*Z .*?"
-    r"\b(?:(?P<app>rabbit on )?node) '?(?P<peer>[\w.-]+@[\w.-]+)'? (?P<state>down|up)\b"
+    rf"{TIME_STAMP.pattern}.*?"
+    r"\b(?:(?P<app>rabbit on )?node) "  # "rabbit on node" is the application, and "node" alone the connection
+    r"'?(?P<peer>[\w.-]+@[\w.-]+)'? "
+    r"(?P<state>down|up)\b"
 )
 
 
@@ -52,7 +60,10 @@ class MemberLogs:
         self.earlier[service] = self.earlier.get(service, "") + log
 
     def unexplained(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
-        """Return a message for each member that has logged unexpected lines."""
+        """Return a message for each member that has logged unexpected lines.
+
+        The brokers' logs are kept in ``audited``, for a following ``record_changes`` with the same ``since``.
+        """
         brokers = [broker.service for broker in self.topology.brokers]
         balancers = [balancer.service for balancer in self.topology.balancers]
         logs = self._read(brokers + balancers, since)
@@ -103,8 +114,9 @@ class MemberLogs:
 def between(log: str, since: datetime, until: datetime | None = None) -> str:
     """Return the lines of a timestamped log that fall in this period, to the second."""
     first = since.isoformat()[:WHOLE_SECONDS_LENGTH]
-    last = until.isoformat()[:WHOLE_SECONDS_LENGTH] if until else "9"  # sorts after every time stamp
-    return "".join(line for line in log.splitlines(keepends=True) if first <= line[:WHOLE_SECONDS_LENGTH] <= last)
+    lines = [line for line in log.splitlines(keepends=True) if line[:WHOLE_SECONDS_LENGTH] >= first]
+    last = until.isoformat()[:WHOLE_SECONDS_LENGTH] if until else AFTER_EVERY_TIME_STAMP
+    return "".join(line for line in lines if line[:WHOLE_SECONDS_LENGTH] <= last)
 
 
 @dataclass(frozen=True)

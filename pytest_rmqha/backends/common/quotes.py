@@ -12,8 +12,6 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.errors import HarnessError
 
-Quote = tuple[str, str]
-"""A description such as "keepalived logged", and the log line that follows it, if any."""
 MAX_BROKER_LINES = 2
 
 # A leading "2026-01-31T23:59:59.1Z ", or a colour code.
@@ -31,9 +29,19 @@ _COMPLAINT = re.compile(
     re.IGNORECASE,
 )
 # "[ALERT] (1) : cannot bind socket". It omits the alerts that explain no exit, such as that of an orderly stop.
-_ALERT = re.compile(r"^\[ALERT\].*? : (?!.*no server available|.*exited with code 143)(.+)", re.MULTILINE)
+_ALERT = re.compile(
+    r"^\[ALERT\].*? : "
+    r"(?!.*no server available|.*exited with code 143)"  # 143 follows SIGTERM
+    r"(.+)",  # the message
+    re.MULTILINE,
+)
 # "[error] <0.231.0> Partial partition detected"
-_BROKER = re.compile(r"\[(erro|crit|warn)\w*\] +(?:<[\d.]+> )?(?!BOOT FAILED)([A-Za-z*].+)")
+_BROKER = re.compile(
+    r"\[(erro|crit|warn)\w*\] +"  # the level, which some versions cut to four letters
+    r"(?:<[\d.]+> )?"  # the Erlang process
+    r"(?!BOOT FAILED)"  # only a heading; find_failed_boots reads the reason
+    r"([A-Za-z*].+)"  # the message, unless it is a rule or an indented continuation
+)
 # Healthy brokers log these too, while the cluster forms and the balancers check them.
 _ROUTINE = re.compile(
     r"closing AMQP connection|client unexpectedly closed|ra_leave|exited with shutdown|rebuilding indices"
@@ -51,9 +59,19 @@ _CHECK_RESULTS = {
     "L7RSP": "unexpected response",
     "L7STS": "error status",
 }
-"""HAProxy's log is no substitute: it has the reason for the first failure only, when the broker was still booting."""
+"""The meaning of each check result on HAProxy's statistics page.
+
+Its log is no substitute: it has the reason for the first failure only, when the broker was still booting.
+"""
 _DOCKER_DNS = "127.0.0.11:"
-_LOCAL_ADDRESS_COLUMN = 3
+_LOCAL_ADDRESS_COLUMN = 3  # in the output of ss
+
+
+class Quote(NamedTuple):
+    """A description such as "keepalived logged", and the log line that follows it, if any."""
+
+    label: str
+    line: str = ""
 
 
 class CheckedServer(NamedTuple):
@@ -85,7 +103,8 @@ class BalancerState:
 
     def __post_init__(self) -> None:
         self.log = _DECORATION.sub("", self.log)
-        self.keepalived = _KEEPALIVED.findall(self.log.rpartition("Starting Keepalived")[2])
+        _, _, since_last_start = self.log.rpartition("Starting Keepalived")
+        self.keepalived = _KEEPALIVED.findall(since_last_start)
 
     @classmethod
     def read(cls, balancer: Balancer, log: str) -> BalancerState:
@@ -106,7 +125,9 @@ class BalancerState:
     def check_never_passed(self) -> bool:
         """Return whether a tracked script has never passed here. A correct one may fail just after each start."""
         results = _SCRIPT_RESULT.findall(self.log)
-        return any((script, "succeeded") not in results for script, _ in results)
+        tracked = {script for script, _ in results}
+        passed = {script for script, result in results if result == "succeeded"}
+        return passed != tracked
 
     def refuses(self, address: str, port: int) -> bool:
         """Return whether the host is known to have no listener for that address and port."""
@@ -131,7 +152,7 @@ def quote_haproxy(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]
     if own.servers is None:
         alerts = [alert for alert in _ALERT.findall(own.log) if alert not in healthy.log]
         if alerts:
-            yield "HAProxy logged", alerts[0]
+            yield Quote("HAProxy logged", alerts[0])
         return
 
     names = [name for name, server in own.servers.items() if server.state != "UP"]
@@ -140,7 +161,7 @@ def quote_haproxy(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]
     if names:
         server = own.servers[names[0]]
         where = f" at {server.address}" if server.address else ""
-        yield f"HAProxy reports {names[0]}{where} as {server.describe_state()}", ""
+        yield Quote(f"HAProxy reports {names[0]}{where} as {server.describe_state()}")
 
 
 def quote_keepalived(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]:
@@ -159,15 +180,24 @@ def quote_keepalived(own: BalancerState, healthy: BalancerState) -> Iterator[Quo
         lines.append(states[-1])
 
     if lines:
-        yield "keepalived logged", " | ".join(dict.fromkeys(lines))
+        yield Quote("keepalived logged", " | ".join(dict.fromkeys(lines)))
     if states and not results:
-        yield "keepalived logged no script result", ""
+        yield Quote("keepalived logged no script result")
 
 
 def quote_broker(log: str, healthy_log: str) -> Sequence[Quote]:
     """Return the first errors, or else warnings, that a healthy broker did not log, and why the last boot failed."""
     log = _DECORATION.sub("", log)
-    shared = _read_broker_entries(_DECORATION.sub("", healthy_log))
+    lines = _list_own_problems(log, _DECORATION.sub("", healthy_log))[:MAX_BROKER_LINES]
+    failed_boots = find_failed_boots(log)
+    if failed_boots and not any(failed_boots[-1] in line for line in lines):
+        lines.append(failed_boots[-1])
+    return [Quote("RabbitMQ logged", " | ".join(lines))] if lines else []
+
+
+def _list_own_problems(log: str, healthy_log: str) -> list[str]:
+    """Return the errors that are neither routine nor in ``healthy_log``. If there are none, return such warnings."""
+    shared = _read_broker_entries(healthy_log)
     errors = []
     warnings = []
     for wording, (level, text) in _read_broker_entries(log).items():
@@ -178,12 +208,7 @@ def quote_broker(log: str, healthy_log: str) -> Sequence[Quote]:
             warnings.append(text)
         else:
             errors.append(text)
-
-    lines = (errors or warnings)[:MAX_BROKER_LINES]
-    failed_boots = find_failed_boots(log)
-    if failed_boots and not any(failed_boots[-1] in line for line in lines):
-        lines.append(failed_boots[-1])
-    return [("RabbitMQ logged", " | ".join(lines))] if lines else []
+    return errors or warnings
 
 
 def _read_broker_entries(log: str) -> dict[str, tuple[str, str]]:

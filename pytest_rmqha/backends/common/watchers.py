@@ -102,31 +102,43 @@ class Watch:
 
     def _watch(self) -> None:
         while not self._stop.is_set():
-            began = self._probing_since = now()
-            try:
-                states = dict(self._probe())
-            except Exception:  # an exception would be lost in this thread, so record the gap instead
-                states = dict.fromkeys(self.last or [self.name], UNANSWERED)
+            began = now()
+            self._probing_since = began
+            states = self._read_states()
             self._probing_since = None
+
             if self._stop.is_set():  # it may have been replaced during the probe
                 return
             if now() - began > SLOW:
-                for subject in self.last:
-                    self._emit(subject, UNANSWERED, began)
-                self.last.clear()
-            for subject, state in states.items():
-                if self.last.get(subject) != state:
-                    self.last[subject] = state
-                    self._emit(subject, state)
+                self._record_gap(began)
+                self.last.clear()  # so that every state is recorded again, which ends the gap
+            self._record_changes(states)
             self._stop.wait(self._every)
+
+    def _read_states(self) -> dict[str, str]:
+        try:
+            return dict(self._probe())
+        except Exception:  # an exception would be lost in this thread, so record the gap instead
+            subjects = self.last or [self.name]  # before the first answer, no subject is known
+            return dict.fromkeys(subjects, UNANSWERED)
+
+    def _record_changes(self, states: Mapping[str, str]) -> None:
+        for subject, state in states.items():
+            if self.last.get(subject) != state:
+                self.last[subject] = state
+                self._emit(subject, state)
+
+    def _record_gap(self, since: float) -> None:
+        """Record that every subject's state is unknown from that time on."""
+        for subject in list(self.last):  # a snapshot, because ``restart`` runs in another thread
+            self._emit(subject, UNANSWERED, since)
 
     def restart(self) -> Watch:
         """Start and return a replacement. This watcher records nothing more, even if its probe returns."""
         self._stop.set()
         since = self._probing_since
         if since is not None:
-            for subject in list(self.last):
-                self._emit(subject, UNANSWERED, since)
+            self._record_gap(since)
         fresh = Watch(self.name, self._timeline, self._kind, self._probe, self._every)
         fresh.start()
         return fresh

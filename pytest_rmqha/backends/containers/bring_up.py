@@ -1,4 +1,7 @@
-"""Provides the steps of bring-up, from creating the containers to importing the definitions."""
+"""Provides the steps of bring-up, from creating the containers to importing the definitions.
+
+``Stack.up`` calls them, and shows their order.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from pytest_rmqha import dialling
@@ -68,9 +71,19 @@ ADD_ADMIN = (
 def create_containers(stack: Parts) -> None:
     """Start the hosts and create the services on them, stopped. Raise ToolFailed if the network is not sealed."""
     _refuse_unfit_podman(stack)
-    composition = stack.composition
     with_uplink = _create_uplink(stack)
+    _create_hosts_and_services(stack, with_uplink=with_uplink)
 
+    # The switch keeps the secrets for a later run that reuses the stack.
+    secrets = json.dumps(asdict(stack.secrets))
+    stack.engine.put(SWITCH, [FileToPut(SECRETS_FILE, secrets.encode(), 0o600)])
+    stack.enter_network()
+    copy_files(stack)
+
+
+def _create_hosts_and_services(stack: Parts, *, with_uplink: bool) -> None:
+    """Create the services while the hosts start. Their Compose project needs the disks and the file limits first."""
+    composition = stack.composition
     with ThreadPoolExecutor(max_workers=2) as pool:
         hosts = pool.submit(composition.hosts.start, with_uplink=with_uplink)
         disks = pool.submit(_create_disks, stack)
@@ -81,11 +94,6 @@ def create_containers(stack: Parts) -> None:
     misplaced = composition.hosts.list_misplaced(composition.placed)
     if misplaced:
         raise ToolFailed(f"Compose created {', '.join(misplaced)} outside the run's network, so nothing was started")
-
-    secrets = json.dumps(asdict(stack.secrets))
-    stack.engine.put(SWITCH, [FileToPut(SECRETS_FILE, secrets.encode(), 0o600)])
-    stack.enter_network()
-    copy_files(stack)
 
 
 def _create_uplink(stack: Parts) -> bool:
@@ -132,8 +140,10 @@ def settle_disks(stack: Parts) -> None:
     if stack.composition.disks is None:
         return
     limit = int(stack.nodes[0].evaluate(HIGHEST_LIMIT))
-    will_change = stack.configuration is not stack.tested.configuration  # a rollout may raise the limit
-    stack.disks.sync(None if will_change else limit + stack.disk_room)
+    if stack.configuration is stack.tested.configuration:
+        stack.disks.sync(limit + stack.disk_room)
+    else:  # a rollout follows, which may raise the limit, so the disks stay uncapped
+        stack.disks.sync(None)
     stack.disks.obstacle = find_stray_data(stack.nodes, stack.disks)
 
 
@@ -157,7 +167,7 @@ def _list_balancer_secrets(stack: Parts, balancer: BalancerSpec) -> list[FileToP
     """Return the files with the run's passwords for VRRP, the statistics page and the health check."""
     secrets = stack.secrets
     variables = {"STATS_USER": "stats", "STATS_PASSWORD": secrets.statistics, "BROKER_CHECK": secrets.basic_check}
-    if stack.configuration.deployment is not None:
+    if stack.configuration.deployment is not None:  # its own values of these variables win
         variables = {name: value for name, value in variables.items() if name not in dict(balancer.environment)}
     drop_in_options = build_drop_in_options(stack.config_files[balancer.service])
     options = " ".join([*drop_in_options, "-f", STATS_FILE])
@@ -217,7 +227,7 @@ def _copy_member_files(stack: Parts, member: Member, secrets: Sequence[FileToPut
         volumes = stack.configuration.deployment.services[service].volumes
 
     copies = list_copies(files, (uid, gid), volumes)
-    engine.put(service, [*secrets, *copies])  # the user's files win
+    engine.put(service, [*secrets, *copies])  # in this order, a file of the user replaces one of the run
     generate_certificates(
         member,
         files,
@@ -262,12 +272,12 @@ def start_members(stack: Parts) -> None:
 
 def _start_in_turn(stack: Parts, joining: Sequence[Node]) -> None:
     """Start the brokers so that their scripts join one after another. Simultaneous joins can wedge Mnesia (3.10.8)."""
-    delayed = joining[1:]
-    first_services = [node.service for node in stack.nodes if node not in delayed]
-    stack.project.start(*first_services)
+    _first_to_join, *held_back = joining
+    stack.project.start(*[node.service for node in stack.nodes if node not in held_back])
     for previous, node in itertools.pairwise(joining):
         is_done = functools.partial(_is_done_joining, stack, previous)
-        with contextlib.suppress(StackNotUp):  # it may be waiting for this one; the wait for all brokers decides
+        # A time-out is no failure yet: the previous script may be waiting for the node that starts next.
+        with contextlib.suppress(StackNotUp):
             _await(is_done, bool, f"the start script of {previous}", seconds(90))
         stack.project.start(node.service)
 
@@ -306,7 +316,8 @@ def join_manually(stack: Parts) -> bool:
 
     first = disc_nodes[0]
     try:
-        if any(membership.running_by_itself(node) != {node.name} for node in stack.nodes):
+        is_each_alone = all(membership.running_by_itself(node) == {node.name} for node in stack.nodes)
+        if not is_each_alone:
             return False
         for node in stack.cluster.others(first):
             membership.join_by_hand(stack.links, node, through=first, node_type=types[node.service])
@@ -335,6 +346,11 @@ def _await(probe: Callable[[], T], matches: Callable[[T], bool], what: str, with
     return await_match(probe, matches, what=what, within=within, error=StackNotUp, ignore=(ToolFailed,))
 
 
+def _await_no_problems(find_problems: Callable[[], object], what: str, within: Budget = seconds(60)) -> None:
+    """Wait until ``find_problems`` returns nothing. A time-out quotes its last result."""
+    _await(find_problems, lambda problems: not problems, what, within)
+
+
 def await_statistics(stack: Parts) -> None:
     """Wait for every broker's management API. Raise UserInputError if its statistics are disabled."""
     try:
@@ -353,7 +369,10 @@ def await_statistics(stack: Parts) -> None:
 
 
 def _require_one_cluster(nodes: Sequence[Node]) -> None:
-    """Raise StackNotUp if brokers do not know the administrator, whom the first one has added to its cluster."""
+    """Raise StackNotUp if the brokers have formed separate clusters, and blame the smaller group.
+
+    The administrator was added on the first broker, so a broker that rejects this user is outside its cluster.
+    """
     outside = [node.service for node in nodes if _rejects_admin(node)]
     if not outside or not nodes[0].answers():
         return
@@ -369,8 +388,10 @@ def _require_one_cluster(nodes: Sequence[Node]) -> None:
 def _rejects_admin(node: Node) -> bool:
     try:
         node.api.get("whoami")
-    except (ToolFailed, KeyError) as error:
-        return isinstance(error, Unauthorised)
+    except Unauthorised:
+        return True
+    except (ToolFailed, KeyError):  # no answer, which says nothing about the user
+        return False
     return False
 
 
@@ -402,7 +423,7 @@ def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> N
 
     api = stack.nodes[0].api
     if stack.configuration.export is not None:
-        _delete_default_guest(stack)
+        _delete_guest_of_reference_config(stack)
         import_file(api, stack.configuration.export, stack.timeline)
         _await_vhosts(stack, all_nodes)
     if stack.imported is not None:
@@ -431,7 +452,7 @@ def _await_cluster(stack: Parts, all_nodes: frozenset[str], check: Callable[[], 
                 yield service
 
     with blaming([Measure.FORMED], find_minority()):
-        _await(describe_incomplete_views, lambda problems: not problems, "all brokers to join the cluster")
+        _await_no_problems(describe_incomplete_views, "all brokers to join the cluster")
 
 
 def _prepare_import(stack: Parts, file: ConfigFile) -> None:
@@ -449,7 +470,7 @@ def _prepare_import(stack: Parts, file: ConfigFile) -> None:
             api.put_vhost("/")  # a broker that loads definitions at boot creates no default vhost
 
 
-def _delete_default_guest(stack: Parts) -> None:
+def _delete_guest_of_reference_config(stack: Parts) -> None:
     """Delete the guest user that the reference rabbitmq.conf creates: the export decides whether it exists."""
     settings = find_file(stack.config_files[stack.nodes[0].service], CONF)
     own = stack.configuration.own
@@ -472,16 +493,14 @@ def select_metadata_store(stack: Parts) -> None:
     (enable_feature_flag_command.ex, v4.0.5).
     """
     series = stack.line
-    if len(series.stores) == 1:
+    if len(series.stores) == 1:  # this series offers no choice
         return
     needs_khepri_flag = series.store == KHEPRI and not series.store_is_by_default
     if needs_khepri_flag and _read_stores(stack) != {KHEPRI}:
         first = stack.nodes[0].service
         stack.engine.must(first, "rabbitmqctl", "enable_feature_flag", "--experimental", KHEPRI_FLAG)
 
-    [store] = _await(
-        lambda: _read_stores(stack), lambda stores: len(stores) == 1, "all brokers to use one metadata store"
-    )
+    store = _await_common_store(stack)
     if store != series.store:
         origin = "the default of" if series.store_is_by_default else "as selected for"
         raise UserInputError(
@@ -490,6 +509,11 @@ def select_metadata_store(stack: Parts) -> None:
             f"{series.store}, {origin} RabbitMQ {series.name}",
             f"add --rmq-store={store}, or correct the feature flag {KHEPRI_FLAG} in the configuration or the image",
         )
+
+
+def _await_common_store(stack: Parts) -> str:
+    stores = _await(lambda: _read_stores(stack), lambda used: len(used) == 1, "all brokers to use one metadata store")
+    return stores.pop()
 
 
 def _read_stores(stack: Parts) -> set[str]:
@@ -532,6 +556,21 @@ def require_unchanged_files(stack: Parts) -> None:
             )
 
 
+class _StoppedVhost(NamedTuple):
+    name: str
+    node: str
+
+
+def _list_stopped_vhosts(stack: Parts, all_nodes: frozenset[str]) -> list[_StoppedVhost]:
+    stopped = []
+    for vhost in stack.nodes[0].api.get("vhosts"):
+        states = vhost.get("cluster_state", {})
+        for node in sorted(all_nodes):
+            if states.get(node) != "running":
+                stopped.append(_StoppedVhost(vhost["name"], node))
+    return stopped
+
+
 def _await_vhosts(stack: Parts, all_nodes: frozenset[str]) -> None:
     """Wait until every vhost runs on every node; until then, queue declarations fail (seen on 3.8.9).
 
@@ -540,21 +579,14 @@ def _await_vhosts(stack: Parts, all_nodes: frozenset[str]) -> None:
     """
     api = stack.nodes[0].api
 
-    def list_stopped() -> list[tuple[str, str]]:
-        stopped = []
-        for vhost in api.get("vhosts"):
-            states = vhost.get("cluster_state", {})
-            stopped += [(vhost["name"], node) for node in sorted(all_nodes) if states.get(node) != "running"]
-        return stopped
-
-    def describe() -> list[str]:
-        return [f"vhost {name} is not running on {node}" for name, node in list_stopped()]
+    def describe_stopped() -> list[str]:
+        return [f"vhost {name} is not running on {node}" for name, node in _list_stopped_vhosts(stack, all_nodes)]
 
     what = "every vhost to start on every broker"
     try:
-        _await(describe, lambda problems: not problems, what, seconds(10))
+        _await_no_problems(describe_stopped, what, seconds(10))
     except StackNotUp:
-        for name, node in list_stopped():
+        for name, node in _list_stopped_vhosts(stack, all_nodes):
             stack.timeline.add(EventKind.NOTE, node, f"vhost {name} did not start automatically; starting it")
             api.ask("POST", f"vhosts/{quote(name, safe='')}/start/{node}", timeout=20)
-        _await(describe, lambda problems: not problems, what, seconds(50))
+        _await_no_problems(describe_stopped, what, seconds(50))

@@ -1,4 +1,7 @@
-"""Composes a run's hosts and its Compose project from a topology file or a deployment."""
+"""Composes a run's hosts and its Compose project from a topology file or a deployment.
+
+``adapters/hosts`` explains hosts, the switch and the uplink. A ``body`` is one service's mapping in the project.
+"""
 
 from __future__ import annotations
 
@@ -115,11 +118,17 @@ class Composition:
         body = document["services"][service]
         deployment = self.configuration.deployment
         body["environment"] = {**(body.get("environment") or {}), **self.variables}
-        if deployment is None or not project.reads_log_file(deployment.services[service]):
+        needs_log_file = deployment is not None and project.reads_log_file(deployment.services[service])
+        if not needs_log_file:
             body["environment"] |= project.LOG_TO_CONSOLE
         if self.replaces_brokers:
             project.add_data_volume(document, service)
+        self._adapt_to_image(document, service)
 
+    def _adapt_to_image(self, document: project.Document, service: str) -> None:
+        """Wrap a foreign broker image in the restart loop that ours has built in, and hide its settings if asked to."""
+        body = document["services"][service]
+        deployment = self.configuration.deployment
         image = self.engine.image_config(body["image"])
         if restart_loop.OWN_ENTRYPOINT in (image.get("Entrypoint") or ()):
             body.pop("user", None)  # our entrypoint needs root, and drops its privileges itself
@@ -138,10 +147,12 @@ class Composition:
         return [name for name, service in services.items() if service.build is not None]
 
     def _complete_proxy(self, body: dict[str, Any], program: str) -> None:
+        """Let a deployment's proxy hold the VIP, and make HAProxy also load the run's statistics page."""
         if self.topology.vip:
             body["cap_add"] = list(KEEPALIVED_NEEDS)
         command = body.get("command") or project.escape(self.engine.image_config(body["image"]).get("Cmd"))
-        if program == HAPROXY and command:  # the shipped image has none, and takes the option from /etc/default/haproxy
+        # The shipped image has no command. It takes the same option from /etc/default/haproxy.
+        if program == HAPROXY and command:
             body["command"] = [*command, "-f", STATS_FILE]
 
     def _plan_host(self, spec: HostSpec) -> Host:
@@ -187,6 +198,7 @@ class Composition:
         return tuple(dict.fromkeys(absent))
 
     def _list_uplink_names(self) -> list[tuple[str, str]]:
+        """Return (name, address) for each name under which Docker would resolve a service on the uplink."""
         names = []
         for service, address in self.on_uplink.items():
             body = self.source["services"][service]

@@ -1,5 +1,7 @@
 """Tries what every scenario relies on before any fault, so that a setting which forbids it stops the run early.
 
+This is the *control* of the experiments: the same steps, without a fault.
+
 The entry point is not tried, and a failure that no setting explains is left to the scenarios: both may be the stack's
 fault.
 """
@@ -67,7 +69,7 @@ def run_control(stack: Parts) -> None:
         try:
             stack.nodes[0].api.delete_vhost(VHOST)
         except ToolFailed:
-            stack.worn = True
+            stack.worn = True  # the vhost is left over, so the stack needs a rebuild
 
 
 def _check_limits(stack: Parts) -> None:
@@ -79,7 +81,9 @@ def _check_limits(stack: Parts) -> None:
             error = StackNotUp(f"it has {count} {kind}, but {limit.key} allows {limit.value}")
             error.locations = (locate_line(limit.file, limit.line, fix=f"Set {limit.key} to at least {count}."),)
             raise error
-        if kind == "vhosts" and not is_raised(limit) and count + OWN_VHOSTS > int(limit.value):
+
+        lacks_room_for_vhosts = kind == "vhosts" and count + OWN_VHOSTS > int(limit.value)
+        if lacks_room_for_vhosts and not is_raised(limit):
             location = locate_line(limit.file, limit.line, fix="Move it to rabbitmq.conf, where the copy can raise it.")
             raise UnsupportedSetting(f"{limit.key} leaves no room for the run's {OWN_VHOSTS} virtual hosts", [location])
 
@@ -101,12 +105,16 @@ def _check_logs(stack: Parts) -> None:
 
 
 def _check_upstream_default(stack: Parts) -> None:
-    """Require that Debian's patch is undone. advanced.config, or another folder for conf.d, can prevent that."""
+    """Require that a Debian broker refuses transient queues, as upstream's build does.
+
+    ``adaptation`` sets that in conf.d, but advanced.config, or another folder for conf.d, can override it.
+    """
     for node in stack.nodes:
         files = stack.config_files[node.service]
         if not needs_upstream_default(stack.images["broker"], files, stack.configuration.deployment):
             continue
-        if node.evaluate(f"rabbit_deprecated_features:is_permitted({TRANSIENT_QUEUES}).").strip() != "false":
+        answer = node.evaluate(f"rabbit_deprecated_features:is_permitted({TRANSIENT_QUEUES}).")
+        if answer.strip() != "false":
             raise UnsupportedSetting(
                 f"{node} runs Debian's build and permits transient queues, which upstream's build refuses. "
                 f"Permit or deny the deprecated feature {TRANSIENT_QUEUES} in your files, "

@@ -25,12 +25,15 @@ UNCONSUMED_SECONDS = 120
 HIGHEST_LIMIT = "lists:max([rpc:call(N, rabbit_disk_monitor, get_disk_free_limit, []) || N <- [node() | nodes()]])."
 """Erlang that returns the highest ``disk_free_limit`` in the cluster, in bytes."""
 LIST_STRAY_FOLDERS = (
+    # Device returns the device of a path (element 10 of its file information), or none if the path does not exist.
     "Device = fun(Path) -> case file:read_file_info(Path) of {ok, I} -> element(10, I); _ -> none end end, "
+    # Take each folder that one of these settings names,
     "[rabbit_data_coercion:to_list(Folder) || {App, Key} <- [{mnesia, dir}, {rabbit, data_dir}, {ra, data_dir}, "
     "{ra, wal_data_dir}, {osiris, data_dir}], {ok, Folder} <- [application:get_env(App, Key)], "
+    # unless it does not exist, or is on the marker's device.
     "not lists:member(Device(Folder), [none, Device(<<MARKER>>)])]."
 )
-"""Erlang that lists the broker's data folders on another device than the file MARKER. Element 10 is the device."""
+"""Erlang that lists the broker's data folders on another device than the file MARKER."""
 QUOTED_FOLDER = re.compile(r'"([^"]+)"')
 """Captures each folder in ``["/data/quorum","/data/stream"]``."""
 
@@ -50,7 +53,7 @@ def find_data_folders(files: Configuration, project: Mapping[str, Any]) -> dict[
         data_folder = _find_data_folder(files.members[broker.service], dict(broker.environment))
         targets = [mount["target"] for mount in _list_mounts(project, broker.service)]
         enclosing = [target for target in (DATA, *targets) if data_folder.is_relative_to(target)]
-        mount_points[broker.service] = max(enclosing, key=len, default=str(data_folder))
+        mount_points[broker.service] = max(enclosing, key=len, default=str(data_folder))  # the innermost
     return mount_points
 
 

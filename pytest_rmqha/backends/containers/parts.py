@@ -74,12 +74,15 @@ class Parts(RunningStack):
     reports: Path
     timeline: Timeline
     line: Line
+    """RabbitMQ's release series."""
     secrets: Secrets = field(default_factory=Secrets)
     took: dict[str, float] = field(default_factory=dict)
     """The seconds that each step of bring-up took."""
     dump_policy: str = "on-failure"
     variant: str | None = None
+    """The name of the shipped variant that is laid over the configuration, if any."""
     leases: int = 0
+    """How often the stack has been lent to a scenario since it was built."""
     worn: bool = False
     """Whether a scenario has left the stack unhealthy, so that it needs a rebuild."""
     failed_rebuilds: int = 0
@@ -113,24 +116,16 @@ class Parts(RunningStack):
         self.built_images = release.built_images
         self.topology = self.configuration.topology
 
-        deployment = self.configuration.deployment
-        if deployment is None:
-            source = read_config(self.compose_file, image_variables(self.images))
-            folder = self.compose_file.parent
-        else:
-            source = project.render_services(deployment.services)
-            folder = self.reports
+        source, folder = self._read_compose_project()
         self.compose_digest = hash_services(source)
 
-        self._variants: dict[str | None, Configuration] = {None: self.configuration}
+        self._variants: dict[str | None, Configuration] = {None: self.configuration}  # a cache; None is no variant
         self.config_files = self.files_of_members()
         self.imported = self.configuration.imported
         self.engine.helper_labels = {**build_owner_labels(self.run), DIGEST: digest(self)}
 
         self.composition = self._make_composition(source)
-        folders = disks.find_data_folders(self.configuration, source)
-        obstacle = disks.find_obstacle(folders, source) if self.disk_room else disks.TURNED_OFF
-        self.disks = LoopDisks(self.engine, self.images["client"], folders, obstacle)
+        self.disks = self._plan_disks(source)
         self.link_map = self.composition.addresses.links
         self.project = ComposeProject(f"rmqha-{self.run}", folder, self.composition.render)
 
@@ -138,6 +133,18 @@ class Parts(RunningStack):
         if self.topology.is_sealed:
             dialling.seal(self.composition.all_addresses)
         self._make_handles()
+
+    def _read_compose_project(self) -> tuple[project.Document, Path]:
+        """Return the project as the topology file or the deployment states it, and the folder in which Compose runs."""
+        deployment = self.configuration.deployment
+        if deployment is None:
+            return read_config(self.compose_file, image_variables(self.images)), self.compose_file.parent
+        return project.render_services(deployment.services), self.reports
+
+    def _plan_disks(self, source: Mapping[str, Any]) -> LoopDisks:
+        folders = disks.find_data_folders(self.configuration, source)
+        obstacle = disks.find_obstacle(folders, source) if self.disk_room else disks.TURNED_OFF
+        return LoopDisks(self.engine, self.images["client"], folders, obstacle)
 
     def _make_composition(self, source: Mapping[str, Any]) -> Composition:
         cookie = self.secrets.cookie if self.configuration.needs_cookie else ""
@@ -163,6 +170,7 @@ class Parts(RunningStack):
         return self._variants[self.variant].members
 
     def _make_handles(self) -> None:
+        """Create the objects through which scenarios reach the members. ``RunningStack`` describes them."""
         self.nodes = tuple(self._make_node(spec) for spec in self.topology.brokers)
         self.cluster = Cluster(self.nodes, self.timeline)
 
@@ -187,7 +195,7 @@ class Parts(RunningStack):
             queue_count=self.configuration.queue_count,
             opaque_proxies=tuple(proxy for proxy in self.entry_proxies if proxy not in self.balancers),
         )
-        self._detour_numbers: dict[str, int] = {}
+        self._detour_ports: dict[str, int] = {}
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
 
@@ -208,6 +216,7 @@ class Parts(RunningStack):
 
     def _make_balancer(self, spec: BalancerSpec) -> Balancer:
         page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)
+        # HAProxy's servers that stand for no broker, in either release of a rollout.
         elsewhere = self.configuration.servers_elsewhere(spec.service)
         elsewhere |= self.tested.configuration.servers_elsewhere(spec.service)
         return Balancer(
@@ -233,7 +242,8 @@ class Parts(RunningStack):
         if self.proxies is None:
             raise HarnessError("this topology has no link proxies; mark the scenario with rmq_requires('links')")
         name = f"{source}>{target}"
-        port = FIRST_DETOUR_PORT + self._detour_numbers.setdefault(name, len(self._detour_numbers))
+        next_free_port = FIRST_DETOUR_PORT + len(self._detour_ports)
+        port = self._detour_ports.setdefault(name, next_free_port)
         via = f"{self.composition.addresses.switch}:{port}"
         address, _, target_port = target.rpartition(":")
         if (address, int(target_port)) in self.expect_proxy:  # the link proxy passes the header on
@@ -243,13 +253,13 @@ class Parts(RunningStack):
 
     def announce_proxy_endpoints(self, endpoints: set[tuple[str, int]]) -> None:
         """Tell the load client, and the relay that carries pytest's connections, who expects the PROXY protocol."""
-        if endpoints or self.expect_proxy:
+        if endpoints or self.expect_proxy:  # an earlier list must be overwritten, even by an empty one
             for service in (SWITCH, project.CLIENT):
                 self.engine.put(service, [FileToPut(ENDPOINTS_FILE, json.dumps(sorted(endpoints)).encode())])
         self.expect_proxy = endpoints
 
     def enter_network(self) -> None:
-        """Open the tunnel."""
+        """Route this process's connections to the members through a tunnel into the run's network."""
         if not self.composition.hosts.has_uplink():
             # On the machine's own network, these addresses are those of another run or of real hosts.
             dialling.seal(self.composition.all_addresses)

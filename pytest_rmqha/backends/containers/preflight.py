@@ -7,7 +7,7 @@ checked once.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -31,6 +31,11 @@ CHECKS: Mapping[str, tuple[str, ...]] = {
     "broker": ("paths", "scripts", "broker"),
     "balancer": ("paths", "scripts", "files", "haproxy", "keepalived"),
 }
+"""The steps of each role's script.
+
+"paths" looks for the files that the configuration names, "scripts" parses the shell scripts, and "files" reads the
+limit of open files. The others run the program's own check.
+"""
 PLACEHOLDER_SECRETS = (
     FileToPut("/etc/keepalived/auth_pass.conf", b"auth_pass preflig\n", 0o600),
     FileToPut(
@@ -52,6 +57,19 @@ class CheckOutput(NamedTuple):
         """The fields of the tab-separated rows that the script itself has printed."""
         marked_lines = [line for line in self.text.splitlines() if line.startswith(f"{MARK}\t")]
         return [line.split("\t")[1:] for line in marked_lines]
+
+
+class _CheckKey(NamedTuple):
+    """Everything that the checks of a member depend on. Of several members with equal keys, only one is checked."""
+
+    role: str
+    open_file_limit: Hashable
+    hostname: str | None  # None if no file uses the variable HOSTNAME
+    environment: Hashable
+    mounts: Hashable
+    extra_hosts: Hashable
+    keepalived_lines: tuple[str, ...]  # those that apply to this host; a line may be limited with ``@host``
+    file_digests: Hashable
 
 
 NO_OUTPUT = CheckOutput(code=None, text="")
@@ -122,22 +140,19 @@ def _check_member(container: PreflightContainer, role: str, files: Files) -> lis
     return findings + [certificate.finding for certificate in certificates]
 
 
-def _make_check_key(role: str, member: Member, files: Files) -> object:
-    """Return a key that is equal for two members whose checks would give the same result."""
-    # keepalived compares ``@host`` with the host name, and other files may use it as a variable.
+def _make_check_key(role: str, member: Member, files: Files) -> _CheckKey:
     short_name, _, _ = member.hostname.partition(".")
-    active_lines = tuple(line.text for line in read_keepalived(files, short_name).lines)
-    host = member.hostname if any(b"HOSTNAME" in file.content for file in files) else ""
-    digests = tuple(sorted((file.target, file.mode, file.sha256, str(file.origin)) for file in files))
-    return (
-        role,
-        getattr(member, "nofile", None),
-        host,
-        member.environment,
-        member.mounts,
-        member.hosts,
-        active_lines,
-        digests,
+    uses_hostname = any(b"HOSTNAME" in file.content for file in files)
+    digests = sorted((file.target, file.mode, file.sha256, str(file.origin)) for file in files)
+    return _CheckKey(
+        role=role,
+        open_file_limit=getattr(member, "nofile", None),  # only balancers have one
+        hostname=member.hostname if uses_hostname else None,
+        environment=member.environment,
+        mounts=member.mounts,
+        extra_hosts=member.hosts,
+        keepalived_lines=tuple(line.text for line in read_keepalived(files, short_name).lines),
+        file_digests=tuple(digests),
     )
 
 
@@ -173,21 +188,28 @@ def _report_incomplete(member: str, name: str, check: CheckOutput) -> Finding:
 
 
 def _parse_check(name: str, check: CheckOutput, files: Files, keepalived_version: str) -> list[Finding]:
-    if check.code is None or name == "paths":
-        # Each row about a path has two fields: its state, and the path.
-        path_rows = [row for row in check.rows if len(row) == 2]
-        return check_paths(files, {path: state for state, path in path_rows})
+    if check.code is None:  # of an unfinished check, only the rows about paths are used
+        return _parse_path_rows(check, files)
+    if name == "paths":
+        return _parse_path_rows(check, files)
     if name == "scripts":
         return parse_shell_output(check.text) + check_shebangs(files)
     if name == "files":
         return check_file_limit(check.text.strip(), files)
     if name == "broker":
         return parse_broker_output(check.rows, files)
-    if check.code >= COULD_NOT_RUN:
+
+    if check.code >= COULD_NOT_RUN:  # the output is the shell's, not that of HAProxy or keepalived
         return []
     if name == "haproxy":
         return parse_haproxy_output(check.code, check.text)
     return parse_keepalived_output(check.code, check.text, keepalived_version)
+
+
+def _parse_path_rows(check: CheckOutput, files: Files) -> list[Finding]:
+    """Return the findings in the rows that have two fields: the state of a path, and the path."""
+    path_rows = [row for row in check.rows if len(row) == 2]
+    return check_paths(files, {path: state for state, path in path_rows})
 
 
 def _relocate(finding: Finding, files_by_target: Mapping[str, ConfigFile]) -> Finding:
@@ -210,12 +232,12 @@ def script(role: str, files: Files) -> str:
     haproxy_path = haproxy_file.target if haproxy_file else BALANCER_TARGETS["haproxy.cfg"]
     drop_in_options = " ".join(build_drop_in_options(files))
     parts = [
-        STEP,
+        STEP,  # defines "step NAME COMMAND", which frames the output for ``sections``
         'printf "%s" "$RMQHA_HOSTS" >> /etc/hosts 2>/dev/null',
         f"config={shlex.quote(haproxy_path)}",
         f"further='{drop_in_options}'",
-        LOOK.replace("PATHS", shlex.join(required_paths)),
-        PARSE.replace("PATHS", shlex.join(script_paths)),
+        LOOK.replace("PATHS", shlex.join(required_paths)),  # defines "look"
+        PARSE.replace("PATHS", shlex.join(script_paths)),  # defines "parse"
         "step paths look",
         "step scripts parse",
         BROKER if role == "broker" else BALANCER,

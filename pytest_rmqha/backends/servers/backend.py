@@ -110,12 +110,15 @@ def _inspect(settings: Settings, files: Configuration, closing: contextlib.ExitS
 
 
 def _require_load_host(load_host: LoadHost, hosts: Sequence[survey.Survey]) -> None:
+    """Raise UserInputError unless the host can run the load client, and is none of the servers under test."""
     try:
         load_host.require_python()
-        name = load_host.ssh.must("uname -n").strip().partition(".")[0].lower()
+        full_name = load_host.ssh.must("uname -n").strip()
     except ToolFailed as error:
         remedy = "correct that, or name another with --client-host HOST"
         raise UserInputError("host of the load client", error, "one that can run it", remedy) from None
+
+    name, _, _domain = full_name.lower().partition(".")
     if name in (host.name for host in hosts):
         remedy = "run this from another machine, and name none of the servers as --client-host"
         raise UserInputError("host of the load client", name, "a host that the run does not reboot", remedy)
@@ -133,7 +136,7 @@ def _require_identified(host: survey.Survey) -> None:
 
 def _match_members(hosts: Sequence[survey.Survey], topology: Topology, settings: Settings) -> dict[str, Server]:
     """Return the server of each member. Raise UserInputError if the folder describes other hosts or programs."""
-    changes: list[ServerChange] = []
+    changes: list[ServerChange] = []  # one record of what the run changes, shared by all servers
     by_address = {}
     for host in hosts:
         server = Server(host, changes)
@@ -142,10 +145,7 @@ def _match_members(hosts: Sequence[survey.Survey], topology: Topology, settings:
 
     def find_server(service: str) -> Server:
         member = topology.member(service)
-        needed = [survey.RABBITMQ]
-        if member not in topology.brokers:
-            needed = [survey.HAPROXY, survey.KEEPALIVED] if topology.vip else [survey.HAPROXY]
-
+        needed = _list_needed_programs(topology, service)
         server = by_address.get(member.address)
         if server is None:
             raise ToolFailed(f"{service}: none of the hosts has its address, {member.address}")
@@ -163,6 +163,14 @@ def _match_members(hosts: Sequence[survey.Survey], topology: Topology, settings:
     return dict(zip(services, servers, strict=True))
 
 
+def _list_needed_programs(topology: Topology, service: str) -> list[str]:
+    if topology.member(service) in topology.brokers:
+        return [survey.RABBITMQ]
+    if topology.vip:
+        return [survey.HAPROXY, survey.KEEPALIVED]
+    return [survey.HAPROXY]
+
+
 def make_stack(
     settings: Settings, files: Configuration, run: str, reports: Path, say: Callable[[str], None] = print
 ) -> ServerStack:
@@ -172,7 +180,7 @@ def make_stack(
         if settings.confirm is None:
             raise propose(inspection)
         stack = ServerStack(run, reports, settings, files, inspection)
-        closing.pop_all()
+        closing.pop_all()  # the connections stay open: the stack owns them now
     learn(stack.secrets.own)
     say(f"testing the servers of the cluster {settings.confirm}")
     return stack
@@ -189,7 +197,9 @@ def _require_same_files(hosts: Sequence[survey.Survey], folder: Path) -> None:
     if drift:
         remedy = "collect the servers into a new folder, or deploy this one. Nothing was changed"
         raise UserInputError("servers", f"differences from the folder:{drift}\n", "none", remedy)
-    if unloaded := "".join(f"\n  - {line}" for line in reading.unloaded):
+
+    unloaded = "".join(f"\n  - {line}" for line in reading.unloaded)
+    if unloaded:
         remedy = "reload HAProxy or keepalived, or restart the broker, and repeat the run. Nothing was changed"
         raise UserInputError("servers", f"files that may not be in effect:{unloaded}\n", "none", remedy)
 

@@ -12,7 +12,7 @@ import secrets
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import docker.errors
 import requests
@@ -27,10 +27,15 @@ CODE_LIMIT = 1.0  # seconds for the engine to learn an exit code
 QUOTED_CHARACTERS = 300  # of a command or its output in an error message
 
 MARKER_VARIABLE = "RMQHA_EXEC"
-# Stop all processes before killing any: a shell whose child dies runs its next command. The search ends when all are
-# stopped and no new one appears, or after 50 rounds. It also follows parent ids: the CLI tools switch to a user whose
-# environment root cannot read without SYS_PTRACE. Children are killed first, because the death of a parent can wake
-# them (SIGCONT to an orphaned process group). Alpine's grep has no -z; the random token needs no anchors.
+# Kills the processes that carry the marker TOKEN, and their descendants.
+#
+# 1. Each round finds processes by their environment and by their parent, and stops them. They are not killed yet,
+#    because a shell whose child dies runs its next command. The parent is needed because the CLI tools switch to a
+#    user whose environment root cannot read without SYS_PTRACE.
+# 2. Another round follows ($new) if one was found, or one is still running or sleeping (state R or S).
+# 3. All ($all) are killed, children first: the death of a parent can wake them (SIGCONT to an orphaned process group).
+#
+# Alpine's grep has no -z, but the random token needs no anchors.
 KILL_SCRIPT = rf"""
 all= parents=none rounds=0 new=yes
 while [ "$new" ] && [ $rounds -lt 50 ]; do
@@ -52,11 +57,33 @@ done 2>/dev/null
 """
 
 
+class _ExecOutput(NamedTuple):
+    stdout: str
+    stderr: str
+    timed_out: bool
+
+
 def run_in_container(api: Any, container: str, command: Sequence[str], *, user: str, within: float) -> ExecResult:
     """Run a command through docker's low-level client. Raise ToolFailed on a time-out; engine errors propagate."""
     token = secrets.token_hex(8)
     created = api.exec_create(container, list(command), user=user, environment={MARKER_VARIABLE: token})
     stream = api.exec_start(created["Id"], stream=True, demux=True)
+    output = _collect_output(stream, within, kill=lambda: _kill(api, container, token))
+
+    command_line = " ".join(command)[:QUOTED_CHARACTERS]
+    if output.timed_out:
+        _kill(api, container, token)
+        text = output.stderr or output.stdout
+        ending = text.strip()[-QUOTED_CHARACTERS:] or "none"
+        raise ToolFailed(f"{command_line} did not finish within {within:g} s and was killed; output: {ending}")
+    code = _await_exit_code(api, created["Id"])
+    if code is None:
+        raise ToolFailed(f"{command_line} closed its output but is still running, so it has no exit code")
+    return ExecResult(code, output.stdout, output.stderr)
+
+
+def _collect_output(stream: Any, within: float, kill: Callable[[], None]) -> _ExecOutput:
+    """Read the stream to its end. After ``within`` seconds, a timer ends it by closing it, or else with ``kill``."""
     timed_out = threading.Event()
 
     def abort() -> None:
@@ -64,7 +91,7 @@ def run_in_container(api: Any, container: str, command: Sequence[str], *, user: 
         try:
             stream.close()
         except docker.errors.DockerException:  # an SSH stream cannot be closed; it ends with the command
-            _kill(api, container, token)
+            kill()
         except Exception:  # the stream has just ended
             return
 
@@ -75,22 +102,14 @@ def run_in_container(api: Any, container: str, command: Sequence[str], *, user: 
         for stdout, stderr in _read_frames(stream):
             out += stdout or b""
             err += stderr or b""
-    except Exception:  # an error caused by closing the stream is reported as a time-out below
+    except Exception:  # an error caused by closing the stream is reported as a time-out
         if not timed_out.is_set():
             raise
     finally:
         watchdog.cancel()
         close_stream(stream)
 
-    command_line = " ".join(command)[:QUOTED_CHARACTERS]
-    if timed_out.is_set():
-        _kill(api, container, token)
-        output = (err or out).decode(errors="replace").strip()[-QUOTED_CHARACTERS:] or "none"
-        raise ToolFailed(f"{command_line} did not finish within {within:g} s and was killed; output: {output}")
-    code = _await_exit_code(api, created["Id"])
-    if code is None:
-        raise ToolFailed(f"{command_line} closed its output but is still running, so it has no exit code")
-    return ExecResult(code, out.decode(errors="replace"), err.decode(errors="replace"))
+    return _ExecOutput(out.decode(errors="replace"), err.decode(errors="replace"), timed_out.is_set())
 
 
 def _start_watchdog(delay: float, action: Callable[[], object]) -> threading.Timer:

@@ -5,9 +5,14 @@ The work is done by ``client/disk``, which runs in helper containers and reports
 One container without ``SYS_ADMIN`` holds the devices open, so they are released whenever the run's containers are
 removed. A helper with ``SYS_ADMIN`` lives only for one cut or stall.
 
-Three markers confirm a cut. SYNCED must survive it. UNSYNCED is written before its first step, and LOAD after the last
-``sync``; both must be lost. The broker's container writes those two, because the kernel writes back each cgroup's data
-separately. They overwrite synced blocks, so a commit of the journal neither saves them nor is needed to save them.
+A *marker* is a small file on the disk that holds a random token. Three of them confirm that a power cut worked:
+
+- ``SYNCED`` is synced during the cut. Its token must survive.
+- ``UNSYNCED`` is written just before the cut. Its token must be lost.
+- ``LOAD`` is written after the last ``sync``. Its token must be lost too, or the cache was written back early.
+
+The broker's container writes the last two, because the kernel writes back each cgroup's data separately. They overwrite
+blocks that ``sync`` has allocated, so their fate does not depend on when ext4 commits its journal.
 """
 
 from __future__ import annotations
@@ -48,6 +53,7 @@ DEFAULT_EXPIRY = 30.0
 OPTIONS = "discard,noinit_itable,nobarrier"
 """Deleted data is returned to the machine. A power cut keeps whatever has reached the device, so it needs no flush."""
 NEED_SYS_ADMIN = ("cut", "stall", "thaw")
+NO_ARGUMENT = ""  # in the helper's command line, which is always ACTION ARGUMENT DISK...
 RESERVE = 2 << 30  # bytes that stay free on the engine when every disk is full
 LOOP_MAJOR = 7  # the major number of Linux's loop devices
 
@@ -64,7 +70,7 @@ class LoadMarker:
 class LoopDisks:
     """The disks of one run. ``folders`` maps each broker's service to its mount point.
 
-    ``obstacle`` says why there are no usable disks, if so.
+    ``obstacle`` is the reason why the disks cannot be used. It is empty if they can.
     """
 
     def __init__(self, engine: Engine, image: str, folders: Mapping[str, str], obstacle: str = "") -> None:
@@ -83,28 +89,34 @@ class LoopDisks:
 
     def create(self, room: int) -> None:
         """Create the disks, with ``room`` bytes each. Raise ToolFailed if the engine does not allow it."""
-        names = [self.name(service) for service in self.folders]
         with as_tool_failure("the engine does not allow loop devices"):
-            holder = self._start(
-                ["hold", "", *names],
-                "disks",
-                cap_add=["MKNOD"],
-                devices=["/dev/loop-control"],
-                device_cgroup_rules=[f"b {LOOP_MAJOR}:* rwm"],
-                volumes=[FOLDER],
-            )
-            report = _await_report(holder)
-            free = report["free"]
-            needed = room * len(self.folders) + RESERVE
-            if free < needed:
-                raise ToolFailed(f"the engine has {free / 1e9:.1f} GB free, and disks need {needed / 1e9:.1f} GB")
+            report = _await_report(self._start_device_holder())
+            self._require_space(report["free"], room)
             for name, device in report["devices"].items():
                 options = {"type": "ext4", "device": device, "o": OPTIONS}
                 self._engine.client.volumes.create(name, driver_opts=options, labels=dict(self._engine.helper_labels))
 
-        self._run("thaw", list(self.folders))  # shows that the engine can mount them, and grants SYS_ADMIN
+        # Nothing is frozen. This only proves early that the engine mounts the disks and grants SYS_ADMIN.
+        self._run("thaw", list(self.folders))
         if report.get("needs_share"):
             self._reserve_cache(report["devices"])
+
+    def _start_device_holder(self) -> Container:
+        """Start the container that creates the loop devices, and holds them open for the whole run."""
+        names = [self.name(service) for service in self.folders]
+        return self._start(
+            ["hold", NO_ARGUMENT, *names],
+            role="disks",
+            cap_add=["MKNOD"],
+            devices=["/dev/loop-control"],
+            device_cgroup_rules=[f"b {LOOP_MAJOR}:* rwm"],  # read, write and create any loop device
+            volumes=[FOLDER],
+        )
+
+    def _require_space(self, free: int, room: int) -> None:
+        needed = room * len(self.folders) + RESERVE
+        if free < needed:
+            raise ToolFailed(f"the engine has {free / 1e9:.1f} GB free, and disks need {needed / 1e9:.1f} GB")
 
     def _reserve_cache(self, devices: Mapping[str, str]) -> None:
         """Start the helper that keeps the kernel from writing the disks back early. It can change no other device."""
@@ -123,7 +135,7 @@ class LoopDisks:
         self._load_markers.clear()
         self._marker_errors.clear()
         self._mark_running(lambda service: self._write_markers(service, BLANK, UNSYNCED, LOAD))
-        self._run("sync", list(self.folders), "" if leave is None else leave)
+        self._run("sync", list(self.folders), NO_ARGUMENT if leave is None else leave)
         self._mark_running(self._mark_load)
 
     def _mark_running(self, mark: Callable[[str], object]) -> None:
@@ -143,7 +155,8 @@ class LoopDisks:
         token = secrets.token_hex(16)
         started_at = self._read_start_time(service)
         written_at = now()
-        expiry = min(self._write_markers(service, token, LOAD), DEFAULT_EXPIRY)
+        cache_seconds = self._write_markers(service, token, LOAD)
+        expiry = min(cache_seconds, DEFAULT_EXPIRY)
         self._load_markers[service] = LoadMarker(
             token=token, expires_at=written_at + expiry, container_started_at=started_at
         )
@@ -171,12 +184,17 @@ class LoopDisks:
             _await_report(helper)
             halt()
             helper.kill("SIGUSR1")  # tells the helper that the processes have halted
+        self._forget_expired_markers(services)
+
+    def _forget_expired_markers(self, services: Sequence[str]) -> None:
+        """Stop expecting the loss of load markers that are so old that the kernel may rightly have saved them."""
         for service in services:
             marker = self._load_markers.get(service)
             if marker is not None and marker.expires_at <= now():
                 del self._load_markers[service]
 
     def _mark_cut(self, service: str) -> None:
+        """Write the UNSYNCED marker, and forget a load marker that a restart of the container has saved."""
         if service in self._marker_errors:
             raise self._marker_errors[service]
         marker = self._load_markers.get(service)
@@ -192,7 +210,9 @@ class LoopDisks:
         token = self._cut_tokens.get(service)
         if token is None:
             return False
-        if not self._marker_has_token(service, SYNCED, token) or self._marker_has_token(service, UNSYNCED, token):
+        if not self._marker_has_token(service, SYNCED, token):  # the cut lost too much
+            return False
+        if self._marker_has_token(service, UNSYNCED, token):  # it lost too little
             return False
         marker = self._load_markers.get(service)
         return marker is None or not self._marker_has_token(service, LOAD, marker.token)
@@ -203,13 +223,14 @@ class LoopDisks:
     def fill(self, service: str, leave: int | None) -> None:
         """Fill the disk until ``leave`` bytes are free. With None, release that space again."""
         self._load_markers.pop(service, None)  # ext4 writes its cache back when space runs out
-        self._run("fill", [service], "" if leave is None else leave)
+        self._run("fill", [service], NO_ARGUMENT if leave is None else leave)
 
     def measure_free(self, service: str) -> int:
         with self._run_helper("probe", [service]) as helper:
             return int(_await_report(helper)["free"])
 
     def stall(self, service: str, longest: float) -> None:
+        """Freeze the disk's file system until ``resume``, or for ``longest`` seconds."""
         self._load_markers.pop(service, None)  # freezing a file system syncs it
         with as_tool_failure(f"could not stall the disk of {service}"):
             self._stalls[service] = self._start_helper("stall", [service], longest, STALL_ROLE)
@@ -229,13 +250,13 @@ class LoopDisks:
                 self._run("thaw", [service])  # in case the helper was killed
                 helper.remove(force=True)
 
-    def _run(self, action: str, services: Sequence[str], argument: object = "") -> None:
-        """Run an action of ``client/disk`` to its end. An empty ``argument`` stands for none."""
+    def _run(self, action: str, services: Sequence[str], argument: object = NO_ARGUMENT) -> None:
+        """Run an action of ``client/disk`` to its end."""
         with self._run_helper(action, services, argument):
             pass
 
     @contextlib.contextmanager
-    def _run_helper(self, action: str, services: Sequence[str], argument: object = "") -> Iterator[Container]:
+    def _run_helper(self, action: str, services: Sequence[str], argument: object = NO_ARGUMENT) -> Iterator[Container]:
         """Run an action during the block, then wait for it to succeed."""
         with as_tool_failure(f"{action} on the disk of {', '.join(services)}"):
             helper = self._start_helper(action, services, argument, "helper")

@@ -171,7 +171,7 @@ class Engine:
         shell = self._shells.setdefault((container, *command), PersistentShell(self.client.api, container, command))
         try:
             return shell.ask()
-        except ToolFailed:
+        except ToolFailed:  # the shell is unusable; a plain exec either works or reports why not
             return self.exec(service, *command)
 
     def must(self, service: str, *command: str, user: str = "", within: float | None = None) -> str:
@@ -188,6 +188,7 @@ class Engine:
         return content
 
     def holds(self, service: str, path: str) -> bool:
+        """Return whether the container has a file at or below ``path``."""
         with as_tool_failure(f"{path} of {service}"):
             return has_file(self.container(service), path)
 
@@ -216,9 +217,10 @@ class Engine:
     def run_on_host(self, service: str, script: str, *arguments: str) -> ExecResult:
         """Run a shell script in the container that holds the service's network. It has ip, nft and ss."""
         container = self.container(service)
-        kind, _, holder = str(container.attrs["HostConfig"]["NetworkMode"]).partition(":")
-        target = holder if kind == "container" else str(container.id)
-        command = ("sh", "-ec", script, "sh", *arguments)
+        network_mode = str(container.attrs["HostConfig"]["NetworkMode"])
+        joins_another = network_mode.startswith("container:")
+        target = network_mode.removeprefix("container:") if joins_another else str(container.id)
+        command = ("sh", "-ec", script, "sh", *arguments)  # the second "sh" is $0
         log_command(f"the host of {service}", command)
         with as_tool_failure(f"command on the host of {service}"):
             return run_in_container(self.client.api, target, command, user="", within=20)

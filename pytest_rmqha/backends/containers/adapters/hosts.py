@@ -1,10 +1,13 @@
 """Creates the hosts of a run, and the network that joins them.
 
-A host is a container that holds a network namespace, which its services join, so its address outlives them. It has no
-Docker network. Its one interface is a veth pair to a bridge inside another container, the switch, so no packet has a
-path to the machine and no firewall rule of the machine sees one. The hosts share the switch's process namespace, which
-is how they hand it their end of the pair. Only a switch with an uplink is attached to a Docker network, which is
-internal.
+    services -> host --veth pair--> bridge in the switch --uplink (optional)--> this machine
+
+- A *host* is a network namespace that an idle container, its *holder*, keeps alive. The services join it, so the
+  host's address outlives them.
+- The *switch* is a container with a bridge, which has a *port* for each host. The holders share the switch's process
+  namespace, which is how they hand it their end of the veth pair.
+- The *uplink* is an internal Docker network, to which only the switch is attached. Without it, no packet has a path to
+  the machine.
 """
 
 from __future__ import annotations
@@ -31,12 +34,15 @@ SWITCH = "rmqha-switch"
 BRIDGE = "br0"
 UPLINK = "eth0"
 BRIDGE_MAC = "02:00:00:00:00:01"
-"""Without an address of its own, a bridge changes it as ports come and go, which cuts the links between the brokers."""
+"""A bridge without a fixed MAC address changes it as ports come and go, which cuts the links between the brokers."""
 SUBNET_IN_USE = ("overlap", "is already used")  # in the errors of Docker and of Podman
 ADDED_LABEL = "rmqha.added-port"  # marks a host that was added later, and names its port on the switch
 FIRST_ADDED_PORT = 500
 FIRST_PORT_INDEX = 100
-"""If both ends of a veth pair have the same index, the kernel takes up to a second to report the carrier."""
+"""The interface index of port 0, chosen to differ from any on a host.
+
+If both ends of a veth pair have the same index, the kernel takes up to a second to report the carrier.
+"""
 
 
 @dataclass(frozen=True)
@@ -144,6 +150,7 @@ class ContainerHosts:
         self._engine.forget()
 
     def _start_hosts(self, hosts: Sequence[Host], first_port: int) -> list[Namespace]:
+        """Start the hosts on consecutive ports. Return what ``require_sealed`` must know about each."""
         with ThreadPoolExecutor(max_workers=len(hosts)) as pool:
             reports = pool.map(self._start_host, range(first_port, first_port + len(hosts)), hosts)
         return [
@@ -182,7 +189,7 @@ class ContainerHosts:
         self._run(SWITCH, [f"ip neigh flush to {host.spec.address}"])
 
     def power_on(self, service: str) -> None:
-        """Bring the host back if it is off, and start the services that died beside the one that was killed."""
+        """Bring the host back if it is off, and restart its other services. The caller starts ``service`` itself."""
         host = self.find(service)
         if host.holder not in self._killed:
             return
@@ -199,21 +206,31 @@ class ContainerHosts:
     def _container_name(self, holder: str) -> str:
         return f"rmqha-{self._engine.run}-{holder.removeprefix('rmqha-')}"
 
-    def _start_holder(self, holder: str, spec: HostSpec, *, with_uplink: bool = False, added_port: str = "") -> None:
+    def _start_holder(
+        self, holder: str, spec: HostSpec, *, with_uplink: bool = False, added_port: str | None = None
+    ) -> None:
+        """Start the container of a host or of the switch. ``added_port`` labels a host for ``remove_added``."""
         client = self._engine.client
         labels = {**self._engine.helper_labels, ROLE_LABEL: HOST_ROLE, SERVICE: holder}
         if added_port:
             labels[ADDED_LABEL] = added_port
-        uplink_config = {self.uplink: client.api.create_endpoint_config(ipv4_address=spec.address)}
+
+        network = "none"
+        networking_config = None
+        if with_uplink:
+            network = self.uplink
+            networking_config = {network: client.api.create_endpoint_config(ipv4_address=spec.address)}
+        process_namespace = None if holder == SWITCH else f"container:{self._container_name(SWITCH)}"
+
         with as_tool_failure(f"could not start the host {spec.name}"):
             client.containers.create(
                 self._image,
                 entrypoint=["python3", "-m", "rmqha_client.resolver"],
                 name=self._container_name(holder),
                 hostname=spec.name,
-                network=self.uplink if with_uplink else "none",
-                networking_config=uplink_config if with_uplink else None,
-                pid_mode=None if holder == SWITCH else f"container:{self._container_name(SWITCH)}",
+                network=network,
+                networking_config=networking_config,
+                pid_mode=process_namespace,
                 cap_add=["NET_ADMIN"],
                 sysctls={**dict(spec.sysctls), "net.ipv4.ip_forward": "0"},
                 labels=labels,
@@ -223,16 +240,17 @@ class ContainerHosts:
     def _start_host(self, number: int, host: Host) -> str:
         """Start a host, connect it to the switch's port of this number, and return the output of ``REPORT``."""
         port = f"port{number}"
-        self._start_holder(host.holder, host.spec, added_port=port if host in self._added else "")
+        self._start_holder(host.holder, host.spec, added_port=port if host in self._added else None)
 
         interface = shlex.quote(host.spec.interface)
         nameservers = host.spec.nameservers or (RESOLVER,)
         resolver_file = "".join(f"nameserver {address}\n" for address in nameservers)
         script = [
+            # The texts of both files are the script's arguments, so they need no quoting.
             'printf %s "$1" >/etc/hosts; printf %s "$2" >/etc/resolv.conf',
             # Process 1 belongs to the switch, so "netns 1" puts the other end of the pair there.
             f"ip link add name {interface} type veth peer name {port} index {FIRST_PORT_INDEX + number} netns 1",
-            f"ip link set {interface} addrgenmode none 2>/dev/null || true",
+            f"ip link set {interface} addrgenmode none 2>/dev/null || true",  # no IPv6 link-local address
             *self._up_script(host),
             *_render_nft_commands(host),
             REPORT,

@@ -35,6 +35,7 @@ class _Rules:
     service: str
 
     def _run(self, script: str, action: str, is_done: Callable[[str], bool] = lambda _out: True) -> str:
+        """Run a script and return its output, which ``is_done`` must accept. The error says "could not be ACTION"."""
         result = self.engine.run_on_host(self.service, script)
         if result.code != 0 or not is_done(result.out):
             output = (result.err or result.out).strip()[:400]
@@ -42,6 +43,8 @@ class _Rules:
         return result.out
 
     def _count_packets(self, family: str, table: str) -> int | None:
+        """Return the total of a table's counters, or None if there is no such table."""
+        # The first command fails if nft itself does, which must not be taken for a missing table.
         listing = self._run(f"nft list tables; nft list table {family} {table} 2>/dev/null || true", "listed")
         return sum_packets(listing) if table in listing else None
 
@@ -119,9 +122,10 @@ def _reset_script(target: str) -> str:
     address, port = target.split(":")
     selection = f"state connected dst {address} dport = {port}"
     list_local_ends = f"ss -Htn {selection} | awk '{{print $4}}'"
-    # Clients reconnect at once, so only a connection that existed before counts as remaining.
-    return (
-        f"old=$({list_local_ends}); ss -K {selection} >/dev/null; sleep 0.2\n"
+    remember = f"old=$({list_local_ends})"  # clients reconnect at once, so only these count as remaining
+    close = f"ss -K {selection} >/dev/null; sleep 0.2"
+    fail_if_any_remains = (
         f'for one in $old; do if {list_local_ends} | grep -Fxq "$one"; '
         'then echo "still connected: $one" >&2; exit 9; fi; done'
     )
+    return f"{remember}; {close}\n{fail_if_any_remains}"

@@ -54,10 +54,12 @@ def _report_errors(failure: str) -> Iterator[None]:
 
 
 def _exists(client: docker.DockerClient, tag: str) -> bool:
-    with _report_errors(f"could not inspect image {tag}"), contextlib.suppress(docker.errors.NotFound):
-        client.images.get(tag)
-        return True
-    return False
+    with _report_errors(f"could not inspect image {tag}"):
+        try:
+            client.images.get(tag)
+        except docker.errors.NotFound:
+            return False
+    return True
 
 
 def find_missing(specs: Sequence[ImageSpec]) -> tuple[ImageSpec, ...]:
@@ -206,7 +208,7 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
                 f"(--registry, RMQ_REGISTRY), or load it with 'docker load' and name it with --rmq-image.\n{error}"
             ) from error
         say(f"broker: using {pulled} because {problem}: {error}")
-        build(client, spec, {"Dockerfile": f"FROM {pulled}\n".encode()}, {}, say)
+        _relabel(client, spec, pulled, say)
 
 
 def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) -> None:
@@ -238,7 +240,13 @@ def _build_toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Pulle
     if pulled is None:
         build(client, spec, {"toxiproxy": toxiproxy_server(say)}, {}, say)
     else:
-        build(client, spec, {"Dockerfile": f"FROM {pulled}\n".encode()}, {}, say)
+        _relabel(client, spec, pulled, say)
+
+
+def _relabel(client: docker.DockerClient, spec: ImageSpec, pulled: str, say: Log) -> None:
+    """Give a pulled image the tag and the label of ``spec``. Only a build can add a label."""
+    files = {"Dockerfile": f"FROM {pulled}\n".encode()}
+    build(client, spec, files, {}, say)
 
 
 def ensure_base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> str:

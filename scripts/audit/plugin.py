@@ -106,7 +106,7 @@ class Audit:
 
     def _watch_faults(self, patch: pytest.MonkeyPatch) -> None:
         """Record the title of each fault. In the skip pass, also leave out its injection."""
-        enter = Chaos._enter
+        enter = Chaos._inject_and_confirm
 
         def watched(chaos: Chaos, fault: Fault) -> None:
             self.faults.setdefault(chaos, []).append(fault.title)
@@ -114,7 +114,7 @@ class Audit:
                 fault = replace(fault, inject=lambda: None)
             enter(chaos, fault)
 
-        patch.setattr(Chaos, "_enter", watched)
+        patch.setattr(Chaos, "_inject_and_confirm", watched)
 
 
 def _has_workload(stage: Stage) -> bool:

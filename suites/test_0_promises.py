@@ -28,7 +28,7 @@ from experiments.baseline.queue_leader_killed import (
 )
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
 from experiments.baseline.shovels import follow_shovels
-from experiments.probes.amqp_ports import check_ports, find_unserved_without, is_served, list_amqp_ports
+from experiments.probes.amqp_ports import check_ports, find_unserved_without, list_amqp_ports, probe_port
 from experiments.probes.certificates import check_certificates, list_certificate_notes
 from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.queue_load import QueueLoad
@@ -325,7 +325,7 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq
     unreachable = []
     for port in ports:
         timeout = WATCH_SELECTIVE_PORT if port.may_refuse else within
-        if not is_served(rmq_stage, workload, port, timeout):
+        if not probe_port(rmq_stage, workload, port, timeout):
             unreachable.append(port)
     working = [port for port in ports if port not in unreachable]
 

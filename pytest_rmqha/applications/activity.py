@@ -75,7 +75,15 @@ _CLIENT_ROWS = """\
       || {P, C} <- maps:to_list(Channels)]
 """
 
-# A channel's totals: publishes and confirms by exchange, then acknowledged, auto-acked and routed messages by queue.
+# A channel's totals come from three tables, with one list comprehension each. Column 1 is the key.
+#
+#   table                           key                           columns read
+#   channel_exchange_metrics        {channel, exchange}           2: published, 3: confirmed
+#   channel_queue_metrics           {channel, queue}              7: acknowledged; with auto-ack, 3: got, 5: delivered
+#   channel_queue_exchange_metrics  {channel, {queue, exchange}}  2: routed to the queue
+#
+# In each, "{P, X} <- [element(1, T)]" unpacks the key, and "maps:is_key(P, Channels)" keeps the application's channels.
+# "{Kind, ...} <- [...]" turns one table row into a counter of each kind.
 _COUNTER_ROWS = """\
   ++ [Count(P, Kind, X, element(At, T)) || T <- ets:tab2list(channel_exchange_metrics), {P, X} <- [element(1, T)],
       maps:is_key(P, Channels), {Kind, At} <- [{publish, 2}, {confirm, 3}]]
@@ -86,6 +94,7 @@ _COUNTER_ROWS = """\
 """
 
 # One row for each consumer. parse_activity drops those that are not the application's.
+# The key is {queue, channel, consumer tag}. Column 3 says whether it acknowledges, and column 5 whether it is active.
 _CONSUMER_ROWS = """\
   ++ [#{row => consumer, channel => Id(P), vhost => V, name => Q, acks => element(3, T), active => element(5, T)}
       || T <- ets:tab2list(consumer_created), {{resource, V, _, Q}, P, _} <- [element(1, T)]]
@@ -191,17 +200,23 @@ def parse_activity(rows: Sequence[Mapping[str, Any]]) -> Activity:
         return [row for row in rows if row["row"] == kind]
 
     connections = {row["id"]: _parse_connection(row) for row in select("connection")}
-    by_channel = {row["id"]: connections[row["connection"]] for row in select("channel")}
-    counters = [_parse_counter(row, by_channel) for row in select("counter") if row["count"]]
+    connection_of = {row["id"]: connections[row["connection"]] for row in select("channel")}
+    counters = [_parse_counter(row, connection_of) for row in select("counter") if row["count"]]
 
-    # A transaction protects a message as a confirm does.
     transactional_channels = {row["id"] for row in select("channel") if row["transactional"]}
-    for channel in transactional_channels:
-        connection = by_channel[channel]
-        counters.append(Counter(connection=connection, channel=channel, kind=CONFIRM, resource=NO_QUEUE, count=1))
+    counters += [_count_transaction_as_confirm(channel, connection_of[channel]) for channel in transactional_channels]
 
-    consumers = [_parse_consumer(row, by_channel) for row in select("consumer") if row["channel"] in by_channel]
+    consumers = [_parse_consumer(row, connection_of) for row in select("consumer") if row["channel"] in connection_of]
     return Activity(tuple(connections.values()), tuple(counters), tuple(consumers))
+
+
+def _count_transaction_as_confirm(channel: str, connection: Connection) -> Counter:
+    """Return a counter that marks a transactional channel as one that uses confirms.
+
+    A transaction protects a message as a confirm does, but the broker does not count commits. The channel therefore
+    gets one nominal confirm, which belongs to no exchange or queue.
+    """
+    return Counter(connection=connection, channel=channel, kind=CONFIRM, resource=NO_QUEUE, count=1)
 
 
 def _parse_connection(row: Mapping[str, Any]) -> Connection:
@@ -216,9 +231,9 @@ def _parse_connection(row: Mapping[str, Any]) -> Connection:
     )
 
 
-def _parse_counter(row: Mapping[str, Any], by_channel: Mapping[str, Connection]) -> Counter:
+def _parse_counter(row: Mapping[str, Any], connection_of: Mapping[str, Connection]) -> Counter:
     return Counter(
-        connection=by_channel[row["channel"]],
+        connection=connection_of[row["channel"]],
         channel=row["channel"],
         kind=CounterKind(row["kind"]),
         resource=(row["vhost"], row["name"]),
@@ -226,9 +241,9 @@ def _parse_counter(row: Mapping[str, Any], by_channel: Mapping[str, Connection])
     )
 
 
-def _parse_consumer(row: Mapping[str, Any], by_channel: Mapping[str, Connection]) -> ObservedConsumer:
+def _parse_consumer(row: Mapping[str, Any], connection_of: Mapping[str, Connection]) -> ObservedConsumer:
     return ObservedConsumer(
-        connection=by_channel[row["channel"]],
+        connection=connection_of[row["channel"]],
         queue=(row["vhost"], row["name"]),
         acknowledges=row["acks"],
         is_active=row["active"] is not False,

@@ -53,18 +53,36 @@ class RolloutControl(Protocol):
     """Takes a stack that runs the ``deployed`` release to the ``tested`` one and back. It is ``Stage.rollout``."""
 
     @property
-    def deployed(self) -> Release: ...
+    def deployed(self) -> Release:
+        """The release from which the rollout starts."""
+
     @property
-    def tested(self) -> Release: ...
+    def tested(self) -> Release:
+        """The release to which the rollout leads."""
+
     @property
-    def deployed_state(self) -> State: ...
+    def deployed_state(self) -> State:
+        """The state of the stack after a fresh boot of the deployed release."""
+
     @property
-    def tested_state(self) -> State: ...
+    def tested_state(self) -> State:
+        """The state of the stack after a fresh boot of the tested release."""
+
     @property
-    def booted_at(self) -> float: ...
-    def import_definitions(self, release: Release) -> str: ...
-    def install(self, step: RolloutStep) -> None: ...
-    def prepare_start(self, step: RolloutStep, release: Release, *, is_installed: bool = True) -> None: ...
+    def booted_at(self) -> float:
+        """The time at which the rebuild with the deployed release began."""
+
+    def import_definitions(self, release: Release) -> str:
+        """Copy the release's definitions to the brokers and import them. Return what was rejected, if anything."""
+
+    def install(self, step: RolloutStep) -> None:
+        """Put the step's files on the running member. Its programs read them when they reload or start."""
+
+    def prepare_start(self, step: RolloutStep, release: Release, *, is_installed: bool = True) -> None:
+        """Complete the change of a stopped member, and leave it stopped.
+
+        ``is_installed`` says whether ``install`` has already given it the step's files.
+        """
 
 
 class ManagedStack(LeasedStack, Protocol):
@@ -78,9 +96,13 @@ class ManagedStack(LeasedStack, Protocol):
     """The definitions that are imported through the API, because no broker loads them at its boot."""
 
     @property
-    def engine(self) -> ServiceControl: ...
+    def engine(self) -> ServiceControl:
+        """The means to control the members' services and to run commands on them."""
+
     @property
-    def configuration(self) -> Configuration: ...
+    def configuration(self) -> Configuration:
+        """The configuration that the stack runs now."""
+
     @property
     def tested_configuration(self) -> Configuration:
         """Return the files under test. After the start of a rollout, ``configuration`` may be the deployed ones."""
@@ -100,11 +122,21 @@ class ManagedStack(LeasedStack, Protocol):
     def describe_stack(self, app: Path | None = None, /) -> Facts:
         """Return the manifest entries of the running stack, and of the application in ``app``."""
 
-    def use_default_queue_type(self, vhost: str) -> None: ...
-    def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None: ...
-    def rebuild(self, variant: str | None = None, /) -> None: ...
-    def enter_variant(self, name: str | None) -> None: ...
-    def start_rollout(self, deployed: Configuration, /) -> RolloutControl: ...
+    def use_default_queue_type(self, vhost: str) -> None:
+        """Give a scenario's vhost the brokers' default queue type, if they have one."""
+
+    def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None:
+        """Save masked logs and state in ``evidence/NAME``, as ``dump_policy`` allows. An ``error`` marks a failure."""
+
+    def rebuild(self, variant: str | None = None, /) -> None:
+        """Replace the stack with a new one of the tested release, with the shipped ``variant`` if one is named."""
+
+    def enter_variant(self, name: str | None) -> None:
+        """Make the stack run this shipped variant of its configuration, or with None the plain configuration."""
+
+    def start_rollout(self, deployed: Configuration, /) -> RolloutControl:
+        """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
+
     def keep(self) -> list[str]:
         """Leave the stack running, and return the instructions for using and removing it."""
 
@@ -126,14 +158,24 @@ class Backend(Protocol):
     HAS_PREFLIGHT: bool
     """Whether errors in the user's files stop a run before its stack starts."""
 
-    def read_topology(self, settings: Settings, /) -> Topology: ...
+    def read_topology(self, settings: Settings, /) -> Topology:
+        """Return the topology that the settings select. A program such as Compose may be run to validate it."""
+
     def preview_topology(self, settings: Settings, /) -> Topology:
         """Return the topology from the files alone, without running any program."""
 
-    def resolve_series(self, settings: Settings, topology: Topology, /) -> Settings: ...
-    def validate_files(self, files: Configuration, /) -> None: ...
-    def validate_application(self, file: Path, files: Configuration, /) -> None: ...
-    def validate_machine(self, settings: Settings, topology: Topology, /) -> None: ...
+    def resolve_series(self, settings: Settings, topology: Topology, /) -> Settings:
+        """Return the settings with RabbitMQ's release series and metadata store resolved."""
+
+    def validate_files(self, files: Configuration, /) -> None:
+        """Refuse a configuration that cannot be tested, as far as the files alone show."""
+
+    def validate_application(self, file: Path, files: Configuration, /) -> None:
+        """Refuse the ``--rmq-app`` file unless the back end can run it against this configuration."""
+
+    def validate_machine(self, settings: Settings, topology: Topology, /) -> None:
+        """Refuse a run for which the container engine and its images, or the servers, are not ready."""
+
     def make_stack(
         self, settings: Settings, files: Configuration, run: str, reports: Path, say: Callable[[str], None], /
     ) -> ManagedStack:

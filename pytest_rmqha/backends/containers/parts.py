@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -40,6 +40,7 @@ from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, LinkA
 from pytest_rmqha.backends.containers.certificate import Certificates
 from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.backends.containers.next_version import NextVersion
+from pytest_rmqha.backends.containers.project import Document
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
@@ -102,6 +103,21 @@ class Parts(RunningStack):
     hides_image_settings: bool = False
     """Whether the brokers ignore the files that their image has in conf.d."""
     engine: Engine = field(init=False, repr=False)
+    tested: Release = field(init=False, repr=False, compare=False)
+    """The release under test."""
+
+    # ``assemble`` sets these for each release, as well as the handles that ``RunningStack`` declares.
+    compose_digest: str = field(init=False, repr=False, compare=False)
+    composition: Composition = field(init=False, repr=False, compare=False)
+    project: ComposeProject = field(init=False, repr=False, compare=False)
+    disks: LoopDisks = field(init=False, repr=False, compare=False)
+    proxies: Proxies | None = field(init=False, repr=False, compare=False)
+    """Toxiproxy, if the topology has links."""
+    _variants: dict[str | None, Configuration] = field(init=False, repr=False, compare=False)
+    """The variants loaded so far, by name. The key None has the plain configuration."""
+    _detour_ports: dict[str, int] = field(init=False, repr=False, compare=False)
+    _tunnel: tunnel.Tunnel | None = field(init=False, repr=False, compare=False)
+    link_map: Sequence[LinkAddress] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         self.engine = Engine(self.run)
@@ -112,29 +128,39 @@ class Parts(RunningStack):
 
     def assemble(self, release: Release) -> None:
         """Derive the containers and their handles from a release. The stack must be down."""
+        self._adopt_release(release)
+        self._plan_containers()
+        self._reset_dialling(self.composition)
+        self._make_handles()
+
+    def _adopt_release(self, release: Release) -> None:
+        """Take the topology, the images and the members' files from the release."""
         self.configuration = release.configuration
         self.built_images = release.built_images
-        self.topology = self.configuration.topology
+        self.topology = release.configuration.topology
+        self._variants = {None: release.configuration}
+        self.config_files = self.files_of_members()
+        self.imported = release.configuration.imported
 
+    def _plan_containers(self) -> None:
+        """Derive the Compose project, with its labels, addresses and disks, from the adopted release."""
         source, folder = self._read_compose_project()
         self.compose_digest = hash_services(source)
-
-        self._variants: dict[str | None, Configuration] = {None: self.configuration}  # a cache; None is no variant
-        self.config_files = self.files_of_members()
-        self.imported = self.configuration.imported
-        self.engine.helper_labels = {**build_owner_labels(self.run), DIGEST: digest(self)}
+        stack_digest = digest(self)  # covers compose_digest and the members' files
+        self.engine.helper_labels = {**build_owner_labels(self.run), DIGEST: stack_digest}
 
         self.composition = self._make_composition(source)
         self.disks = self._plan_disks(source)
         self.link_map = self.composition.addresses.links
         self.project = ComposeProject(f"rmqha-{self.run}", folder, self.composition.render)
 
-        self._tunnel: tunnel.Tunnel | None = None
+    def _reset_dialling(self, composition: Composition) -> None:
+        """Start without a tunnel. The members of a sealed topology cannot be dialled until ``enter_network``."""
+        self._tunnel = None
         if self.topology.is_sealed:
-            dialling.seal(self.composition.all_addresses)
-        self._make_handles()
+            dialling.seal(composition.all_addresses)
 
-    def _read_compose_project(self) -> tuple[project.Document, Path]:
+    def _read_compose_project(self) -> tuple[Document, Path]:
         """Return the project as the topology file or the deployment states it, and the folder in which Compose runs."""
         deployment = self.configuration.deployment
         if deployment is None:
@@ -180,7 +206,7 @@ class Parts(RunningStack):
         self.vip = Vip(self.topology.vip, self.balancers) if self.topology.vip else None
         self.other_vips = tuple(Vip(address, self.balancers) for address in self.configuration.other_vips)
 
-        self.proxies: Proxies | None = None
+        self.proxies = None
         self.links = None
         if self.link_map:
             self.proxies = Proxies(self.composition.addresses.switch)
@@ -195,7 +221,7 @@ class Parts(RunningStack):
             queue_count=self.configuration.queue_count,
             opaque_proxies=tuple(proxy for proxy in self.entry_proxies if proxy not in self.balancers),
         )
-        self._detour_ports: dict[str, int] = {}
+        self._detour_ports = {}
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import ParamSpec
 
@@ -28,6 +29,10 @@ MAIN_FILES = {
 
 Predicate = Callable[[str, Context], bool]
 """Tests a matching line, or a JSON key with its value. A value that cannot be parsed normally counts as suspect."""
+EntryFilter = tuple[str, Callable[[Entry, Context], bool]]
+"""A section of the definitions, such as "policies", and a test that selects some of its entries."""
+_JSON_VALUE = r'(?:\s*:\s*(?:"[^"]*"|[\w.-]+))?'
+"""Matches the scalar value, if any, after a JSON key: ``: "all"`` or ``: 2``."""
 _Fields = ParamSpec("_Fields")
 
 
@@ -49,7 +54,7 @@ class Rule:
     unless: str = ""  # the rule does not apply if a line matches this
     needs: str = ""  # the rule applies only to release series with this fact (see ``expectations.line``)
     all_sections: bool = False  # HAProxy: also search the sections that do not serve AMQP
-    entries: tuple[str, Callable[[Entry, Context], bool]] | None = None  # definitions: a section, and a filter for it
+    entries: EntryFilter | None = None  # definitions: search only these entries
     rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
     predicate: Predicate | None = None
 
@@ -67,6 +72,12 @@ class Rule:
             required=self.required.replace(PORTS, alternatives),
             setting=self.setting.replace(PORTS, " or ".join(numbers)),
         )
+
+    def find_json_matches(self, text: str) -> Iterator[str]:
+        """Yield each key that ``pattern`` matches in a line of JSON, with its value: ``"ha-mode": "all"``."""
+        key_pattern = self.pattern.removeprefix(".*")  # a match then starts at the key, not at the start of the line
+        for match in re.finditer(key_pattern + _JSON_VALUE, text):
+            yield match[0]
 
     def applies_to(self, series: Line | None) -> bool:
         if series is None or not self.needs:

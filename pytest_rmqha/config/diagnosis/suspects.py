@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
 from pytest_rmqha.config.diagnosis.context import Context, StackContext
-from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, START_SCRIPTS, Rule
+from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, START_SCRIPTS, EntryFilter, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
 from pytest_rmqha.config.keepalived.parser import ReadLine
@@ -32,8 +32,6 @@ from pytest_rmqha.location import MAX_SHOWN, Location, format_locations
 
 MAX_QUOTE = 160
 """A longer line of Erlang terms is quoted as the setting that it makes, and a longer block by its heading."""
-_JSON_VALUE = r'(?:\s*:\s*(?:"[^"]*"|[\w.-]+))?'
-"""Matches the scalar value, if any, after a JSON key: ``: "all"`` or ``: 2``."""
 _ADDRESS_BLOCK = re.compile(r"(?:unicast_peer|virtual_ipaddress)\b")
 """Matches the start of ``unicast_peer {`` and ``virtual_ipaddress {``."""
 _STANDARD_NAMES = frozenset((*BROKER_TARGETS, *BALANCER_TARGETS))
@@ -47,7 +45,10 @@ def suspects(
     line: Line | None = None,
     beside: Iterable[Files] = (),
 ) -> str:
-    """Format ``find_suspects`` for one symptom as ``; see FILE:LINE: TEXT (why), ...``, or as an empty string."""
+    """Format ``find_suspects`` for one symptom as ``; see FILE:LINE: TEXT (why), ...``, or as an empty string.
+
+    ``measure`` is the symptom, ``most`` the number of suspects to show, and ``line`` the release series.
+    """
     return format_locations(find_suspects([measure], members, line, beside), most)
 
 
@@ -59,12 +60,13 @@ def find_suspects(
     ``line`` is the brokers' release series, if known; settings without effect in it are ignored. ``beside`` has the
     files of healthy members, for comparison only. Raise KeyError for an unknown symptom.
     """
+    series = line
     searched = list(members)
     stack = StackContext([*searched, *beside])
     contexts = [Context(stack, files) for files in searched]
     rules = []
     for symptom in symptoms:
-        rules += [rule.with_ports(stack.amqp) for rule in RULES[symptom] if rule.applies_to(line)]
+        rules += [rule.with_ports(stack.amqp) for rule in RULES[symptom] if rule.applies_to(series)]
 
     distinct: dict[tuple[str, str], Location] = {}
     for rule in rules:
@@ -77,27 +79,28 @@ def find_suspects(
 def find_searched_files(kind: str, members: Sequence[Files]) -> list[ConfigFile]:
     """Return the files that a rule with this ``file`` searches."""
     stack = StackContext(members)
-    blank_rule = Rule(id="", symptoms=(), message="", fix="", file=kind)
     searched: list[ConfigFile] = []
     for files in members:
-        searched += _select_lines(blank_rule, Context(stack, files)).keys()
+        searched += _select_lines(kind, Context(stack, files)).keys()
     return searched
 
 
-def _select_lines(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
-    """Return the member's lines that the rule searches, by file and without comments."""
-    if rule.file == "keepalived.conf":
+def _select_lines(
+    kind: str, context: Context, *, entries: EntryFilter | None = None, all_sections: bool = False
+) -> Mapping[ConfigFile, Lines]:
+    """Return the numbered lines of the member's files of this kind, without comments. ``Rule`` explains the options."""
+    if kind == "keepalived.conf":
         return {file: _list_keepalived_lines(file, context) for file in context.keepalived.files}
-    if rule.file == "definitions.json":
-        return {file: _list_definition_lines(file, rule, context) for file in find_imported_definitions(context.own)}
-    if rule.file == "rabbitmq.conf":
+    if kind == "definitions.json":
+        return {file: _list_definition_lines(file, entries, context) for file in find_imported_definitions(context.own)}
+    if kind == "rabbitmq.conf":
         return {file: _list_setting_lines(file, context) for file in context.settings.files}
-    if rule.file == "haproxy.cfg" and not get_member(context.own).is_broker:
+    if kind == "haproxy.cfg" and not get_member(context.own).is_broker:
         if context.haproxy is None:
             return {}
-        lines = context.haproxy_lines if rule.all_sections else context.haproxy_amqp_lines
+        lines = context.haproxy_lines if all_sections else context.haproxy_amqp_lines
         return {context.haproxy: lines}
-    return {file: _list_code_lines(file) for file in context.own if _is_of_kind(file, rule.file, context)}
+    return {file: _list_code_lines(file) for file in context.own if _is_of_kind(file, kind, context)}
 
 
 def _is_of_kind(file: ConfigFile, kind: str, context: Context) -> bool:
@@ -117,11 +120,11 @@ def _list_setting_lines(file: ConfigFile, context: Context) -> Lines:
     return [(setting.line, f"{setting.key} = {setting.value}") for setting in settings if setting.file == file]
 
 
-def _list_definition_lines(file: ConfigFile, rule: Rule, context: Context) -> Lines:
-    """Return every line, or else each key and value of the entries that the rule selects."""
-    if rule.entries is None:
+def _list_definition_lines(file: ConfigFile, entries: EntryFilter | None, context: Context) -> Lines:
+    """Return every line, or else each key and value of the entries that the filter selects."""
+    if entries is None:
         return _list_code_lines(file)
-    section, is_selected = rule.entries
+    section, is_selected = entries
     lines = []
     for entry in read_definitions(file).get(section, []):
         if is_selected(entry, context):
@@ -159,9 +162,9 @@ def _join_up_to_closing_brace(lines: Iterable[ReadLine]) -> str:
     return " ".join(texts)
 
 
-def _names_script(line: str, script: ConfigFile) -> bool:
+def _names_script(text: str, script: ConfigFile) -> bool:
     whole_path = rf"{re.escape(script.target)}(?![\w.-])"  # /etc/check.sh, but not /etc/check.sh.old
-    return re.search(whole_path, line) is not None
+    return re.search(whole_path, text) is not None
 
 
 def _find_calls(script: ConfigFile, context: Context) -> list[str]:
@@ -180,7 +183,7 @@ def _is_check_script(script: ConfigFile, context: Context) -> bool:
 
 def _is_named_by_haproxy(script: ConfigFile, context: Context) -> bool:
     for config in join_haproxy_configs(context.own):
-        if any(_names_script(line, script) for _, line in config.bare_lines):
+        if any(_names_script(text, script) for _, text in config.bare_lines):
             return True
     return False
 
@@ -190,11 +193,11 @@ def _is_notify_script(script: ConfigFile, context: Context) -> bool:
 
 
 def _list_code_lines(file: ConfigFile) -> Lines:
-    return [(number, line) for number, line in file.bare_lines if line.strip()]
+    return [(number, text) for number, text in file.bare_lines if text.strip()]
 
 
 def _any_matches(pattern: str, lines: Lines) -> bool:
-    return any(re.match(pattern, line) for _, line in lines)
+    return any(re.match(pattern, text) for _, text in lines)
 
 
 def _find_cancelled_lines(context: Context) -> Lines:
@@ -203,15 +206,15 @@ def _find_cancelled_lines(context: Context) -> Lines:
     return [(line.number, line.text) for line in lines]
 
 
-def locate(file: ConfigFile, line: int, text: str, why: str, fix: str, rule: str = "") -> Location:
-    """Return the location of a line, or of the file if ``line`` is 0. The file is named ``FOLDER/FILE``."""
-    source, number = file.place(line)
-    return Location(file=source.short_origin, line=number or None, text=text, why=why, fix=fix, rule=rule)
+def locate(file: ConfigFile, number: int, text: str, why: str, fix: str, rule: str = "") -> Location:
+    """Return the location of a line, or of the file if its ``number`` is 0. The file is named ``FOLDER/FILE``."""
+    source, number_in_source = file.place(number)
+    return Location(file=source.short_origin, line=number_in_source or None, text=text, why=why, fix=fix, rule=rule)
 
 
 def _apply_rule(rule: Rule, context: Context) -> Iterator[Location]:
     """Yield the rule's suspects in one member's files."""
-    lines_by_file = _select_lines(rule, context)
+    lines_by_file = _select_lines(rule.file, context, entries=rule.entries, all_sections=rule.all_sections)
     may_run_on_defaults = rule.file == "rabbitmq.conf" and get_member(context.own).is_broker
     if not lines_by_file and not may_run_on_defaults:
         return
@@ -223,9 +226,9 @@ def _apply_rule(rule: Rule, context: Context) -> Iterator[Location]:
         yield _locate_missing_setting(rule, list(lines_by_file))
     if rule.pattern:
         for file, lines in lines_by_file.items():
-            for number, line in lines:
-                for text in _quote_matches(rule, file, number, line, context):
-                    yield locate(file, number, text, why=rule.message, fix=rule.fix, rule=rule.id)
+            for number, text in lines:
+                for quote in _quote_matches(rule, file, number, text, context):
+                    yield locate(file, number, quote, why=rule.message, fix=rule.fix, rule=rule.id)
 
 
 def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
@@ -233,7 +236,7 @@ def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
     if not rule.only_if and not rule.unless:
         return True
     cancelled = _find_cancelled_lines(context)
-    in_force = [line for line in lines if line not in cancelled]
+    in_force = [(number, text) for number, text in lines if (number, text) not in cancelled]
     if rule.unless and _any_matches(rule.unless, in_force):
         return False
     if rule.only_if:
@@ -261,19 +264,17 @@ def _is_suspect(rule: Rule, text: str, context: Context) -> bool:
     return rule.predicate is None or rule.predicate(text, context)
 
 
-def _quote_matches(rule: Rule, file: ConfigFile, number: int, line: str, context: Context) -> Iterator[str]:
+def _quote_matches(rule: Rule, file: ConfigFile, number: int, text: str, context: Context) -> Iterator[str]:
     """Yield the line if it is suspect. Of JSON, whose lines can be of any length, yield only keys with their values."""
     if rule.file.endswith(".json"):
-        # Without the leading ".*", a match starts at the key instead of at the start of the line.
-        key_and_value = rule.pattern.removeprefix(".*") + _JSON_VALUE
-        for match in re.finditer(key_and_value, line):
-            if _is_suspect(rule, match[0], context):
-                yield match[0]
-    elif re.match(rule.pattern, line) and _is_suspect(rule, line, context):
-        yield _quote_line(rule, file, number, line)
+        for key_and_value in rule.find_json_matches(text):
+            if _is_suspect(rule, key_and_value, context):
+                yield key_and_value
+    elif re.match(rule.pattern, text) and _is_suspect(rule, text, context):
+        yield _quote_line(rule, file, number, text)
 
 
-def _quote_line(rule: Rule, file: ConfigFile, number: int, line: str) -> str:
+def _quote_line(rule: Rule, file: ConfigFile, number: int, text: str) -> str:
     """Return the line as the user wrote it, rather than as it was normalised, unless that is too long."""
     if rule.file in ("rabbitmq.conf", "haproxy.cfg"):
         _, written = file.bare_lines[number - 1]
@@ -281,17 +282,17 @@ def _quote_line(rule: Rule, file: ConfigFile, number: int, line: str) -> str:
         if not is_long_term:
             return written.strip()
 
-    text = line.strip()
-    if rule.file == "keepalived.conf" and len(text) > MAX_QUOTE:
-        heading = text.partition("{")[0]
+    quote = text.strip()
+    if rule.file == "keepalived.conf" and len(quote) > MAX_QUOTE:
+        heading = quote.partition("{")[0]
         return heading + "{ …"
-    return text
+    return quote
 
 
-def find_symptoms(name: str, line: str) -> frozenset[str]:
+def find_symptoms(name: str, written: str) -> frozenset[str]:
     """Return the symptoms that a line can affect, whatever its value and context. ``name`` is a file name or path."""
     file = PurePosixPath(name).name
-    text = join_words(split_words(line)) if file.endswith(".cfg") else strip_comment(name, line)
+    text = join_words(split_words(written)) if file.endswith(".cfg") else strip_comment(name, written)
     if not text.strip():
         return frozenset()
 

@@ -2,6 +2,9 @@
 
 The *reference* is the configuration that ships with the plugin, and ``own`` is always the user's folder. An *export* is
 a definitions file of the user that no setting loads; the run imports it once the cluster has formed.
+
+``topology.json`` holds further definitions, such as queues, that are imported in the same way. It is unrelated to the
+class ``Topology``, which lists the members of a stack.
 """
 
 from __future__ import annotations
@@ -22,6 +25,8 @@ Files = Sequence[ConfigFile]
 CONF = "rabbitmq.conf"
 ADVANCED = "advanced.config"
 MAX_SHOWN = 20
+_NO_TARGET = ""
+"""The path in the container of a file that is imported through the API, and so is copied to no member."""
 LOAD_KEYS = ("load_definitions", "management.load_definitions", "definitions.local.path")
 
 
@@ -29,13 +34,13 @@ def is_user_supplied(file: ConfigFile, folder: Path) -> bool:
     return file.origin.is_relative_to(folder)
 
 
-def describe_origins(folder: Path, files: Mapping[str, Files]) -> list[str]:
+def describe_origins(folder: Path, files_by_member: Mapping[str, Files]) -> list[str]:
     """Return a header line that lists the user's files and the reference files, given each member's files.
 
     A file that only some members take from the user is listed with those members, because that is rarely intended.
     """
     files_by_name: dict[str, list[tuple[str, ConfigFile]]] = {}
-    for member, member_files in files.items():
+    for member, member_files in files_by_member.items():
         for file in member_files:
             files_by_name.setdefault(file.name, []).append((member, file))
 
@@ -75,28 +80,28 @@ def describe_untested_files(own: Path, topology: Topology) -> list[str]:
     return [f"not tested: {', '.join(names)} (topology {topology.name} has no balancer)"]
 
 
-def describe_omitted_files(folders: Sequence[Path], own: Path, files: Mapping[str, Files]) -> list[str]:
+def describe_omitted_files(folders: Sequence[Path], own: Path, files_by_broker: Mapping[str, Files]) -> list[str]:
     """Return a header line for reference files that are omitted although the user has no file of that name."""
     reference = [folder for folder in folders if folder != own]
-    customised = [broker for broker in files.values() if _has_user_settings(broker, own)]
+    customised = [files for files in files_by_broker.values() if _has_user_settings(files, own)]
 
     omitted = []
     reasons = {CONF: "your settings are in other files", ADVANCED: "used only with the reference rabbitmq.conf"}
     for name, reason in reasons.items():
-        is_shipped = any((folder / name).is_file() for folder in reference)
-        if is_shipped and any(find_file(broker, name) is None for broker in customised):
+        is_shipped = _find_in_folders(reference, name) is not None
+        if is_shipped and any(find_file(files, name) is None for files in customised):
             omitted.append(f"{name} ({reason})")
 
-    is_topology_shipped = topology_to_import(reference, own=None, brokers=[]) is not None
-    if is_topology_shipped and topology_to_import(folders, own, files.values()) is None:
+    is_shipped = _find_in_folders(reference, TOPOLOGY_FILE) is not None
+    if is_shipped and topology_to_import(folders, own, files_by_broker.values()) is None:
         omitted.append(f"{TOPOLOGY_FILE} (used only with the reference definitions)")
     if not omitted:
         return []
     return [f"reference files not used: {', '.join(omitted)}"]
 
 
-def _has_user_settings(broker: Files, own: Path) -> bool:
-    return any(is_user_supplied(file, own) and is_settings_file(file) for file in broker)
+def _has_user_settings(files: Files, own: Path) -> bool:
+    return any(is_user_supplied(file, own) and is_settings_file(file) for file in files)
 
 
 def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
@@ -171,12 +176,20 @@ def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Itera
         loaded = [loaded_definitions(files) for files in brokers]
         if any(file is None or is_user_supplied(file, own) for file in loaded):
             return None
+    return _find_in_folders(folders, TOPOLOGY_FILE)
+
+
+def _find_in_folders(folders: Sequence[Path], name: str) -> Path | None:
+    """Return the file of this name in the last folder that has one, because later folders override earlier ones."""
     for folder in reversed(folders):
-        if (folder / TOPOLOGY_FILE).is_file():
-            return folder / TOPOLOGY_FILE
+        if (folder / name).is_file():
+            return folder / name
     return None
 
 
 def read_topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> ConfigFile | None:
+    """Read the ``topology.json`` that ``topology_to_import`` chooses, if any."""
     path = topology_to_import(folders, own, brokers)
-    return read_file(path, "") if path is not None else None
+    if path is None:
+        return None
+    return read_file(path, target=_NO_TARGET)

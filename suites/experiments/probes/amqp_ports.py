@@ -119,39 +119,52 @@ def _list_broker_ports(stage: Stage, listeners: Sequence[ServiceEndpoint]) -> li
 def _list_haproxy_ports(stage: Stage, listeners: Sequence[ServiceEndpoint]) -> tuple[list[AmqpPort], list[Note]]:
     """Return the main port and HAProxy's further ones, each followed by the same port of every standby."""
     stack = stage.stack
-    binds = {balancer: list_binds(stack, balancer.service) for balancer in stage.balancers}
-    groups = _group_amqp_binds(stage, binds, listeners)
+    binds_by_balancer = {balancer: list_binds(stack, balancer.service) for balancer in stage.balancers}
+    binds_by_address = _group_amqp_binds(stage, binds_by_balancer, listeners)
     standbys = [balancer for balancer in stage.balancers if stack.vip and balancer not in stack.vip.holders()]
 
     ports = []
     notes = []
-    for (host, endpoint), group in groups.items():
+    for (host, endpoint), entry_binds in binds_by_address.items():
         is_main = host == stack.front and endpoint == stage.services.front
-        has_access_rules = any(_has_access_rules(bind) for bind in group)
-        entry_port = AmqpPort(
-            name="the entry point" if host == stack.front else host,
-            host=host,
-            endpoint=endpoint,
-            may_refuse=has_access_rules and not is_main,
-            locations=_locate(group),
-        )
-        ports.append(entry_port)
+        ports.append(_make_entry_port(stack, host, endpoint, entry_binds, is_main=is_main))
 
         for standby in standbys:
-            standby_binds = [bind for bind in binds[standby] if bind.port == endpoint.port]
-            standby_port = AmqpPort(
-                name=f"the standby {standby}",
-                host=standby.address,
-                endpoint=endpoint,
-                may_refuse=has_access_rules,
-                locations=_locate(standby_binds or group),
-            )
+            standby_binds = [bind for bind in binds_by_balancer[standby] if bind.port == endpoint.port]
+            standby_port = _make_standby_port(standby, endpoint, own_binds=standby_binds, entry_binds=entry_binds)
             if _should_dial_standby(standby_binds):
                 ports.append(standby_port)
             elif not is_main:  # the failover scenario (G7) tests the standby's main port
                 reason = "it is bound only to a VIP that the balancer does not hold"
                 notes.append(Note(NOT_TESTED, reason, (str(standby_port),)))
     return ports, notes
+
+
+def _make_entry_port(
+    stack: LeasedStack, host: str, endpoint: ServiceEndpoint, binds: Sequence[Bind], *, is_main: bool
+) -> AmqpPort:
+    """Describe a port of the entry point or of another VIP. The main port must always admit the test client."""
+    has_access_rules = any(_has_access_rules(bind) for bind in binds)
+    return AmqpPort(
+        name="the entry point" if host == stack.front else host,
+        host=host,
+        endpoint=endpoint,
+        may_refuse=has_access_rules and not is_main,
+        locations=_locate(binds),
+    )
+
+
+def _make_standby_port(
+    standby: Balancer, endpoint: ServiceEndpoint, *, own_binds: Sequence[Bind], entry_binds: Sequence[Bind]
+) -> AmqpPort:
+    """Describe an entry port at a standby's own address. If the standby lacks it, cite the other balancers' binds."""
+    return AmqpPort(
+        name=f"the standby {standby}",
+        host=standby.address,
+        endpoint=endpoint,
+        may_refuse=any(_has_access_rules(bind) for bind in entry_binds),
+        locations=_locate(own_binds or entry_binds),
+    )
 
 
 def _should_dial_standby(binds: Sequence[Bind]) -> bool:
@@ -240,14 +253,14 @@ def find_unserved_without(
     if has_only_haproxy:
         with stage.chaos.inject(ports_closed(node)):
             is_noticed = _await_health_checks(stage, node)
-            unserved = [port for port in ports if not is_served(stage, workload, port, within)]
+            unserved = _probe_for_unserved(stage, workload, ports, within)
         is_conclusive = is_noticed or not unserved
         if is_conclusive:
             return unserved
 
     with stage.chaos.inject(killed(stage.cluster, node)):
         _await_health_checks(stage, node)
-        return [port for port in ports if not is_served(stage, workload, port, within)]
+        return _probe_for_unserved(stage, workload, ports, within)
 
 
 def _await_health_checks(stage: Stage, down: Node) -> bool:
@@ -273,10 +286,20 @@ def _await_health_checks(stage: Stage, down: Node) -> bool:
         return matches_in_time(is_settled, bool, what=what, within=NOTICED_WITHIN, every=0.1, ignore=(HarnessError,))
 
 
-def is_served(stage: Stage, workload: Workload, port: AmqpPort, within: Budget) -> bool:
-    """Return whether one login per broker succeeds in a row. A single one could miss the broker that is down.
+def _probe_for_unserved(stage: Stage, workload: Workload, ports: Sequence[AmqpPort], within: Budget) -> list[AmqpPort]:
+    """Redirect the workload to each port in turn, and return those at which it cannot log in."""
+    unserved = []
+    for port in ports:
+        is_served = probe_port(stage, workload, port, within)
+        if not is_served:
+            unserved.append(port)
+    return unserved
 
-    The workload is redirected to the port, and stays there.
+
+def probe_port(stage: Stage, workload: Workload, port: AmqpPort, within: Budget) -> bool:
+    """Redirect the workload to the port, where it stays, and return whether it can log in there in time.
+
+    One login per broker must succeed in a row, because a single one could miss the broker that is down.
     """
     workload.access = replace(workload.access, host=port.host, port=port.endpoint.port, tls=port.endpoint.tls)
     workload.open()

@@ -246,11 +246,26 @@ rule(
 )
 def only_finds_a_process(line: str, context: Context) -> bool:
     """Return whether the check can pass without a request to HAProxy, in this line or elsewhere in the script."""
+    sends_request = _depends_on_request(line) or _script_sends_request(line, context)
+    return not sends_request
+
+
+def _depends_on_request(line: str) -> bool:
+    """Return whether the line fails unless HAProxy answers, as ``pidof haproxy && curl URL || exit 1`` does."""
     has_alternative = "||" in _OR_EXIT.sub("", line)  # "curl ... || pidof haproxy" passes without an answer
-    if _SENDS_A_REQUEST.search(line) and not has_alternative:
+    if has_alternative:
         return False
-    other_lines = [text for text in _list_script_lines(line, context) if not re.search(_FINDS_A_PROCESS, text)]
-    return not any(_SENDS_A_REQUEST.search(text) for text in other_lines)
+    return bool(_SENDS_A_REQUEST.search(line))
+
+
+def _script_sends_request(line: str, context: Context) -> bool:
+    """Return whether the script that contains this line sends a request, apart from where it looks for a process."""
+    for text in _list_script_lines(line, context):
+        if re.search(_FINDS_A_PROCESS, text):
+            continue
+        if _SENDS_A_REQUEST.search(text):
+            return True
+    return False
 
 
 @rule(
@@ -349,15 +364,16 @@ def differs_between_balancers(line: str, context: Context) -> bool:
             return _omits_a_peer(pairs, own_address=get_member(context.own).address)
         case "virtual_ipaddress":
             return any(pair.local.advertised != pair.peer.advertised for pair in pairs)
-        case _:
-            return _values_differ(keyword, pairs)
+        case _:  # virtual_router_id, auth_type or auth_pass
+            return not _values_agree(keyword, pairs)
 
 
-def _values_differ(keyword: str, pairs: list[_InstancePair]) -> bool:
-    local_values = [_normalise(pair.local.get_value(keyword)) for pair in pairs]
-    peer_values = [_normalise(pair.peer.get_value(keyword)) for pair in pairs]
-    has_nothing_to_compare = not any(local_values)
-    return has_nothing_to_compare or local_values != peer_values
+def _values_agree(keyword: str, pairs: list[_InstancePair]) -> bool:
+    """Return whether the setting is known to be the same on both sides. That takes a partner and a value."""
+    local_values = [_normalise_id_or_auth(pair.local.get_value(keyword)) for pair in pairs]
+    peer_values = [_normalise_id_or_auth(pair.peer.get_value(keyword)) for pair in pairs]
+    is_set = any(local_values)
+    return is_set and local_values == peer_values
 
 
 def _has_line(instance: VrrpInstance, keyword: str, line: str) -> bool:
@@ -380,11 +396,12 @@ def _omits_a_peer(pairs: list[_InstancePair], own_address: str) -> bool:
     return False
 
 
-def _normalise(value: str) -> str:
-    """Return the value as keepalived compares it: ``051`` is 51, and only the start of a password counts."""
-    if value.isdecimal() and len(value) <= MAX_ROUTER_ID_DIGITS:
-        return str(int(value))
-    return value[:PASSWORD_LENGTH]
+def _normalise_id_or_auth(value: str) -> str:
+    """Return a router id, an authentication type or a password in the form in which it is compared."""
+    looks_like_router_id = value.isdecimal() and len(value) <= MAX_ROUTER_ID_DIGITS
+    if looks_like_router_id:
+        return str(int(value))  # 051 is 51
+    return value[:PASSWORD_LENGTH]  # keepalived ignores the rest of a password; PASS and AH are shorter
 
 
 @rule(

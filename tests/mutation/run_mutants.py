@@ -85,7 +85,7 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
     reports.with_suffix(".txt").write_text(output, encoding="utf-8")
 
     manifest = judging.load_manifest(reports, without=f"{folder}/")
-    output = output.replace(f"{folder}/", "")
+    output = output.replace(f"{folder}/", "").replace(f"{folder.parent}/", "")
     if isinstance(change, Mutant):
         result = judging.judge_mutant(change.id, change.because, manifest, output)
     else:

@@ -120,4 +120,4 @@ def test_credentials_in_the_address_are_not_printed(world: World, host: str) -> 
 
 def test_no_module_lets_the_sdk_select_an_engine() -> None:
     modules = Path(pytest_rmqha.__file__).parent.rglob("*.py")
-    assert [file.name for file in modules if re.search(r"\bfrom_env\(", file.read_text())] == ["endpoint.py"]
+    assert [file.name for file in modules if re.search(r"from_env\(", file.read_text())] == ["endpoint.py"]

@@ -271,7 +271,7 @@ def find_compose_files(folder: Path, overrides: Overrides, notes: Notes | None =
     """
     if overrides.compose:
         return tuple(folder / name for name in overrides.compose)
-    if files := _read_files_from_env(folder, overrides):
+    if files := _read_files_named_in_env(folder, overrides):
         return files
     return _search_for_files(folder, overrides, notes or Notes())
 
@@ -283,7 +283,7 @@ def _find_standard_file(folder: Path) -> Path | None:
     return None
 
 
-def _read_files_from_env(folder: Path, overrides: Overrides) -> tuple[Path, ...]:
+def _read_files_named_in_env(folder: Path, overrides: Overrides) -> tuple[Path, ...]:
     """Return the files that COMPOSE_FILE lists in the folder's ``.env``, if they have a broker."""
     standard_file = _find_standard_file(folder)
     if standard_file is None:

@@ -224,7 +224,7 @@ class Cluster:
 
         queue_type = arguments.get("x-queue-type", "classic")
         if queue_type == "classic":
-            arguments[home.line.home_argument] = "client-local"
+            arguments[home.series.home_argument] = "client-local"
         elif queue_type == "quorum":
             arguments["x-queue-leader-locator"] = "client-local"
         home.api.put_queue(self.vhost, queue, arguments, durable=durable, node=home.name)

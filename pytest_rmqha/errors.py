@@ -16,7 +16,7 @@ from pytest_rmqha.masking.known import clean
 class DiagnosedError(Exception):
     """An error whose ``str()`` masks secrets and shows the diagnosis. ``args[0]`` is the bare message."""
 
-    measures: tuple[str, ...] = ()
+    symptoms: tuple[str, ...] = ()
     """The ``Symptom`` values that were observed."""
     hosts: tuple[str, ...] = ()
     """The services that misbehaved."""
@@ -32,6 +32,15 @@ class DiagnosedError(Exception):
     """Whether the stack was unhealthy before any fault."""
     check = ""
     """The name of an audit that failed without a verdict."""
+
+    @property
+    def measures(self) -> tuple[str, ...]:
+        """The released name of ``symptoms``."""
+        return self.symptoms
+
+    @measures.setter
+    def measures(self, value: tuple[str, ...]) -> None:
+        self.symptoms = value
 
     def __str__(self) -> str:
         first_line, newline, rest = super().__str__().partition("\n")

@@ -25,7 +25,7 @@ from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
-from pytest_rmqha.expectations.line import QUORUM_MEMBERS, Line
+from pytest_rmqha.expectations.series import QUORUM_MEMBERS, Series
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.links import Detour, Links
@@ -78,7 +78,7 @@ class LeasedStack(Protocol):
     steady: SteadyState
     timeline: Timeline
     leases: int
-    worn: bool
+    needs_rebuild: bool
     """Whether the stack is unhealthy and needs a rebuild."""
     topology: Topology
     config_files: Mapping[str, list[ConfigFile]]
@@ -99,11 +99,11 @@ class LeasedStack(Protocol):
     @property
     def entry_proxies(self) -> tuple[Balancer, ...]: ...
     @property
-    def line(self) -> Line:
+    def series(self) -> Series:
         """Return the RabbitMQ release series."""
 
     @property
-    def upgrade_line(self) -> Line | None: ...
+    def upgrade_series(self) -> Series | None: ...
     @property
     def wire(self) -> ClientWire | None:
         """Return the connection to the load client, or None if the stack never became healthy."""
@@ -120,8 +120,8 @@ class LeasedStack(Protocol):
     def filter_on(self, service: str) -> Filter: ...
     def prepare_application(self, file: Path, vhost: str, /) -> ApplicationContainers: ...
     def upgrade(self, service: str, /) -> None: ...
-    def suspects(self, measures: Iterable[str]) -> list[Location]: ...
-    def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis: ...
+    def suspects(self, symptoms: Iterable[str]) -> list[Location]: ...
+    def diagnose(self, symptoms: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis: ...
     def replace_stalled_watchers(self) -> tuple[str, ...]: ...
     def detour(self, source: str, target: str, /) -> Detour: ...
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]: ...
@@ -167,7 +167,7 @@ class Stage:
     load: LoadRun | None = None
     """The agreement's load, if it runs beside this experiment."""
     may_mirror: bool = True
-    """If false, the stack's policies mirror nothing, and ``line.has_mirrors`` is false for every release series."""
+    """If false, the stack's policies mirror nothing, and ``series.has_mirrors`` is false for every release series."""
     expected_losses: list[str] = field(default_factory=list)
     """The stream names that were passed to ``expect_loss``."""
     expected_splits: list[str] = field(default_factory=list)
@@ -195,7 +195,7 @@ class Stage:
 
         If the stack mirrors queues, a classic queue that does not recover then causes a rebuild instead of a failure.
         """
-        self.judges_classic_queues = not self.line.has_mirrors
+        self.judges_classic_queues = not self.series.has_mirrors
 
     def request_rebuild(self) -> None:
         """Have the stack rebuilt after this scenario, even if it is healthy then."""
@@ -272,20 +272,30 @@ class Stage:
         return self.stack.links
 
     @property
-    def line(self) -> Line:
+    def series(self) -> Series:
         """Return the RabbitMQ release series under test."""
-        return self.stack.line if self.may_mirror else replace(self.stack.line, may_mirror=False)
+        return self.stack.series if self.may_mirror else replace(self.stack.series, may_mirror=False)
+
+    @property
+    def line(self) -> Series:
+        """The released name of ``series``."""
+        return self.series
 
     @property
     def timeline(self) -> Timeline:
         return self.stack.timeline
 
     @property
-    def upgrade_line(self) -> Line:
+    def upgrade_series(self) -> Series:
         """Return the release series selected by ``--rmq-upgrade-to``."""
-        if self.stack.upgrade_line is None:
+        if self.stack.upgrade_series is None:
             raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
-        return self.stack.upgrade_line
+        return self.stack.upgrade_series
+
+    @property
+    def upgrade_line(self) -> Series:
+        """The released name of ``upgrade_series``."""
+        return self.upgrade_series
 
     def upgrade(self, node: Node) -> None:
         """Upgrade a stopped broker to the ``--rmq-upgrade-to`` version, keeping its data. It stays stopped."""
@@ -460,7 +470,7 @@ class Stage:
 
     def replicated(self, name: str, *, home: Node | None = None) -> str:
         """Declare a queue with a replica on every node: mirrored if the stack mirrors queues, else quorum."""
-        return self.mirrored(name, home=home) if self.line.has_mirrors else self.quorum(name, home=home)
+        return self.mirrored(name, home=home) if self.series.has_mirrors else self.quorum(name, home=home)
 
     def quorum(self, name: str, *, home: Node | None = None) -> str:
         """Declare a quorum queue with a member on every node."""

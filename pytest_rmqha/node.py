@@ -16,7 +16,7 @@ from typing import Any
 from pytest_rmqha.backends.member import Member
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
-from pytest_rmqha.expectations.line import Line, find_series
+from pytest_rmqha.expectations.series import Series, find_series
 from pytest_rmqha.outside import BrokerApi, Disks, Hosts, ServiceControl
 from pytest_rmqha.topology import DEFAULT_SERVICES, Services
 from pytest_rmqha.waiting import truncate
@@ -156,10 +156,15 @@ class Node(Member):
         return str(self.api.get("overview")["rabbitmq_version"])
 
     @property
-    def line(self) -> Line:
+    def series(self) -> Series:
         """Return the release series of the running version, assuming that series' default metadata store."""
         version = self.version
-        return Line(find_series(version) or version)
+        return Series(find_series(version) or version)
+
+    @property
+    def line(self) -> Series:
+        """The released name of ``series``."""
+        return self.series
 
     @property
     def without_disk(self) -> str:
@@ -279,7 +284,7 @@ class Node(Member):
 
     def gives_up_consumers_after(self) -> float:
         """Return the seconds for which a quorum queue reserves the messages of a consumer on a lost node, or 0."""
-        if not self.line.waits_for_disconnected:
+        if not self.series.waits_for_disconnected:
             return 0.0
         milliseconds = self.evaluate("application:get_env(rabbit, consumer_disconnected_timeout, 60000).")
         return float(milliseconds) / 1000

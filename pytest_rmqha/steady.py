@@ -13,8 +13,8 @@ from pytest_rmqha.balancers import UNRESOLVED, Balancer
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
-from pytest_rmqha.expectations.line import QUORUM_MEMBERS
 from pytest_rmqha.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
+from pytest_rmqha.expectations.series import QUORUM_MEMBERS
 from pytest_rmqha.links import Links
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
@@ -50,7 +50,7 @@ class SteadyState:
     vip: Vip | None
     links: Links | None
     other_vips: tuple[Vip, ...] = ()
-    broken_off: str = ""
+    aborted_vhost: str = ""
     """The vhost of an aborted scenario, or empty. Its mirrors may still await a manual synchronisation."""
     with_classic_queues: bool = True
     """Whether classic queues are checked."""
@@ -116,14 +116,14 @@ class SteadyState:
         except BudgetSpent:
             state = f"did not become healthy within {within}" if within.seconds else "is not healthy"
             summary = f"the stack {state} {when}".rstrip()
-            symptoms = [problem.measure for problem in problems]
+            symptoms = [problem.symptom for problem in problems]
             with blaming(symptoms, self.find_hosts(problems)):
                 raise error(f"{summary}: {_format_problems(problems)}") from None
 
     def find_hosts(self, problems: Sequence[Problem]) -> list[str]:
         """Return the services behind these problems, including a broker that every balancer has marked DOWN."""
         hosts = find_misbehaving_hosts(problems)
-        has_backend_down = any(problem.measure == Symptom.UP for problem in problems)
+        has_backend_down = any(problem.symptom == Symptom.UP for problem in problems)
         if not has_backend_down:
             return hosts
 
@@ -194,10 +194,10 @@ class SteadyState:
 
     def _awaits_manual_sync(self, queue: Mapping[str, Any]) -> bool:
         """Return whether an aborted scenario left this queue with manual synchronisation, which is the default."""
-        if not self.broken_off:
+        if not self.aborted_vhost:
             return False
         vhost = str(queue["vhost"])
-        is_abandoned = vhost == self.broken_off or vhost.startswith(f"{self.broken_off}.")
+        is_abandoned = vhost == self.aborted_vhost or vhost.startswith(f"{self.aborted_vhost}.")
         policy = queue.get("effective_policy_definition") or {}
         has_manual_mirrors = "ha-mode" in policy and policy.get("ha-sync-mode") != "automatic"
         return is_abandoned and has_manual_mirrors
@@ -366,6 +366,6 @@ def _run_probe(
 ) -> list[Problem]:
     """Run a probe and report its failure as a problem. Problems that name no host are attributed to ``hosts``."""
     try:
-        return [Problem(problem, problem.measure, problem.hosts or hosts) for problem in probe()]
+        return [Problem(problem, problem.symptom, problem.hosts or hosts) for problem in probe()]
     except (HarnessError, KeyError) as error:
         return [Problem(format_error(error), symptom_on_error, hosts)]

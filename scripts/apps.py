@@ -19,7 +19,7 @@ from pytest_rmqha.backends.containers.images.building import build, run_tool
 from pytest_rmqha.backends.containers.images.pulling import Puller
 from pytest_rmqha.backends.containers.images.store import ensure, ensure_base
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import REFERENCE
+from pytest_rmqha.expectations.series import REFERENCE
 
 EXAMPLES = Path(__file__).resolve().parent.parent / "examples" / "apps"
 PYTHON_APPS = ("pika", "aio-pika", "celery")

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.catalogue import CATALOGUE
-from pytest_rmqha.expectations.line import SERIES, format_series
+from pytest_rmqha.expectations.series import SERIES, format_series
 
 FILE = Path(__file__).resolve().parents[1] / "examples" / "howto-2016" / "claims.md"
 

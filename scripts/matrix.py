@@ -16,7 +16,7 @@ from pathlib import Path
 from pytest_rmqha.backends.common.image_spec import PACKAGED
 from pytest_rmqha.commands.report import show
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.runs.compare.comparison import RunFolder
 from pytest_rmqha.runs.compare.matrix import matrix, name_series
 from pytest_rmqha.runs.folder import MANIFEST
@@ -28,17 +28,17 @@ from scripts.soak_record import find_last_error
 NOT_STARTED = "interrupted before it started"
 
 
-def parse_series(text: str) -> Line:
+def parse_series(text: str) -> Series:
     """Parse a release series with an optional metadata store: ``4.0`` or ``4.0:khepri``."""
     version, _, store = text.partition(":")
-    return Line(version, store)
+    return Series(version, store)
 
 
-def commands(line: Line, folder: Path, arguments: Sequence[str]) -> list[list[str]]:
+def commands(series: Series, folder: Path, arguments: Sequence[str]) -> list[list[str]]:
     """Return the commands that build the images of a release series and run the suites on it."""
-    images = [sys.executable, "-m", "pytest_rmqha.cli", "images", "build", f"--version={line.name}"]
-    store = [f"--rmq-store={line.store}"] if len(line.stores) > 1 else []
-    run = [sys.executable, "-m", "pytest", "suites/", f"--rmq-version={line.name}", *store, f"--rmq-reports={folder}"]
+    images = [sys.executable, "-m", "pytest_rmqha.cli", "images", "build", f"--version={series.name}"]
+    store = [f"--rmq-store={series.store}"] if len(series.stores) > 1 else []
+    run = [sys.executable, "-m", "pytest", "suites/", f"--rmq-version={series.name}", *store, f"--rmq-reports={folder}"]
     return [images, [*run, *arguments]]
 
 
@@ -50,9 +50,9 @@ class RunResult:
     error: str
 
 
-def run_series(line: Line, reports: Path, arguments: Sequence[str]) -> tuple[RunResult, bool]:
+def run_series(series: Series, reports: Path, arguments: Sequence[str]) -> tuple[RunResult, bool]:
     """Run one release series. Return its result, and whether the user interrupted it."""
-    name = name_series(line)
+    name = name_series(series)
     folder = reports / "matrix" / name.replace(" ", "-")
     folder.mkdir(parents=True, exist_ok=True)
     output = folder / "output.txt"
@@ -61,7 +61,7 @@ def run_series(line: Line, reports: Path, arguments: Sequence[str]) -> tuple[Run
     old_manifests = set(folder.glob(f"*/{MANIFEST}"))
     status = 0
     interrupted = False
-    for command in commands(line, folder, arguments):
+    for command in commands(series, folder, arguments):
         status, _, interrupted = run_for(command, output, LONGEST)
         if status or interrupted:
             break
@@ -77,13 +77,13 @@ def run_series(line: Line, reports: Path, arguments: Sequence[str]) -> tuple[Run
     return RunResult(run_folder, error), interrupted
 
 
-def run_all(lines: Sequence[Line], reports: Path, arguments: Sequence[str]) -> dict[str, RunResult]:
+def run_all(all_series: Sequence[Series], reports: Path, arguments: Sequence[str]) -> dict[str, RunResult]:
     """Run each release series in turn, and return the results by name."""
-    results = {name_series(line): RunResult(None, NOT_STARTED) for line in lines}
+    results = {name_series(series): RunResult(None, NOT_STARTED) for series in all_series}
     with interrupts(), contextlib.suppress(Interrupted):
-        for line in lines:
-            result, interrupted = run_series(line, reports, arguments)
-            results[name_series(line)] = result
+        for series in all_series:
+            result, interrupted = run_series(series, reports, arguments)
+            results[name_series(series)] = result
             if interrupted:
                 break
     return results
@@ -112,14 +112,16 @@ def main(argv: Sequence[str] | None = None) -> int:
     )
     shipped = list(PACKAGED)
     parser.add_argument(
-        "lines", nargs="*", default=shipped, metavar="SERIES", help=f"e.g. 4.0:khepri (default: {' '.join(shipped)})"
+        "series", nargs="*", default=shipped, metavar="SERIES", help=f"e.g. 4.0:khepri (default: {' '.join(shipped)})"
     )
     parser.add_argument("--profile", choices=PROFILES, default="gate", help="profile of each run (default: gate)")
     parser.add_argument("--reports", type=Path, default=ROOT / "reports", help="folder for matrix/ and matrix.html")
     options, pytest_arguments = parser.parse_known_args(argv)
     try:
-        lines = list(dict.fromkeys(map(parse_series, options.lines)))
-        results = run_all(lines, options.reports.resolve(), [f"--rmq-profile={options.profile}", *pytest_arguments])
+        all_series = list(dict.fromkeys(map(parse_series, options.series)))
+        results = run_all(
+            all_series, options.reports.resolve(), [f"--rmq-profile={options.profile}", *pytest_arguments]
+        )
         return write_comparison(results, options.reports / "matrix.html")
     except UserInputError as error:
         parser.error(str(error))

@@ -28,7 +28,7 @@ def measure(stage: Stage, *, everywhere: bool) -> str:
     home = stage.cluster.nodes[0]
     declare = partial(cluster.declare, home=home)
     queues = [declare("classic"), stage.quorum("quorum", home=home)]
-    if stage.line.has_mirrors:
+    if stage.series.has_mirrors:
         queues.append(stage.mirrored("mirrored", home=home))
     queues.append(declare("stream", x_queue_type="stream", x_queue_leader_locator="client-local"))
     cluster.await_synced("stream", copies=len(cluster.nodes))

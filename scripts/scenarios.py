@@ -21,7 +21,7 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.expectations.line import SERIES, format_series
+from pytest_rmqha.expectations.series import SERIES, format_series
 from pytest_rmqha.expectations.upgrades import PATHS
 from pytest_rmqha.runs.settings import PROFILES, Settings, resolve
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.catalogue import SHIPPED
-from pytest_rmqha.testing import Budgets, Diagnoser, Line, Stage
+from pytest_rmqha.testing import Budgets, Diagnoser, Series, Stage
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -37,7 +37,7 @@ def blamed(rmq_diagnose: Diagnoser) -> Diagnoser:
 
 
 @pytest.fixture
-def line(rmq_series: Line) -> Line:
+def line(rmq_series: Series) -> Series:
     return rmq_series
 
 

@@ -122,7 +122,7 @@ def queues(rmq_stack: LeasedStack) -> QueueChecks:
 def resources(
     request: pytest.FixtureRequest, rmq_stack: LeasedStack, rmq_note: Callable[..., None]
 ) -> DeclaredResources:
-    require(not rmq_stack.worn, "an earlier scenario left the stack unhealthy; see its result")
+    require(not rmq_stack.needs_rebuild, "an earlier scenario left the stack unhealthy; see its result")
     declared = inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
     if not declared.declares_users and not declared.permitted_users:
         rmq_note(Note(ASSUMPTION, "the configuration declares no application user; one is assumed to be added later"))

@@ -22,7 +22,7 @@ from experiments.partitions.isolated_backend import give_metadata_leadership
 
 from pytest_rmqha.applications.activity import ACK, AUTO_ACK, ROUTED, Activity
 from pytest_rmqha.applications.application import CONNECT_WITHIN
-from pytest_rmqha.expectations.line import KHEPRI
+from pytest_rmqha.expectations.series import KHEPRI
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
@@ -64,7 +64,7 @@ def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
 
     def kill(node: Node) -> Fault:
         # The harder case: the exclusive queues of a killed metadata leader are not deleted until it returns (4.3.6).
-        if rmq_stage.line.store == KHEPRI:
+        if rmq_stage.series.store == KHEPRI:
             give_metadata_leadership(node, rmq_stage.cluster)
         return killed(rmq_stage.cluster, node)
 
@@ -112,7 +112,7 @@ def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rm
     """Each broker that the user's application works through loses all peer traffic in turn, without a TCP reset.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
-    situation = ISOLATED_BROKER if rmq_stage.line.store == KHEPRI else SILENT_PARTITION
+    situation = ISOLATED_BROKER if rmq_stage.series.store == KHEPRI else SILENT_PARTITION
     locate = partial(locate_connections, application.profile)
 
     isolate = partial(isolated, rmq_stage.cluster, rmq_stage.links, silently=True)

@@ -119,7 +119,7 @@ def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage,
     cluster = rmq_stage.cluster
     victim = cluster.nodes[-1]
     tick_time = cluster.tick_time()
-    can_split = rmq_stage.line.has_partition_strategies
+    can_split = rmq_stage.series.has_partition_strategies
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=victim)).shorten_heartbeats()
     cluster.await_written(workload.queue)
 

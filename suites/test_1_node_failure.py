@@ -29,8 +29,8 @@ from pytest_rmqha.testing import (
     Count,
     Event,
     EventKind,
-    Line,
     Node,
+    Series,
     ServiceState,
     Stage,
     Symptom,
@@ -97,7 +97,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
         failover = await_failover(rmq_stage.cluster, victim, in_sync)
         workload.await_progress(within=seconds(15))
 
-    judge(*check_new_leaders(failover, rmq_stage.line, ends="shutdown"))
+    judge(*check_new_leaders(failover, rmq_stage.series, ends="shutdown"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
@@ -115,7 +115,7 @@ def test_leader_is_replaced_when_its_host_is_killed(rmq_stage, rmq_budget, rmq_d
         failover = await_failover(rmq_stage.cluster, victim, in_sync)
         workload.await_progress(within=seconds(15))
 
-    judge(*check_new_leaders(failover, rmq_stage.line))
+    judge(*check_new_leaders(failover, rmq_stage.series))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
@@ -235,7 +235,7 @@ def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(rmq
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-def check_redeliveries(redelivered: int, series: Line) -> Verdict:
+def check_redeliveries(redelivered: int, series: Series) -> Verdict:
     """Check the redeliveries to a connected consumer: a promoted mirror repeats its batch, a quorum queue does not."""
     expected = BATCH if series.has_mirrors else 0
     reason = f"{redelivered} of {BATCH} messages were redelivered; expected {expected}"
@@ -315,11 +315,11 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
 
     stalled = measure_longest_stall(workload, "ha.load", frozen_at, resumed_at)
     # A quorum queue's members may elect another leader within a second or two, which ends the stall.
-    was_replaced = leader_after != victim.name and not rmq_stage.line.has_mirrors
+    was_replaced = leader_after != victim.name and not rmq_stage.series.has_mirrors
     felt_the_freeze = stalled > half_tick / 2
     require(felt_the_freeze or was_replaced, f"the frozen leader's publisher stalled for only {stalled:.1f} s")
 
-    if rmq_stage.line.has_mirrors:
+    if rmq_stage.series.has_mirrors:
         reason = f"the frozen {leader_before} must still lead ha.load; {leader_after or 'no node'} does"
         judge(check("the_leader_stays", leader_after == victim.name, reason, timed=True))
     reason = f"the freeze must not cause a partition; partitions by node: {format_groups(partitions)}"
@@ -371,13 +371,13 @@ def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(
     verify(stop.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-def check_unavailable(response: str, series: Line) -> Verdict:
+def check_unavailable(response: str, series: Series) -> Verdict:
     is_unavailable = is_out_of_reach(response, may_be_silent=not series.answers_for_dead_homes)
     reason = f"a queue must be unavailable while its node is down; the response was: {response}"
     return check("queue_is_unavailable", is_unavailable, reason)
 
 
-def check_only_persistent_messages_survive(unreplicated: UnreplicatedQueues, series: Line) -> list[Verdict]:
+def check_only_persistent_messages_survive(unreplicated: UnreplicatedQueues, series: Series) -> list[Verdict]:
     """Check that the durable queue waits for its node and keeps its persistent messages, and that the rest is gone."""
     home = unreplicated.home.name
     before = unreplicated.nodes_before
@@ -459,7 +459,7 @@ def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage
         unreplicated.probe_after_outage()
     unreplicated.count_deliveries()
 
-    judge(*check_only_persistent_messages_survive(unreplicated, rmq_stage.line))
+    judge(*check_only_persistent_messages_survive(unreplicated, rmq_stage.series))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 

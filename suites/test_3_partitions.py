@@ -262,7 +262,7 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, dia
     """Cut the link between the second and third brokers. Both or neither must pause, as the strategy prescribes."""
     cluster = stage.cluster
     leader, second, third, *_ = cluster.nodes
-    expected = expect_partial_partition(stage.line, read_partition_strategy(leader.evaluate))
+    expected = expect_partial_partition(stage.series, read_partition_strategy(leader.evaluate))
     keeps_serving = expected.outcome == PartitionOutcome.SERVES
 
     with workload.running():
@@ -271,7 +271,7 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, dia
         workload.await_progress(within=seconds(30))
 
     diagnosis = diagnose(Symptom.PARTITION)
-    expectation = f"expected on {stage.line}: {expected.outcome.replace('_', ' ')} ({expected.reason})"
+    expectation = f"expected on {stage.series}: {expected.outcome.replace('_', ' ')} ({expected.reason})"
     reason = f"the link between {second} and {third} was cut; paused brokers: {format_names(paused)}; {expectation}"
     if keeps_serving:
         pair_verdict = check("disconnected_pair_keeps_serving", not paused, reason, diagnosis, timed=True)
@@ -492,7 +492,7 @@ def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diag
 
     diagnosis = rmq_diagnose(Symptom.PARTITION)
     reason = f"paused brokers: {format_names(paused)}; {third} was not cut off and must not pause"
-    if rmq_stage.line.has_partition_strategies:
+    if rmq_stage.series.has_partition_strategies:
         limit = rmq_budget.of(SILENT_PARTITION, "noticed")
         judge(check_time("a_one_way_cut_is_noticed", noticed_after, limit, "brokers", "detect a cut", diagnosis))
     judge(

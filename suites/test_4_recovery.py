@@ -122,7 +122,7 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
     def start_one_by_one() -> None:
         try:
             for node in (first, second):
-                waits.append(watch_waiting(node, start_timed(node), rmq_stage.line))
+                waits.append(watch_waiting(node, start_timed(node), rmq_stage.series))
             ports_of_first.append(client_ports(listening_ports(first)))
         finally:
             start_in_order((first, second, third))
@@ -204,7 +204,7 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
     """A broker is killed, and twice more while it boots, as a service manager with a short start timeout would do."""
     keeper, victim, *_ = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
-    second_stage = is_reachable if rmq_stage.line.metadata_needs_majority else reports_waiting
+    second_stage = is_reachable if rmq_stage.series.metadata_needs_majority else reports_waiting
     boot_stages = (is_reachable, second_stage)
     ports_at_kills: list[Ports] = []  # client ports open at each kill; none if it was still booting
 

@@ -72,7 +72,7 @@ def run_restart(
     """Inject and heal the fault under load, while each kind of queue holds persistent and transient messages."""
     broker = stage.cluster.nodes[0]
     # 4.3.0 denies transient_nonexcl_queues by default (release notes).
-    has_transient_queues = broker.line.allows_transient_queues
+    has_transient_queues = broker.series.allows_transient_queues
     workload = stage.workload(stage.cluster.declare("loaded"))
 
     restart = restart_with_both_kinds(
@@ -83,7 +83,7 @@ def run_restart(
         sudden=sudden,
     )
 
-    judge(*check_durability(restart, kept_by(stage.line)))
+    judge(*check_durability(restart, kept_by(stage.series)))
     verify(restart.history, *build_checkers(budget, COLD_START, diagnose))
 
 

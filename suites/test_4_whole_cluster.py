@@ -68,7 +68,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     def start_the_first_alone() -> None:
         started = start_timed(first)
         try:
-            waits.append(watch_waiting(first, started, rmq_stage.line))
+            waits.append(watch_waiting(first, started, rmq_stage.series))
         finally:
             start_in_order(others[::-1])
 

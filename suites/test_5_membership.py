@@ -141,7 +141,7 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
     """A broker is reset and joined with ``join_cluster``. Members and replicas must be as they were before."""
     cluster = rmq_stage.cluster
     keeper, third, leaver = cluster.nodes
-    can_start_alone = rmq_stage.line.forms_alone_in_time  # otherwise the reset broker cannot be queried
+    can_start_alone = rmq_stage.series.forms_alone_in_time  # otherwise the reset broker cannot be queried
     workload = rmq_stage.workload_led_by(keeper)
     members_before = list_members(cluster.nodes)
     replicas_before = list_replicas(cluster, workload.queues)
@@ -248,7 +248,7 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stag
         with rmq_stage.timeline.waiting("a peer to refuse the wrong cookie"):
             await_refusal(outsider, (keeper, *others), injected.at)
         workload.await_progress(within=seconds(15))
-        exclusion = watch_excluded(outsider, read_end_time(injected), rmq_stage.line)
+        exclusion = watch_excluded(outsider, read_end_time(injected), rmq_stage.series)
         running = {str(node): node.running_peers() for node in (keeper, *others)}
 
     views = f"running nodes: {format_groups(running)}"
@@ -355,7 +355,7 @@ def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
     """``rabbitmqctl reset`` deletes a queue that only that broker hosts. A replicated queue keeps its messages."""
     cluster = rmq_stage.cluster
     keeper, _, leaver = cluster.nodes
-    can_start_alone = rmq_stage.line.forms_alone_in_time  # otherwise the reset broker cannot be queried
+    can_start_alone = rmq_stage.series.forms_alone_in_time  # otherwise the reset broker cannot be queried
     queues = cluster.declare(UNREPLICATED, home=leaver), rmq_stage.replicated(REPLICATED, home=leaver)
     workload = rmq_stage.workload(*queues, quiet_clients=False)
     workload.prepare()

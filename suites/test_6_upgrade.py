@@ -12,7 +12,7 @@ import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
 from experiments.workloads.user_queues import EFFECTIVE_POLICY, with_policies
 
-from pytest_rmqha.expectations.line import find_series
+from pytest_rmqha.expectations.series import find_series
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -49,12 +49,12 @@ MESSAGES = 500
 def test_rolling_upgrade_reaches_the_new_version_without_loss(rmq_stage, rmq_budget, rmq_diagnose):
     """Feature flags are enabled before and after the brokers' upgrade. Messages wait in an unreplicated queue."""
     cluster = rmq_stage.cluster
-    target = rmq_stage.upgrade_line
+    target = rmq_stage.upgrade_series
     home, other, *_ = cluster.nodes
-    if rmq_stage.line.has_mirrors and not target.has_mirrors:
+    if rmq_stage.series.has_mirrors and not target.has_mirrors:
         _refuse_mirrors(rmq_stage)
     queues = [rmq_stage.quorum(QUORUM, home=home)]
-    if rmq_stage.line.has_mirrors and target.has_mirrors:
+    if rmq_stage.series.has_mirrors and target.has_mirrors:
         queues.append(rmq_stage.mirrored(MIRRORED, home=other))
     cluster.declare(PARKED, home=home)
     workload = rmq_stage.workload(*queues)
@@ -118,6 +118,6 @@ def _refuse_mirrors(stage: Stage) -> None:
             mirrored.append(f"{queue['name']} in {queue['vhost']}")
     if mirrored:
         raise InvariantNotUpheld(
-            f"RabbitMQ {stage.upgrade_line.name} has no mirrored queues and would leave a single copy of "
+            f"RabbitMQ {stage.upgrade_series.name} has no mirrored queues and would leave a single copy of "
             f"{format_list(mirrored)}: move them to quorum queues first (docs/from-mirrored-to-quorum.md)"
         )

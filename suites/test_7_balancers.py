@@ -289,7 +289,7 @@ def check_healthy_brokers_stay_up(stayed_up: bool, diagnose: Diagnoser) -> Verdi
 def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budget, rmq_diagnose):
     """A frozen broker closes no connection, so HAProxy must notice the freeze and disconnect the broker's clients."""
     keeper, *_, victim = rmq_stage.cluster.nodes
-    if rmq_stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
+    if rmq_stage.series.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
         victim = move_metadata_leader_from(keeper, rmq_stage.cluster)
     workload = rmq_stage.workload_led_by(keeper)
     amqp = {balancer: amqp_servers(balancer, victim) for balancer in rmq_stage.balancers}

@@ -32,7 +32,7 @@ from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import REFERENCE, SERIES
+from pytest_rmqha.expectations.series import REFERENCE, SERIES
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.settings import OPTIONS, Settings, list_image_specs, resolve
 
@@ -189,7 +189,7 @@ def _print_description(files: Configuration, settings: Settings) -> None:
         description = describe_as_run(files.deployment, settings)
         lines += [clean(line) for line in format_description(description)]
     lines += files.origin()
-    lines += describe_two_node_cluster(files.brokers, settings.line)
+    lines += describe_two_node_cluster(files.brokers, settings.series)
     for line in lines:
         print(line)
 

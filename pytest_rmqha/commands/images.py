@@ -21,7 +21,7 @@ from pytest_rmqha.backends.containers.images.store import (
     find_missing,
 )
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES, find_series
+from pytest_rmqha.expectations.series import SERIES, find_series
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.parsers import parse_value
 from pytest_rmqha.runs.settings import Settings, refuse_empty, resolve
@@ -35,7 +35,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         "--version",
         "--rmq-version",
         "--line",
-        dest="line",
+        dest="series",
         metavar="SERIES",
         help=f"RabbitMQ release series: {', '.join(SERIES)} "
         "(default: that of --broker-image, if known; --line is an alias)",
@@ -81,7 +81,7 @@ def run(arguments: argparse.Namespace) -> int:
     refuse_empty("--deployment", arguments.deployment)
     refuse_empty("--broker-image", arguments.broker_image)
     refuse_empty("--balancer-image", arguments.balancer_image)
-    refuse_empty("--version", arguments.line)
+    refuse_empty("--version", arguments.series)
     if arguments.runner:
         print("rmqha: --runner has no effect, because 'rmqha run' needs no image", file=sys.stderr)
     registry = parse_value(parsers.registry, "--registry", arguments.registry)
@@ -117,9 +117,9 @@ def _resolve_request(arguments: argparse.Namespace, registry: str | None) -> _Im
         raise UserInputError("--deployment", "--all-lines as well", "one of the two", "omit one of them")
     deployment = arguments.deployment or os.environ.get("RMQ_DEPLOYMENT", "").strip()
     if arguments.all_lines or not deployment:
-        return _ImageRequest(series=arguments.line, overrides=overrides)
+        return _ImageRequest(series=arguments.series, overrides=overrides)
 
-    options = {"deployment": deployment, "version": arguments.line, "image": given["broker"]}
+    options = {"deployment": deployment, "version": arguments.series, "image": given["broker"]}
     settings, topology = _read_deployment(options)
     if arguments.act != "list":
         settings = pull_official_image(settings, topology, registry=registry, say=_report)

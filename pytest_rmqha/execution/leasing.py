@@ -2,8 +2,8 @@
 
 Releasing the stack is part of the test's call phase, so a stack that does not recover fails that scenario.
 
-A stack with ``worn`` set needs a rebuild before the next scenario. The flag is set before healing begins, and cleared
-once the stack is back in steady state.
+A stack with ``needs_rebuild`` set is rebuilt before the next scenario. The flag is set before healing begins, and
+cleared once the stack is back in steady state.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def _prepare(stack: LeasedStack, name: str, vhost: str) -> None:
             )
         _make_vhost(stack, vhost)
     except BaseException as error:
-        stack.worn = True
+        stack.needs_rebuild = True
         if isinstance(error, StackNotUp):
             add_diagnosis(stack, error)
         raise
@@ -158,7 +158,7 @@ def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, st
     try:
         if stage and stage.chaos.stayed_down and not error.hosts:
             _add_unhealthy_hosts(stack, error)
-        diagnosis = stack.diagnose(error.measures, error.hosts, stage.started if stage else 0.0)
+        diagnosis = stack.diagnose(error.symptoms, error.hosts, stage.started if stage else 0.0)
         error.locations = diagnosis.locations
         error.findings = error.findings + diagnosis.findings
     except Exception as failure:  # the verdict stands, and the stack still has to be healed
@@ -169,9 +169,9 @@ def _add_unhealthy_hosts(stack: LeasedStack, error: StackNotUp | InvariantNotUph
     """Give the error the hosts that are not in steady state and, unless it has symptoms already, their symptoms."""
     problems = stack.steady.problems()
     error.hosts = tuple(stack.steady.find_hosts(problems))
-    if not error.measures:
-        symptoms = [problem.measure for problem in problems if problem.measure]
-        error.measures = tuple(dict.fromkeys(symptoms))
+    if not error.symptoms:
+        symptoms = [problem.symptom for problem in problems if problem.symptom]
+        error.symptoms = tuple(dict.fromkeys(symptoms))
 
 
 def _make_vhost(stack: LeasedStack, vhost: str) -> None:
@@ -188,7 +188,7 @@ def _make_vhost(stack: LeasedStack, vhost: str) -> None:
 
 def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
     """Heal and audit the stack, and always delete the vhost, so that one failed scenario does not fail the next."""
-    stack.worn = True
+    stack.needs_rebuild = True
     try:
         with _checking_safety(stage):
             with stage.clean_up:
@@ -198,12 +198,12 @@ def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
         try:
             _delete_vhost(stack, vhost)
         except Exception:  # the next scenario would inherit its queues and policies
-            stack.worn = True
+            stack.needs_rebuild = True
         raise
     try:
         _delete_vhost(stack, vhost)
     except BaseException:
-        stack.worn = True
+        stack.needs_rebuild = True
         raise
     stack.timeline.add(EventKind.SCENARIO_END, stage.name)
 
@@ -216,17 +216,17 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
     finally:
         stage.safety = check_safety(stage)
         if not stage.is_disposable and any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety):
-            stage.stack.worn = True  # it gets no further fault
+            stage.stack.needs_rebuild = True  # it gets no further fault
 
 
 def _audit(stack: LeasedStack, stage: Stage) -> None:
     """Run every audit, even after one has failed, and decide whether the stack needs a rebuild."""
     failures = _collect_failures(lambda: _reset_load_client(stack), lambda: _await_steady(stack, stage))
-    stack.worn = bool(failures) or stage.is_used_up
+    stack.needs_rebuild = bool(failures) or stage.is_used_up
     if guard := stack.guard:
         failures += _collect_failures(guard.after_scenario)
         if failures or stage.chaos.stayed_down:
-            stack.worn = True
+            stack.needs_rebuild = True
 
     # These two can fail the scenario, but leave the stack fit for the next one.
     failures += _collect_failures(lambda: _check_watchers(stack, stage), lambda: _audit_logs(stack, stage))
@@ -300,7 +300,7 @@ def _delete_vhost_once(stack: LeasedStack, vhost: str) -> None:
 
 def _await_steady(stack: LeasedStack, stage: Stage) -> None:
     """Wait for steady state. A known RabbitMQ bug in a log is named in the failure, but does not excuse it."""
-    steady = replace(stack.steady, broken_off=stage.cluster.vhost) if stage.is_broken_off else stack.steady
+    steady = replace(stack.steady, aborted_vhost=stage.cluster.vhost) if stage.is_broken_off else stack.steady
     if not stage.judges_classic_queues:
         steady = replace(steady, with_classic_queues=False)
     has_already_waited_in_vain = stage.is_broken_off and stage.chaos.stayed_down
@@ -347,7 +347,7 @@ def _await_classic_queues(stack: LeasedStack, stage: Stage, within: Budget) -> N
 
 def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:
     """Heal and delete the vhost without waiting for steady state, as no scenario follows."""
-    stack.worn = True
+    stack.needs_rebuild = True
     try:
         with _checking_safety(stage), stage.clean_up:
             stage.chaos.heal_all()

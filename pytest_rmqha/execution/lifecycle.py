@@ -63,7 +63,7 @@ def open_stack(
             say(f"preflight: {warning}")
 
     try:
-        say(f"bringing up {settings.topology_name} with RabbitMQ {settings.line} as run {name}")
+        say(f"bringing up {settings.topology_name} with RabbitMQ {settings.series} as run {name}")
         start(stack, settings, print_warnings)
         is_up = True
         yield OpenStack(stack, settings)

@@ -14,7 +14,7 @@ from pytest_rmqha.steady import VHOST_PREFIX
 
 def detect_mirroring(stack: ManagedStack, settings: Settings) -> bool:
     """Return False if neither the user's files nor the brokers have a mirroring policy."""
-    if settings.is_reference or not stack.line.has_mirrors:
+    if settings.is_reference or not stack.series.has_mirrors:
         return True
     api = stack.cluster.any_answering().api
     policies = [*api.get("policies"), *api.get("operator-policies")]

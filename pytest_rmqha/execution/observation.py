@@ -70,7 +70,7 @@ class Observed:
         if is_over or has_failed_safety_check:
             histories = tuple(stage.histories)
         else:
-            histories = tuple(history.broken_off() for history in stage.histories)
+            histories = tuple(history.as_aborted() for history in stage.histories)
         last = histories[-1] if histories else None
         return Observed(
             name=stage.name,

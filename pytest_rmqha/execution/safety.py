@@ -105,7 +105,7 @@ def _settle_aborted(stage: Stage, workload: Workload, batch: Batch, history: His
     vhost = stage.cluster.vhost
     own_streams = [stream for stream in history.streams if batch.vhosts.get(stream.name) == vhost]
     swept = [stream for stream in own_streams if stream.queue in batch.swept]
-    if stage.stack.worn or not any(stream.unseen.count() for stream in swept):
+    if stage.stack.needs_rebuild or not any(stream.unseen.count() for stream in swept):
         return history
 
     queues = [queue for queue in stage.cluster.any_answering().api.queues() if queue["vhost"].startswith(vhost)]

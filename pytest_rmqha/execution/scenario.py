@@ -24,7 +24,7 @@ from pytest_rmqha.workload.load import Load
 
 def prepare_stack(stack: ManagedStack, variant: str | None = None, *, is_fresh: bool = False) -> None:
     """Rebuild the cluster if it is dirty or a fresh one is required, and switch to the variant."""
-    if stack.worn or (is_fresh and stack.leases):
+    if stack.needs_rebuild or (is_fresh and stack.leases):
         stack.rebuild(variant)
     else:
         stack.enter_variant(variant)

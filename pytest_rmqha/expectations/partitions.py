@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import NOTES_4_3, PARTITIONS, Expectation, Line
+from pytest_rmqha.expectations.series import NOTES_4_3, PARTITIONS, Expectation, Series
 
 STRATEGIES = ("ignore", "pause_minority", "pause_if_all_down", "autoheal")
 POSITIONS = ("minority", "half", "majority")
@@ -21,7 +21,7 @@ class PartitionOutcome(StrEnum):
     PARTIAL_BECOMES_FULL = "partial_becomes_full"  # the strategy then applies to the full partition
 
 
-def expect_partition(line: Line, strategy: str, position: str, *, sees_listed: bool = True) -> Expectation:
+def expect_partition(line: Series, strategy: str, position: str, *, sees_listed: bool = True) -> Expectation:
     """Return what a node does once it has detected a full partition (a silent one after the net tick time).
 
     ``position`` is its side's share of the cluster: a minority, half or a majority. ``sees_listed`` says whether a node
@@ -47,7 +47,7 @@ def expect_partition(line: Line, strategy: str, position: str, *, sees_listed: b
     return Expectation(PartitionOutcome.PAUSES, "pause_if_all_down: no listed node can be reached", PARTITIONS)
 
 
-def expect_partial_partition(line: Line, strategy: str) -> Expectation:
+def expect_partial_partition(line: Series, strategy: str) -> Expectation:
     """Return what two nodes do when they cannot reach each other but can both reach the rest."""
     _validate(strategy, "minority")
     if not line.has_partition_strategies:
@@ -60,13 +60,13 @@ def expect_partial_partition(line: Line, strategy: str) -> Expectation:
     return Expectation(PartitionOutcome.PARTIAL_BECOMES_FULL, reason, PARTITIONS)
 
 
-def _expect_on_khepri(line: Line, strategy: str, position: str) -> Expectation:
-    source = NO_PAUSE_ON_KHEPRI if len(line.stores) > 1 else NOTES_4_3
+def _expect_on_khepri(series: Series, strategy: str, position: str) -> Expectation:
+    source = NO_PAUSE_ON_KHEPRI if len(series.stores) > 1 else NOTES_4_3
     if position == "majority":
-        reason = f"{line}: {strategy} has no effect, and its side has the majority"
+        reason = f"{series}: {strategy} has no effect, and its side has the majority"
         return Expectation(PartitionOutcome.SERVES, reason, source)
-    reason = f"{line}: {strategy} has no effect; its side keeps its listeners open but has no majority"
-    if strategy == "pause_minority" and line.withholds_confirms_in_minority:
+    reason = f"{series}: {strategy} has no effect; its side keeps its listeners open but has no majority"
+    if strategy == "pause_minority" and series.withholds_confirms_in_minority:
         reason += "; confirms are withheld for classic queues too (inferred, not yet verified)"
     return Expectation(PartitionOutcome.WITHOUT_MAJORITY, reason, source)
 

@@ -49,22 +49,22 @@ Measure = Symptom  # the released name
 class Problem(str):
     """A description of what is unhealthy.
 
-    ``measure`` is its symptom, or empty if no rule applies. ``hosts`` are the services that misbehave.
+    ``symptom`` is empty if no rule applies. ``hosts`` are the services that misbehave.
     """
 
-    __slots__ = ("hosts", "measure")
+    __slots__ = ("hosts", "symptom")
     hosts: tuple[str, ...]
-    measure: Symptom | str
+    symptom: Symptom | str
 
-    def __new__(cls, text: str, measure: Symptom | str = "", hosts: Iterable[str] = ()) -> Problem:
+    def __new__(cls, text: str, symptom: Symptom | str = "", hosts: Iterable[str] = ()) -> Problem:
         problem = super().__new__(cls, text)
-        problem.measure = measure
+        problem.symptom = symptom
         problem.hosts = tuple(hosts)
         return problem
 
     def of(self, member: str) -> Problem:
         """Return the problem as reported by ``member``, which is also its host unless it names another."""
-        return Problem(f"{member}: {self}", self.measure, self.hosts or [member])
+        return Problem(f"{member}: {self}", self.symptom, self.hosts or [member])
 
 
 def find_misbehaving_hosts(problems: Iterable[Problem]) -> list[str]:
@@ -82,12 +82,12 @@ def find_misbehaving_hosts(problems: Iterable[Problem]) -> list[str]:
 
 
 @contextmanager
-def blaming(measures: Iterable[str], hosts: Iterable[str] = ()) -> Iterator[None]:
+def blaming(symptoms: Iterable[str], hosts: Iterable[str] = ()) -> Iterator[None]:
     """Attach the symptoms and the misbehaving hosts to a failure in the block. Both are read only on failure."""
     try:
         yield
     except (StackNotUp, InvariantNotUpheld) as error:
-        error.measures = tuple(dict.fromkeys(measure for measure in measures if measure))
+        error.symptoms = tuple(dict.fromkeys(symptom for symptom in symptoms if symptom))
         if not error.hosts:
             error.hosts = tuple(hosts)
         raise

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import MIRRORING, NOTES_4_0, QUORUM, Expectation, Line
+from pytest_rmqha.expectations.series import MIRRORING, NOTES_4_0, QUORUM, Expectation, Series
 
 CLASSIC_QUEUES = "https://www.rabbitmq.com/docs/classic-queues"
 QUEUES = "https://www.rabbitmq.com/docs/queues"
@@ -26,7 +26,7 @@ class QueueOutcome(StrEnum):
 
 
 def expect_promotion(
-    line: Line,
+    line: Series,
     queue_type: str,
     policy: Mapping[str, object],
     *,
@@ -58,13 +58,13 @@ def expect_promotion(
     return _expect_unsynchronised(policy, ends)
 
 
-def _why_unmirrored(line: Line, policy: Mapping[str, object]) -> str:
+def _why_unmirrored(series: Series, policy: Mapping[str, object]) -> str:
     """Return why this classic queue has no mirrors, or an empty string if it has some."""
     mode = policy.get("ha-mode")
     if mode is None:
         return "no ha-mode in the effective policy"
-    if not line.has_mirrors:
-        return f"{line.name} ignores ha-mode"
+    if not series.has_mirrors:
+        return f"{series.name} ignores ha-mode"
     if mode == "exactly" and policy.get("ha-params") == 1:
         return "ha-mode exactly 1"
     return ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import date
 
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 
 RELEASE_INFORMATION = "https://www.rabbitmq.com/release-information"
 FORMER_TABLE = "https://github.com/rabbitmq/rabbitmq-website/blob/f805c422d3a7/release-information/versions.md"
@@ -36,18 +36,18 @@ def describe_assumed_series(series: str) -> str:
     return f"your brokers run RabbitMQ {series}, the default. Results differ by series: state yours with --rmq-version"
 
 
-def describe_assumed_expectations(unknown_series: str, line: Line) -> str:
-    """Return the expectations that an unknown series takes over from ``line``."""
-    expectations = [f"the metadata store is {line.store.capitalize()}"]
-    if not line.has_mirrors:
+def describe_assumed_expectations(unknown_series: str, series: Series) -> str:
+    """Return the expectations that an unknown series takes over from ``series``."""
+    expectations = [f"the metadata store is {series.store.capitalize()}"]
+    if not series.has_mirrors:
         expectations.append("classic queues are not mirrored")
-    if not line.has_partition_strategies:
+    if not series.has_partition_strategies:
         expectations.append("cluster_partition_handling has no effect")
-    if not line.allows_transient_queues:
+    if not series.allows_transient_queues:
         expectations.append("transient queues must be exclusive")
-    if line.delivery_limit:
-        expectations.append(f"quorum queues have a delivery limit of {line.delivery_limit}")
-    if line.waits_for_disconnected:
+    if series.delivery_limit:
+        expectations.append(f"quorum queues have a delivery limit of {series.delivery_limit}")
+    if series.waits_for_disconnected:
         expectations.append("they wait consumer_disconnected_timeout for the consumers of a lost node")
-    heading = f"RabbitMQ {unknown_series} is not a known series, so it is judged by the expectations for {line.name}"
+    heading = f"RabbitMQ {unknown_series} is not a known series, so it is judged by the expectations for {series.name}"
     return f"{heading}: {'; '.join(expectations)}"

@@ -34,7 +34,7 @@ def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, 
     """Remove the broker's quorum replicas, run ``stop_app`` and ``reset``, and start it again as a cluster of one.
 
     Its links are closed first, or peer discovery would rejoin it (3.10.8 gives up after ten attempts in 5 s). Where
-    discovery takes minutes (``Line.forms_alone_in_time``), the broker stays stopped. Its client listeners are
+    discovery takes minutes (``Series.forms_alone_in_time``), the broker stays stopped. Its client listeners are
     suspended, because a balancer would otherwise send clients to a broker that has no users.
 
     The heal runs ``join_by_hand`` as a ``node_type`` node and ``grow_replicas``, unless the scenario has done so.
@@ -42,7 +42,7 @@ def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, 
     replicas), and ``join_discovered_peers`` in rabbit_mnesia.erl.
     """
     node_links = links.around(node)
-    starts_alone = through.line.forms_alone_in_time
+    starts_alone = through.series.forms_alone_in_time
 
     def inject() -> None:
         through.containers.must(through.service, "rabbitmq-queues", "shrink", node.name)

@@ -261,13 +261,13 @@ def _parse_reason(text: str) -> Reason:
     return Reason(text)
 
 
-def _parse_gap(text: str, left_out: Sequence[Deselected]) -> Gap:
+def _parse_gap(text: str, deselected: Sequence[Deselected]) -> Gap:
     """Parse what a merge lacked: a test that no run reached, or ``NODEID: REASON, and no run has it``."""
     if match := _NOT_REACHED.fullmatch(text):
         return Gap(text=text, code="not_reached", nodeid=match["nodeid"], shard=match["shard"] or "")
 
     # A node id can contain ": " itself, so the text is compared with the known ones.
-    for test in left_out:
+    for test in deselected:
         prefix = f"{test.nodeid}: "
         if not text.startswith(prefix):
             continue

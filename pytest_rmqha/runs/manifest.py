@@ -73,7 +73,7 @@ def build(
     run: Run,
     settings: Settings,
     records: Sequence[ScenarioRecord],
-    left_out: Sequence[Deselected],
+    deselected: Sequence[Deselected],
     selected: Sequence[str],
     exit_status: int | None,
 ) -> Manifest:
@@ -95,7 +95,7 @@ def build(
         "promises": list_promises(settings.profile),
         "judges_every_loss": True,
         "scenarios": records,
-        "left_out": left_out,
+        "left_out": deselected,
         "not_reached": [nodeid for nodeid in selected if nodeid not in done],
     }
     if exit_status is None:

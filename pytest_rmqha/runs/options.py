@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-# Copies of the constants in catalogue and expectations.line, which a test keeps equal.
+# Copies of the constants in catalogue and expectations.series, which a test keeps equal.
 PROFILES = ("gate", "nightly", "weekly")
 SERIES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
 REFERENCE = "3.10"

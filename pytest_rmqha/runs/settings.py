@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from pytest_rmqha.backends.common.image_spec import ImageSpec, image_specs
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES, Line, find_series, find_unknown_series, format_series
+from pytest_rmqha.expectations.series import SERIES, Series, find_series, find_unknown_series, format_series
 from pytest_rmqha.runs.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.runs.options import OPTIONS as OPTIONS
 from pytest_rmqha.runs.options import PROFILES as PROFILES
@@ -148,10 +148,15 @@ class Settings:
         return replace(self, version=find_series(version) or version, unknown_series=find_unknown_series(version))
 
     @property
-    def line(self) -> Line:
+    def series(self) -> Series:
         """The release series with its metadata store. Raises UserInputError if the two do not match."""
         self.refuse_other_store()
-        return Line(self.version, self.store or "")
+        return Series(self.version, self.store or "")
+
+    @property
+    def line(self) -> Series:
+        """The released name of ``series``."""
+        return self.series
 
     def refuse_unknown_series(self) -> None:
         """Raise UserInputError for a series without shipped images and files."""
@@ -166,13 +171,13 @@ class Settings:
 
     def refuse_other_store(self) -> None:
         """Raise UserInputError if the release series does not support the requested metadata store."""
-        series = Line(self.version)
+        series = Series(self.version)
         if not self.store or self.store in series.stores:
             return
 
         source = self.sources["store"]
         labels = {FROM_OPTION: "--rmq-store", FROM_INI: "ini rmq_store"}
-        series_with_both = format_series([name for name in SERIES if len(Line(name).stores) > 1])
+        series_with_both = format_series([name for name in SERIES if len(Series(name).stores) > 1])
         raise UserInputError(
             labels.get(source, source),
             f"{self.store} with RabbitMQ {series.name}",
@@ -186,8 +191,8 @@ class Settings:
 
         Before an upgrade to a series without mirrored queues, the files must already be free of mirroring.
         """
-        loses_mirrors = self.line.has_mirrors and self.upgrade_line and not Line(self.upgrade_line).has_mirrors
-        return WITHOUT_MIRRORS if loses_mirrors else self.line.configured_like
+        loses_mirrors = self.series.has_mirrors and self.upgrade_line and not Series(self.upgrade_line).has_mirrors
+        return WITHOUT_MIRRORS if loses_mirrors else self.series.configured_like
 
     @property
     def own_files(self) -> Path | None:

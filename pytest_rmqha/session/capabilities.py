@@ -12,12 +12,12 @@ from enum import StrEnum
 
 from pytest_rmqha.backends.protocol import OPTIONAL_CAPABILITIES
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.expectations.line import KHEPRI, MNESIA, SERIES, Line, format_series, parse_version
+from pytest_rmqha.expectations.series import KHEPRI, MNESIA, SERIES, Series, format_series, parse_version
 from pytest_rmqha.topology import HAPROXY, Topology
 
 Lack = Callable[[Topology, str], str]
 """Takes the topology and the name of the release series, and returns why the capability is missing, or ""."""
-SeriesCheck = Callable[[Topology, Line], str]
+SeriesCheck = Callable[[Topology, Series], str]
 
 
 class CountedMember(StrEnum):
@@ -35,24 +35,24 @@ def _require_nothing(_topology: Topology, _series: str) -> str:
 
 
 def _require_store(store: str) -> SeriesCheck:
-    def check(_topology: Topology, series: Line) -> str:
+    def check(_topology: Topology, series: Series) -> str:
         if series.store == store:
             return ""
         if store in series.stores:
             return f"requires --rmq-store={store} (RabbitMQ {series.name} uses {series.store} in this run)"
-        supported = format_series([name for name in SERIES if store in Line(name).stores])
+        supported = format_series([name for name in SERIES if store in Series(name).stores])
         return f"requires {store.capitalize()} (RabbitMQ {supported}, not {series.name})"
 
     return check
 
 
-def _require_mirrors(_topology: Topology, series: Line) -> str:
-    supported = format_series([name for name in SERIES if Line(name).has_mirrors])
+def _require_mirrors(_topology: Topology, series: Series) -> str:
+    supported = format_series([name for name in SERIES if Series(name).has_mirrors])
     return "" if series.has_mirrors else f"requires mirrored queues (RabbitMQ {supported}, not {series.name})"
 
 
 def _require_series(first: str, feature: str) -> SeriesCheck:
-    def check(_topology: Topology, series: Line) -> str:
+    def check(_topology: Topology, series: Series) -> str:
         is_supported = parse_version(series.name) >= parse_version(first)
         return "" if is_supported else f"requires {feature} (RabbitMQ {first} or later, not {series.name})"
 
@@ -100,7 +100,7 @@ def _require_no_vip_pair(topology: Topology, _series: str) -> str:
     return "two balancers share a VIP, so G7 tests their failover instead" if has_pair else ""
 
 
-def _require_ram(topology: Topology, series: Line) -> str:
+def _require_ram(topology: Topology, series: Series) -> str:
     if not series.has_ram_nodes:
         store = "" if series.store_is_by_default else f" on {series.store}"
         return f"requires RAM nodes, which RabbitMQ {series.name} does not support{store}"
@@ -115,16 +115,16 @@ def _require_all_disc(topology: Topology, _series: str) -> str:
     return ""
 
 
-def _require_no_mirrors(_topology: Topology, series: Line) -> str:
+def _require_no_mirrors(_topology: Topology, series: Series) -> str:
     return f"requires a series without mirrored queues (not {series.name})" if series.has_mirrors else ""
 
 
-def _require_stranded_publishers(_topology: Topology, series: Line) -> str:
+def _require_stranded_publishers(_topology: Topology, series: Series) -> str:
     reason = f"on RabbitMQ {series.name} a publisher with default settings recovers, so the promise runs instead"
     return "" if series.strands_publishers else reason
 
 
-def _require_no_stranded_publishers(_topology: Topology, series: Line) -> str:
+def _require_no_stranded_publishers(_topology: Topology, series: Series) -> str:
     reason = f"on RabbitMQ {series.name} a publisher with default settings may stall, so only the demonstration applies"
     return reason if series.strands_publishers else ""
 
@@ -146,7 +146,7 @@ SERIES_CHECKS: Mapping[str, SeriesCheck] = {
 
 
 def _on_default_store(check: SeriesCheck) -> Lack:
-    return lambda topology, series: check(topology, Line(series))
+    return lambda topology, series: check(topology, Series(series))
 
 
 CAPABILITIES: Mapping[str, Lack] = {
@@ -186,10 +186,10 @@ CAPABILITIES: Mapping[str, Lack] = {
 
 
 def explain_missing(
-    needed: tuple[str, ...], topology: Topology, series: Line | str, more: Mapping[str, Lack] | None = None
+    needed: tuple[str, ...], topology: Topology, series: Series | str, more: Mapping[str, Lack] | None = None
 ) -> str:
     """Return why the stack lacks the capabilities, or "". A series given by name uses its default store."""
-    series = Line(series) if isinstance(series, str) else series
+    series = Series(series) if isinstance(series, str) else series
     reasons = []
     for name in needed:
         if more and name in more:

@@ -29,8 +29,8 @@ from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CONFIGURATION,
+    DESELECTED,
     ENGINE,
-    LEFT_OUT,
     NOT_CHOSEN,
     RUN,
     SETTINGS,
@@ -148,7 +148,7 @@ def _record_deselected(
     """List every scenario that does not run, with the most informative reason."""
     stash = config.stash
     deselected = []
-    for test in stash[LEFT_OUT]:
+    for test in stash[DESELECTED]:
         marks = stash[NOT_CHOSEN].get(test.nodeid)
         if marks is not None:
             test = selection.refine_reason(test, marks, stash[SETTINGS], stash[CONFIGURATION], capabilities)
@@ -156,8 +156,8 @@ def _record_deselected(
     deselected += chosen.reasons
 
     # An earlier failure is handed on even if this session does not select or collect its test.
-    stash[LEFT_OUT][:] = [test for test in deselected if test.nodeid not in resumed.failed]
-    stash[LEFT_OUT].extend(resumed.failures)
+    stash[DESELECTED][:] = [test for test in deselected if test.nodeid not in resumed.failed]
+    stash[DESELECTED].extend(resumed.failures)
 
 
 def _record_facts(config: pytest.Config, chosen: selection.Selection) -> None:
@@ -229,7 +229,7 @@ def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
 def note_not_chosen(items: list[pytest.Item]) -> None:
     """Record the scenarios that -k, -m or --deselect removed, so that reports list them."""
     for item in items:
-        deselected = item.config.stash[LEFT_OUT]
+        deselected = item.config.stash[DESELECTED]
         marks, _ = read(item, get_user_scenarios(item.config))
         if marks.ids and item.nodeid not in {test.nodeid for test in deselected}:
             deselected.append(Deselected.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pytest_rmqha.balancers import Balancer
     from pytest_rmqha.budgets import Budgets
     from pytest_rmqha.cluster import Cluster
-    from pytest_rmqha.expectations.line import Line
+    from pytest_rmqha.expectations.series import Series
     from pytest_rmqha.faults.chaos import Chaos
     from pytest_rmqha.lease import Stage
     from pytest_rmqha.links import Links
@@ -180,11 +180,11 @@ def rmq_random(request: pytest.FixtureRequest) -> random.Random:
 
 
 @pytest.fixture
-def rmq_series(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Line:
+def rmq_series(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Series:
     """The behaviour of the RabbitMQ release series under test."""
     from pytest_rmqha.session.mirroring import may_mirror
 
-    return replace(rmq_stack.line, may_mirror=may_mirror(request.config, rmq_stack))
+    return replace(rmq_stack.series, may_mirror=may_mirror(request.config, rmq_stack))
 
 
 @pytest.fixture

@@ -44,8 +44,8 @@ from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
     CONFIGURATION,
+    DESELECTED,
     ENGINE,
-    LEFT_OUT,
     NOT_CHOSEN,
     RECORDS,
     RUN,
@@ -95,7 +95,7 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
     config.stash[SETTINGS] = settings
     config.stash[RUN] = run
     config.stash[RECORDS] = []
-    config.stash[LEFT_OUT] = []
+    config.stash[DESELECTED] = []
     config.stash[NOT_CHOSEN] = {}
     config.stash[IS_LATE] = is_late
 
@@ -192,7 +192,7 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
     lines = [config.stash[ENGINE]] if ENGINE in config.stash else []
     lines += _describe_images(settings, files)
     lines += _describe_files(settings, files)
-    lines += describe_two_node_cluster(files.brokers, settings.line)
+    lines += describe_two_node_cluster(files.brokers, settings.series)
     if settings.own_files is not None:
         lines += config_base.format_header(config)
     return lines
@@ -203,7 +203,7 @@ def _describe_images(settings: Settings, files: Configuration) -> list[str]:
     lines = [f"{role} image: {tag} (from {origin})" for role, tag in list_compose_images(settings, files.topology)]
     source = settings.sources["version"]
     if source.startswith(OF_IMAGE):
-        series = settings.unknown_series or settings.line
+        series = settings.unknown_series or settings.series
         lines.append(f"RabbitMQ series: {series}, {source}")
     lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
     return lines
@@ -344,7 +344,7 @@ def _must_spare_servers(item: pytest.Item, record: ScenarioRecord) -> bool:
 
     if STACK not in item.config.stash:  # it did not come up, or the scenario reads only the files
         return record.outcome != PASSED
-    return bool(record.safety_failures) or item.config.stash[STACK].worn
+    return bool(record.safety_failures) or item.config.stash[STACK].needs_rebuild
 
 
 @pytest.hookimpl(specname="pytest_collection", wrapper=True)

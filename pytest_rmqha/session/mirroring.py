@@ -13,7 +13,7 @@ _MIRRORS: pytest.StashKey[bool] = pytest.StashKey()
 
 def may_mirror(config: pytest.Config, stack: ManagedStack) -> bool:
     """Return whether queues may be mirrored. The brokers are asked once, and only if their series can mirror."""
-    if not stack.line.has_mirrors:
+    if not stack.series.has_mirrors:
         return True
     if _MIRRORS not in config.stash:
         config.stash[_MIRRORS] = detect_mirroring(stack, config.stash[SETTINGS])

@@ -12,7 +12,7 @@ from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.expectations.support import (
     describe_assumed_expectations,
     describe_assumed_series,
@@ -60,7 +60,7 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
 
 def _list_run_notes(settings: Settings, configuration: Configuration) -> list[Note]:
     return [
-        *known_risks(configuration, settings.line),
+        *known_risks(configuration, settings.series),
         *list_series_notes(settings, datetime.now(UTC).date()),
         *list_image_notes(settings, configuration),
         *list_rollout_notes(settings, configuration),
@@ -87,13 +87,13 @@ def list_image_notes(settings: Settings, configuration: Configuration) -> list[N
 
 def describe_series_assumptions(settings: Settings) -> list[str]:
     if settings.unknown_series:
-        return [describe_assumed_expectations(settings.unknown_series, settings.line)]
+        return [describe_assumed_expectations(settings.unknown_series, settings.series)]
     if settings.is_series_assumed:
         return [describe_assumed_series(settings.version)]
     return []
 
 
-def known_risks(configuration: Configuration, series: Line) -> list[Note]:
+def known_risks(configuration: Configuration, series: Series) -> list[Note]:
     """Return the risks that no scenario of the gate covers: skipped set-up steps, and the race of mirrored queues."""
     risks = []
     if configuration.deployment and configuration.deployment.skipped_setup:

@@ -37,7 +37,7 @@ from pytest_rmqha.session import inapplicable
 from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.notes import CAMPAIGN, RUNBOOK, collect_notes
-from pytest_rmqha.session.stash import CHOSEN, CONFIGURATION, LEFT_OUT, MEASURED, RECORDS, RUN, SETTINGS
+from pytest_rmqha.session.stash import CHOSEN, CONFIGURATION, DESELECTED, MEASURED, RECORDS, RUN, SETTINGS
 
 MAX_MESSAGE = 2000
 """Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
@@ -66,7 +66,7 @@ class Phases:
     def keep_first_error(self, error: BaseException) -> None:
         if self.error is None:
             self.error = to_error(error)
-            self.symptoms = error.measures if isinstance(error, DiagnosedError) else ()
+            self.symptoms = error.symptoms if isinstance(error, DiagnosedError) else ()
 
 
 PHASES: pytest.StashKey[Phases] = pytest.StashKey()
@@ -291,7 +291,7 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
 
 def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: int | None) -> Manifest:
     records = config.stash[RECORDS]
-    deselected_tests = config.stash[LEFT_OUT]
+    deselected_tests = config.stash[DESELECTED]
     deselected = {test.nodeid for test in deselected_tests}
     selected = [nodeid for nodeid in selected if nodeid not in deselected]
     return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, deselected_tests, selected, exit_status)

@@ -19,7 +19,7 @@ NOT_HIGHLY_AVAILABLE = f"the topology {SINGLE_BROKER} has one broker by design, 
 
 def check_session(config: pytest.Config) -> Verdict:
     stash = config.stash
-    series = replace(stash[SETTINGS].line, may_mirror=declares_mirroring(stash[CONFIGURATION]))
+    series = replace(stash[SETTINGS].series, may_mirror=declares_mirroring(stash[CONFIGURATION]))
     return check_redundancy(stash[CONFIGURATION], series, stash[AGREEMENT].lossy_queues)
 
 

@@ -21,7 +21,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.mirroring import declares_mirroring
-from pytest_rmqha.expectations.line import REFERENCE
+from pytest_rmqha.expectations.series import REFERENCE
 from pytest_rmqha.report.caveats import SINGLE_BROKER
 from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.runs import shards
@@ -124,7 +124,7 @@ def _explain_inapplicable(
         or _check_proxied_services(marks, files)
         or _check_variant(marks, settings)
         or _check_backend(marks, settings)
-        or explain_missing(marks.requires, files.topology, settings.line, user_capabilities)
+        or explain_missing(marks.requires, files.topology, settings.series, user_capabilities)
         or _check_mirroring(marks, files)
     )
 
@@ -196,7 +196,7 @@ def _check_variant(marks: Marks, settings: Settings) -> Objection:
         return NO_OBJECTION
     if not settings.is_reference:
         return f"variant {marks.variant} applies only to the reference configuration"
-    if settings.line.configured_like != REFERENCE and _replaces_broker_files(marks.variant):
+    if settings.series.configured_like != REFERENCE and _replaces_broker_files(marks.variant):
         return f"variant {marks.variant} requires the broker configuration of RabbitMQ {REFERENCE}"
     return NO_OBJECTION
 

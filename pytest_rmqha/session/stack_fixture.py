@@ -131,7 +131,7 @@ def _explain_not_up(stack: ManagedStack, settings: Settings, error: StackNotUp, 
         raise blame_configuration(error, findings=(), diagnosis=Diagnosis()) from None
     without_vip = replace(stack.topology, vip=None)
     findings = check_stack(without_vip, stack.config_files, settings.version, stack.imported)
-    raise blame_configuration(error, findings, stack.diagnose(error.measures, error.hosts)) from error
+    raise blame_configuration(error, findings, stack.diagnose(error.symptoms, error.hosts)) from error
 
 
 def _tear_down(request: pytest.FixtureRequest, stack: ManagedStack, settings: Settings, journal: Journal) -> None:

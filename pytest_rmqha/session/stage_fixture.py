@@ -198,7 +198,7 @@ def _run_test(item: pytest.Function) -> Generator[None, object, object]:
     except ENDS_THE_SESSION:
         raise
     except FaultWithheld as withheld:
-        needs_rebuild = item.config.stash[STACK].worn
+        needs_rebuild = item.config.stash[STACK].needs_rebuild
         has_further_errors = hasattr(withheld, "__notes__")
         if needs_rebuild or has_further_errors:
             raise

@@ -21,7 +21,7 @@ ENGINE: pytest.StashKey[str] = pytest.StashKey()
 AGREEMENT: pytest.StashKey[AgreementTerms] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
 RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()
-LEFT_OUT: pytest.StashKey[list[Deselected]] = pytest.StashKey()
+DESELECTED: pytest.StashKey[list[Deselected]] = pytest.StashKey()
 """The deselected scenarios, each with its reason."""
 FINDINGS: pytest.StashKey[list[Finding]] = pytest.StashKey()
 """The findings of the static checks, in a session that only plans."""

@@ -30,8 +30,8 @@ from pytest_rmqha.errors import (
     ToolFailed,
     UnsupportedSetting,
 )
-from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.expectations.series import Line, Series
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_at_once, killed_whole, start_in_order, stopped_at_once, stopped_whole
 from pytest_rmqha.faults.combine import in_turn, together
@@ -162,6 +162,7 @@ __all__ = [
     "PortState",
     "Replicas",
     "Scenario",
+    "Series",
     "ServiceState",
     "Stage",
     "Stream",

@@ -206,10 +206,12 @@ class History:
         streams = tuple(_mark_unseen(stream) if stream.queue in queues else stream for stream in self.streams)
         return dataclasses.replace(self, streams=streams)
 
-    def broken_off(self) -> History:
+    def as_aborted(self) -> History:
         """Mark all missing messages as ``unseen``: they may have been in transit when the workload was aborted."""
         streams = tuple(_mark_unseen(stream) for stream in self.streams)
         return dataclasses.replace(self, streams=streams, is_broken_off=True)
+
+    broken_off = as_aborted  # the released name
 
     def only(self, wanted: Callable[[str], bool]) -> History:
         """Return the history without the messages and waits of the other streams, chosen by name."""

@@ -168,7 +168,7 @@ class Workload:
     def _abort(self, *, drain: bool) -> None:
         """End the workload and keep its history if possible. A failure here must not hide the reason for the abort."""
         with contextlib.suppress(Exception):
-            self._history = self._end(drain=drain, settle=seconds(5)).broken_off()
+            self._history = self._end(drain=drain, settle=seconds(5)).as_aborted()
 
     def prepare(self) -> None:
         """Reset the ledger and set the endpoint.

@@ -20,7 +20,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.session.markers import MARKS, read
-from pytest_rmqha.session.stash import CHOSEN, LEFT_OUT
+from pytest_rmqha.session.stash import CHOSEN, DESELECTED
 from scripts.audit.findings import DROP, PASSES, UNPROVEN, Finding, PassResult, judge_drop, judge_skip
 
 LOST_MESSAGE_INDEX = 4
@@ -62,7 +62,7 @@ class Audit:
         stash = session.config.stash
         for item in stash[CHOSEN]:
             self.result.findings[item.nodeid] = Finding(ids=item.stash[MARKS].ids, state=UNPROVEN, detail="not reached")
-        promises = [test for test in stash[LEFT_OUT] if test.kind == PROMISE]
+        promises = [test for test in stash[DESELECTED] if test.kind == PROMISE]
         self.result.deselected = {test.nodeid: (test.ids, test.reason) for test in promises}
         self.result.write(self.file)
 

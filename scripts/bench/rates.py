@@ -20,7 +20,7 @@ from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.execution.leasing import lease
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.waiting import seconds
@@ -96,7 +96,7 @@ def measure(stack: Stack, plan: Plan, series: str) -> list[Row]:
     rows = []
     with lease(stack, "bench-rates", lambda: Chaos(stack.timeline)) as stage:
         kinds = ["quorum"]
-        if Line(series).has_mirrors:
+        if Series(series).has_mirrors:
             kinds.append("mirrored")
         for kind in kinds:
             rows.append(_compare_clients(stack, stage, plan, kind, consume=False))

@@ -21,7 +21,7 @@ from pytest_rmqha.backends.containers.project import label
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.timeline import Timeline
 from tests.contract.small_run import SmallRun, owned
 
@@ -149,7 +149,9 @@ def test_real_copy_leaves_the_users_folder_volume_and_container_untouched(
     original.start()
     checksums, state = take_checksums(folder), client.containers.get(user_volume).attrs["State"]
     files = Configuration.of_deployment(load_deployment(folder))
-    stack = Stack(run, files.topology, small_run.images, files, folder, tmp_path / "reports", Timeline(), Line("3.10"))
+    stack = Stack(
+        run, files.topology, small_run.images, files, folder, tmp_path / "reports", Timeline(), Series("3.10")
+    )
 
     try:
         bring_up.create_containers(stack)

@@ -24,7 +24,7 @@ BALANCERS = ("haproxy", "nginx")
 HOST_SERIES = "3.10"
 """The series whose image takes in conda-forge's brokers, and whose Debian suite provides the balancers."""
 OTHERS = {"3.9": "3.9.9", "3.12": "3.12.13", "3.13": "3.13.7", "4.1": "4.1.3", "4.2": "4.2.5"}
-"""Line -> the newest version that conda-forge has. It has none of 3.11."""
+"""Series -> the newest version that conda-forge has. It has none of 3.11."""
 PLACE = "/opt/from-conda-forge"
 
 

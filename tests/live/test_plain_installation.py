@@ -19,7 +19,7 @@ from pytest_rmqha.backends.containers.adapters.archives import FileToPut, pack_f
 from pytest_rmqha.backends.containers.images.store import is_present
 from pytest_rmqha.errors import UnsupportedSetting
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
-from pytest_rmqha.expectations.line import SERIES
+from pytest_rmqha.expectations.series import SERIES
 from pytest_rmqha.waiting import await_match, seconds
 
 FILES = {

@@ -12,7 +12,7 @@ from pytest_rmqha.backends.servers.consent import inspect_servers
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from tests.support.fake_servers import BROKERS, FakeConnection, encode, format_facts, make_facts
 
 BALANCERS = {"edge1": "198.18.70.21", "edge2": "198.18.70.22"}
@@ -221,7 +221,7 @@ class FakeSite:
     def inspect(self, **options):
         """Return the inspection, after checking that it has changed nothing."""
         defaults = {"confirm": "orders", "allow_clients": False, "also_affect": None, "no_reboot": False}
-        settings = SimpleNamespace(**{"servers": self.folder, "line": Line("3.10")} | defaults | options)
+        settings = SimpleNamespace(**{"servers": self.folder, "series": Series("3.10")} | defaults | options)
         servers = {name: Server(survey.survey_host(self.connect(name)), []) for name in self.hosts}
         try:
             return inspect_servers(servers, SimpleNamespace(ssh=FakeConnection("jump")), self.read_files(), settings)

@@ -16,7 +16,7 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.links import Detour, Link, Links
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.outside import ClientWire
@@ -316,10 +316,10 @@ class FakeStack:
         self.blind: tuple[str, ...] = ()
         self.dump_fails = False
         self.leases = 0
-        self.worn = False
-        self.line = Line("3.10")
+        self.needs_rebuild = False
+        self.series = Series("3.10")
         self.logged: dict[str, tuple[str, str]] = {}
-        self.upgrade_line: Line | None = None
+        self.upgrade_series: Series | None = None
         self.upgraded: list[str] = []
         self.files: dict[str, Location] = {}
         """The configuration line that governs each measure."""

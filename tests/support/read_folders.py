@@ -10,7 +10,7 @@ from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.location import Location
 from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.topology import Topology
@@ -46,4 +46,4 @@ def locate_suspects(folder: Path, measures: Iterable[str], line: str = "3.10") -
     """Return the suspect locations for several measures, as ``Stack.suspects`` does."""
     _, files = read(folder, line=line)
     imported = [[files.imported]] if files.imported is not None else []
-    return find_suspects(measures, [*files.members.values(), *imported], line=Line(line))
+    return find_suspects(measures, [*files.members.values(), *imported], series=Series(line))

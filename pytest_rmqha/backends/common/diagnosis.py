@@ -24,8 +24,8 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceControl
@@ -63,7 +63,7 @@ class Diagnosed(Protocol):
     topology: Topology
     config_files: Mapping[str, list[ConfigFile]]
     imported: ConfigFile | None
-    line: Line
+    series: Series
     engine: ServiceControl
     nodes: tuple[Node, ...]
     balancers: tuple[Balancer, ...]
@@ -242,8 +242,8 @@ class _Case:
         if stack.imported:
             other_files.append([stack.imported])
 
-        blamed = find_suspects(self.symptoms, other_files, stack.line, beside=healthy_files)
-        blamed_on_healthy = find_suspects(self.symptoms, healthy_files, stack.line, beside=other_files)
+        blamed = find_suspects(self.symptoms, other_files, stack.series, beside=healthy_files)
+        blamed_on_healthy = find_suspects(self.symptoms, healthy_files, stack.series, beside=other_files)
         shared = {(location.text, location.why) for location in blamed_on_healthy}
         only_on_suspects = [location for location in blamed if (location.text, location.why) not in shared]
         return _BlamedLines(blamed, only_on_suspects)

@@ -20,7 +20,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_nod
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES, Line, find_series, format_series
+from pytest_rmqha.expectations.series import SERIES, Series, find_series, format_series
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.queues.limit import refuse_too_many_queues
 from pytest_rmqha.runs.settings import (
@@ -120,22 +120,22 @@ def adopt_deployment_series(settings: Settings, validate: FileValidator) -> Sett
 
 def resolve_store(settings: Settings, topology: Topology) -> Settings:
     """Return the settings with their metadata store. Raise UserInputError if the series or node types rule it out."""
-    if settings.deployment is not None and not settings.store and len(Line(settings.version).stores) > 1:
+    if settings.deployment is not None and not settings.store and len(Series(settings.version).stores) > 1:
         settings = replace(settings, store=read_deployment(settings.deployment).store or None)
     settings.refuse_other_store()
-    refuse_ram_nodes(topology, settings.line)
+    refuse_ram_nodes(topology, settings.series)
     return settings
 
 
-def refuse_ram_nodes(topology: Topology, line: Line) -> None:
+def refuse_ram_nodes(topology: Topology, series: Series) -> None:
     """Raise UserInputError if the topology has RAM nodes and the release series does not support them."""
     ram = [broker.service for broker in topology.brokers if broker.node_type == "ram"]
-    if not ram or line.has_ram_nodes:
+    if not ram or series.has_ram_nodes:
         return
-    supported = format_series([name for name in SERIES if Line(name).has_ram_nodes])
+    supported = format_series([name for name in SERIES if Series(name).has_ram_nodes])
     raise UserInputError(
         f"node types of topology {topology.name}",
-        f"RAM nodes ({', '.join(ram)}) with RabbitMQ {line}",
+        f"RAM nodes ({', '.join(ram)}) with RabbitMQ {series}",
         f"disc nodes only, or one of the release series {supported}",
         "select another series with --rmq-version, or use a topology without RAM nodes",
     )

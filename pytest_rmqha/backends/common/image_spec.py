@@ -10,7 +10,7 @@ from importlib.metadata import version
 from pytest_rmqha.backends.common.client_files import read_client_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES, find_newest_series
+from pytest_rmqha.expectations.series import SERIES, find_newest_series
 
 TOXIPROXY = "2.12.0"
 TOXIPROXY_MODULE = f"github.com/Shopify/toxiproxy/v2/cmd/server@v{TOXIPROXY}"
@@ -47,7 +47,7 @@ class ImageSpec:
     context: Mapping[str, bytes]  # the files of the build context
     override: str | None = None  # a user-supplied image, used unchanged
     version: str | None = None  # the required version prefix of its main program
-    line: str = ""  # its RabbitMQ release series; empty if it serves all
+    series: str = ""  # its RabbitMQ release series; empty if it serves all
 
     @property
     def is_official(self) -> bool:
@@ -69,17 +69,17 @@ class ImageSpec:
         return "-o Acquire::Check-Valid-Until=false" if self.suite in EXPIRED else ""
 
 
-def nearest_packages(line: str) -> Packages:
+def nearest_packages(series: str) -> Packages:
     """Return the packages of the release series, or of the nearest older series that has any."""
-    nearest_series = find_newest_series(PACKAGED, line) if line in SERIES else None
+    nearest_series = find_newest_series(PACKAGED, series) if series in SERIES else None
     if nearest_series is None:
-        raise UserInputError("RabbitMQ release series", line, ", ".join(SERIES), "choose one of them")
+        raise UserInputError("RabbitMQ release series", series, ", ".join(SERIES), "choose one of them")
     return PACKAGED[nearest_series]
 
 
-def official_image(line: str) -> str:
+def official_image(series: str) -> str:
     """Return the official image with the management plugin, which the harness needs."""
-    return f"rabbitmq:{line}-management"
+    return f"rabbitmq:{series}-management"
 
 
 def find_packaged_series(tag: str) -> str | None:
@@ -120,9 +120,9 @@ def _specify_image(role: str, series: str, override: str | None, *, official: bo
     packages = nearest_packages(series)
     depends_on_series = role in ("broker", "balancer")
     suite = packages.suite if depends_on_series else HARNESS_SUITE
-    line = series if depends_on_series else ""
+    image_series = series if depends_on_series else ""
     if override:
-        return ImageSpec(role=role, tag=override, suite=suite, context={}, override=override, line=line)
+        return ImageSpec(role=role, tag=override, suite=suite, context={}, override=override, series=image_series)
 
     if role == "broker" and (official or series not in PACKAGED):
         context = {}
@@ -131,7 +131,7 @@ def _specify_image(role: str, series: str, override: str | None, *, official: bo
         context = _read_build_context(role)
         tag = _make_tag(role, series, suite, context)
     versions = {"broker": f"{series}.", "balancer": f"{packages.haproxy}.", "toxiproxy": TOXIPROXY}
-    return ImageSpec(role=role, tag=tag, suite=suite, context=context, version=versions.get(role), line=line)
+    return ImageSpec(role=role, tag=tag, suite=suite, context=context, version=versions.get(role), series=image_series)
 
 
 def _make_tag(role: str, series: str, suite: str, context: Mapping[str, bytes]) -> str:

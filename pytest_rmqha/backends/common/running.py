@@ -24,7 +24,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.lease import Guard
 from pytest_rmqha.links import Links
 from pytest_rmqha.location import Diagnosis, Location
@@ -48,7 +48,7 @@ class RunningStack:
     configuration: Configuration
     config_files: Mapping[str, list[ConfigFile]]  # by service
     imported: ConfigFile | None  # the definitions that are imported through the API, if any
-    line: Line  # RabbitMQ's release series
+    series: Series  # RabbitMQ's release series
     secrets: Secrets
     dump_policy: str  # the value of --rmq-dump
     timeline: Timeline
@@ -64,8 +64,23 @@ class RunningStack:
     steady: SteadyState
     watchers: Watchers
     logs: MemberLogs
+    needs_rebuild: bool
     deleted_queues: set[tuple[str, str]]  # (vhost, name) of the user's queues that the run has deleted
     guard: Guard | None = None  # only servers have one
+
+    @property
+    def line(self) -> Series:
+        """The released name of ``series``."""
+        return self.series
+
+    @property
+    def worn(self) -> bool:
+        """The released name of ``needs_rebuild``."""
+        return self.needs_rebuild
+
+    @worn.setter
+    def worn(self, value: bool) -> None:
+        self.needs_rebuild = value
 
     @property
     def services(self) -> Services:
@@ -154,20 +169,20 @@ class RunningStack:
     def replace_stalled_watchers(self) -> tuple[str, ...]:
         return self.watchers.replace_stalled()
 
-    def suspects(self, measures: Iterable[str]) -> list[Location]:
+    def suspects(self, symptoms: Iterable[str]) -> list[Location]:
         """Return the configuration lines that can cause these symptoms."""
         members = list(self.config_files.values())
         if self.imported is not None:
             members.append([self.imported])
-        return find_suspects(measures, members, line=self.line)
+        return find_suspects(symptoms, members, series=self.series)
 
-    def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
-        """Collect the evidence and the suspect lines for broken measures. ``hosts``: the services that misbehaved."""
-        measures = tuple(measures)
+    def diagnose(self, symptoms: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
+        """Collect the evidence and the suspect lines for these symptoms. ``hosts``: the services that misbehaved."""
+        symptoms = tuple(symptoms)
         try:
-            return diagnose(self, measures, hosts, self._build_mask(), since)
+            return diagnose(self, symptoms, hosts, self._build_mask(), since)
         except Exception as error:  # a failed diagnosis must not change the verdict
-            return Diagnosis(tuple(self.suspects(measures)), (f"the diagnosis failed ({type(error).__name__})",))
+            return Diagnosis(tuple(self.suspects(symptoms)), (f"the diagnosis failed ({type(error).__name__})",))
 
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         return self.logs.unexplained(since, allowed)
@@ -182,7 +197,7 @@ class RunningStack:
         return read_state(self.cluster, self.balancers)
 
     @property
-    def upgrade_line(self) -> Line | None:
+    def upgrade_series(self) -> Series | None:
         return None
 
     def _make_api(self, address: str, way: ServiceEndpoint, amqp: ServiceEndpoint) -> Management:

@@ -37,7 +37,7 @@ from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import find_series
+from pytest_rmqha.expectations.series import find_series
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import (
@@ -146,7 +146,7 @@ def make_stack(
         compose_file=settings.topology_file,
         reports=reports,
         timeline=Timeline(),
-        line=settings.line,
+        series=settings.series,
         secrets=secrets,
         dump_policy=settings.dump,
         next_version=next_version.next_version(settings, files),

@@ -45,8 +45,8 @@ from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_opt
 from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
-from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA
-from pytest_rmqha.expectations.problems import Measure, blaming
+from pytest_rmqha.expectations.problems import Symptom, blaming
+from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA
 from pytest_rmqha.faults import membership
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceState
@@ -378,7 +378,7 @@ def _require_one_cluster(nodes: Sequence[Node]) -> None:
         return
     inside = [node.service for node in nodes if node.service not in outside]
     minority = min(outside, inside, key=len)
-    with blaming([Measure.FORMED], minority):
+    with blaming([Symptom.FORMED], minority):
         raise StackNotUp(
             f"timed out waiting for all brokers to join the cluster: a user that was added on {inside[0]} is "
             f"unknown on {', '.join(outside)}"
@@ -451,7 +451,7 @@ def _await_cluster(stack: Parts, all_nodes: frozenset[str], check: Callable[[], 
             if len(view) <= len(all_nodes) / 2:
                 yield service
 
-    with blaming([Measure.FORMED], find_minority()):
+    with blaming([Symptom.FORMED], find_minority()):
         _await_no_problems(describe_incomplete_views, "all brokers to join the cluster")
 
 
@@ -492,7 +492,7 @@ def select_metadata_store(stack: Parts) -> None:
     RabbitMQ 4.0 and 4.1 start on Mnesia. Enabling the Khepri flag needs ``--experimental`` and all members running
     (enable_feature_flag_command.ex, v4.0.5).
     """
-    series = stack.line
+    series = stack.series
     if len(series.stores) == 1:  # this series offers no choice
         return
     needs_khepri_flag = series.store == KHEPRI and not series.store_is_by_default

@@ -69,7 +69,7 @@ def run_control(stack: Parts) -> None:
         try:
             stack.nodes[0].api.delete_vhost(VHOST)
         except ToolFailed:
-            stack.worn = True  # the vhost is left over, so the stack needs a rebuild
+            stack.needs_rebuild = True  # the vhost is left over, so the stack needs a rebuild
 
 
 def _check_limits(stack: Parts) -> None:

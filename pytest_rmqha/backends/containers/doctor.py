@@ -20,7 +20,7 @@ from pytest_rmqha.backends.containers.adapters.engine_check import require_compo
 from pytest_rmqha.backends.containers.disks import ROOM
 from pytest_rmqha.backends.containers.images.store import find_missing
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations import line
+from pytest_rmqha.expectations import series
 from pytest_rmqha.waiting import truncate
 
 GIB = 2**30
@@ -64,7 +64,7 @@ def _shorten(text: str) -> str:
 
 def _find_image(role: str) -> str | None:
     """Return the tag of the reference stack's image for a role, or None if the engine lacks it."""
-    specs = {spec.role: spec for spec in image_specs(line.REFERENCE, {})}
+    specs = {spec.role: spec for spec in image_specs(series.REFERENCE, {})}
     if find_missing([specs[role]]):
         return None
     return specs[role].tag

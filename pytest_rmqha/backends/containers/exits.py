@@ -51,7 +51,7 @@ class ExitMonitor:
             self._absent_since = {problem: self._absent_since.get(problem, checked_at) for problem in absent}
             longest_absence = checked_at - min(self._absent_since.values(), default=checked_at)
             if longest_absence >= GRACE.seconds:
-                with blaming((problem.measure for problem in absent), find_misbehaving_hosts(absent)):
+                with blaming((problem.symptom for problem in absent), find_misbehaving_hosts(absent)):
                     raise StackNotUp("; ".join(absent))
 
     def _find_absent(self) -> Iterator[Problem]:

@@ -25,7 +25,7 @@ from pytest_rmqha.backends.containers.disks import find_stray_data
 from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest
 from pytest_rmqha.backends.member import CLIENT
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import REFERENCE
+from pytest_rmqha.expectations.series import REFERENCE
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
 
@@ -36,7 +36,7 @@ DIRTY = "worn"
 def keep(stack: Parts) -> list[str]:
     """Mark the stack as kept and return access instructions. The load client stops until ``attach`` restarts it."""
     name = f"{stack.project.name}-kept"
-    state = DIRTY if stack.worn else "1"
+    state = DIRTY if stack.needs_rebuild else "1"
     with contextlib.suppress(docker.errors.NotFound):  # labels are immutable, so replace an earlier marker
         stack.engine.client.volumes.get(name).remove()
     stack.engine.client.volumes.create(name=name, labels={**stack.engine.helper_labels, leftovers.KEPT: state})
@@ -67,14 +67,14 @@ def format_access_instructions(stack: Parts) -> list[str]:
 def _format_reuse(stack: Parts) -> str:
     if stack.configuration is not stack.tested.configuration:
         return "it cannot be reused: it runs the deployed files, to which the change was rolled back"
-    if stack.worn:
+    if stack.needs_rebuild:
         return "it cannot be reused: a scenario left it unhealthy"
 
     command = f"pytest --rmq-reuse={stack.run}"
-    if stack.line.name != REFERENCE:
-        command += f" --rmq-version={stack.line.name}"
-    if not stack.line.store_is_by_default:
-        command += f" --rmq-store={stack.line.store}"
+    if stack.series.name != REFERENCE:
+        command += f" --rmq-version={stack.series.name}"
+    if not stack.series.store_is_by_default:
+        command += f" --rmq-store={stack.series.store}"
     deployment = stack.configuration.deployment
     if deployment is not None:
         command += f" --rmq-deployment={shlex.quote(str(deployment.folder))}"

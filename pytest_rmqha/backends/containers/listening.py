@@ -135,7 +135,9 @@ def _make_unreachable_error(stack: Parts, closed: Mapping[Node, Sequence[int]]) 
     messages = (f"broker {node} is running but unreachable on {format_value(ports)}" for node, ports in closed.items())
     error = StackNotUp("; ".join(messages))
     for node in closed:
-        error.locations += tuple(find_suspects([Symptom.LISTENING], [files[node.service]], stack.line, reachable_files))
+        error.locations += tuple(
+            find_suspects([Symptom.LISTENING], [files[node.service]], stack.series, reachable_files)
+        )
     return error
 
 

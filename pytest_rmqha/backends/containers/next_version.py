@@ -10,7 +10,7 @@ from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES, Line, find_series
+from pytest_rmqha.expectations.series import SERIES, Series, find_series
 from pytest_rmqha.expectations.upgrades import refuse_upgrade
 from pytest_rmqha.runs.settings import Settings, configuration_folders
 
@@ -22,7 +22,7 @@ class NextVersion:
     """The upgrade target. ``members`` has each broker's files: the user's, completed by that series' reference."""
 
     image: str
-    line: Line
+    series: Series
     members: Mapping[str, list[ConfigFile]]
 
 
@@ -76,8 +76,8 @@ def next_version(settings: Settings, files: Configuration) -> NextVersion | None
     images = list_broker_images(settings)
     if not images:
         return None
-    store = settings.line.store if settings.line.store in Line(settings.upgrade_line).stores else None
+    store = settings.series.store if settings.series.store in Series(settings.upgrade_line).stores else None
     upgraded = replace(settings, version=settings.upgrade_line, store=store, upgrade_to=None, upgrade_line="")
     if files.deployment is None:
         files = Configuration.read(files.topology, configuration_folders(upgraded), settings.config)
-    return NextVersion(images[0].tag, upgraded.line, files.brokers)
+    return NextVersion(images[0].tag, upgraded.series, files.brokers)

@@ -50,7 +50,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.links import Detour, Link, Links
 from pytest_rmqha.steady import SteadyState
@@ -74,7 +74,7 @@ class Parts(RunningStack):
     """The topology's file. It is not used for a deployment."""
     reports: Path
     timeline: Timeline
-    line: Line
+    series: Series
     """RabbitMQ's release series."""
     secrets: Secrets = field(default_factory=Secrets)
     took: dict[str, float] = field(default_factory=dict)
@@ -84,7 +84,7 @@ class Parts(RunningStack):
     """The name of the shipped variant that is laid over the configuration, if any."""
     leases: int = 0
     """How often the stack has been lent to a scenario since it was built."""
-    worn: bool = False
+    needs_rebuild: bool = False
     """Whether a scenario has left the stack unhealthy, so that it needs a rebuild."""
     failed_rebuilds: int = 0
     next_version: NextVersion | None = None
@@ -179,7 +179,7 @@ class Parts(RunningStack):
             configuration=self.configuration,
             source=source,
             images=self.images,
-            variables=project.find_broker_variables(self.topology, self.line, self.configuration.members, cookie),
+            variables=project.find_broker_variables(self.topology, self.series, self.configuration.members, cookie),
             service_images=dict(self.built_images),
             replaces_brokers=self.next_version is not None or self.rolls_out,
             hides_image_settings=self.hides_image_settings,
@@ -313,8 +313,8 @@ def digest(stack: Parts) -> str:
     inputs: list[object] = [stack.topology, stack.compose_digest]
     inputs += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
     inputs += [(name, _read_content(stack.engine, tag)) for name, tag in sorted(stack.built_images.items())]
-    if not stack.line.store_is_by_default:
-        inputs.append(("store", stack.line.store))
+    if not stack.series.store_is_by_default:
+        inputs.append(("store", stack.series.store))
     if stack.imported is not None:
         inputs.append((stack.imported.name, stack.imported.sha256))
     for member, files in sorted(stack.config_files.items()):

@@ -80,7 +80,7 @@ def preflight(
     images: Mapping[str, str],
     files: Mapping[str, Files],
     labels: Mapping[str, str],
-    line: str,
+    series: str,
     client: Any = None,
     imported: ConfigFile | None = None,
 ) -> list[Finding]:
@@ -102,7 +102,7 @@ def preflight(
         )
         findings += _check_member(container, role, files[member.service])
     distinct_findings = dict.fromkeys(findings)
-    return [*distinct_findings, *check_stack(topology, files, line, imported)]
+    return [*distinct_findings, *check_stack(topology, files, series, imported)]
 
 
 def _select_distinct_members(topology: Topology, files: Mapping[str, Files]) -> Iterator[tuple[str, Member]]:

@@ -17,7 +17,7 @@ from pytest_rmqha.config.compose.container_settings import PROJECT
 from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.expectations.line import KHEPRI_FLAG, MNESIA, Line
+from pytest_rmqha.expectations.series import KHEPRI_FLAG, MNESIA, Series
 from pytest_rmqha.topology import BrokerSpec, Pairs, Topology
 
 CLIENT = CLIENT_SERVICE
@@ -105,13 +105,13 @@ def list_other_services(document: Mapping[str, Any], topology: Topology) -> dict
 
 
 def find_broker_variables(
-    topology: Topology, line: Line, files: Mapping[str, Sequence[ConfigFile]], cookie: str
+    topology: Topology, series: Series, files: Mapping[str, Sequence[ConfigFile]], cookie: str
 ) -> dict[str, str]:
     """Return the variables that the run adds to every broker's. ``cookie`` is empty if they bring their own."""
     variables = {}
     # A new broker must stay on Mnesia where Khepri is the default, because there is no way back. This enables every
     # other stable flag (rabbit_ff_controller.erl, enable_default_task/0, v4.2.0).
-    if line.store == MNESIA and not line.store_is_by_default:
+    if series.store == MNESIA and not series.store_is_by_default:
         variables["RABBITMQ_FEATURE_FLAGS"] = f"-{KHEPRI_FLAG}"
 
     # The distribution port must be that of the link proxies.

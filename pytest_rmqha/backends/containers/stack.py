@@ -37,7 +37,7 @@ from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import refuse
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.rollout.state import State
 from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
@@ -146,8 +146,8 @@ class Stack(Parts):
             self.engine.on_host_of(service, "chown", "-R", f"{uid}:{gid}", project.DATA)
 
     @property
-    def upgrade_line(self) -> Line | None:
-        return self.next_version.line if self.next_version is not None else None
+    def upgrade_series(self) -> Series | None:
+        return self.next_version.series if self.next_version is not None else None
 
     def enter_network(self) -> None:
         super().enter_network()
@@ -161,7 +161,7 @@ class Stack(Parts):
     def rebuild(self, variant: str | None = None, release: Release | None = None) -> None:
         """Replace the stack with a new one of ``release``, by default the tested one."""
         self.timeline.add(EventKind.NOTE, "stack", "taken down for a rebuild")
-        self.worn = True
+        self.needs_rebuild = True
         self.failed_rebuilds += 1  # it counts as failed until the new stack is up
         self.down()
         self.engine.forget()
@@ -177,7 +177,7 @@ class Stack(Parts):
 
         self.up()
         self.leases = 0
-        self.worn = False
+        self.needs_rebuild = False
         self.failed_rebuilds = 0
 
     def start_rollout(self, deployed: Configuration) -> rollout.Rollout:

@@ -12,7 +12,7 @@ from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
 from pytest_rmqha.config.deployment.describe import Description, describe
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.expectations.line import parse_version
+from pytest_rmqha.expectations.series import parse_version
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.topology import BY_SCRIPT, HAPROXY
 

@@ -29,7 +29,7 @@ def enter(stack: Parts, name: str | None) -> None:
         return
 
     title = name or "the reference"
-    stack.worn = True  # until it is healthy with the new files
+    stack.needs_rebuild = True  # until it is healthy with the new files
     stack.timeline.add(EventKind.NOTE, name or "reference", f"configuration of {', '.join(changed)} changed")
     with stack.timeline.waiting(f"restart of {', '.join(changed)} with {title}"):
         for member in changed:
@@ -37,7 +37,7 @@ def enter(stack: Parts, name: str | None) -> None:
         _restart_with_new_files(stack, changed, title)
         when = f"with {title}"
         stack.steady.wait(within=RESTART_WITHIN, error=StackNotUp, what=f"steady state {when}", when=when)
-    stack.worn = False
+    stack.needs_rebuild = False
 
 
 def _fingerprint(files: Sequence[ConfigFile]) -> dict[str, tuple[str, int]]:

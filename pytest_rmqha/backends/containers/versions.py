@@ -11,7 +11,7 @@ from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engi
 from pytest_rmqha.backends.containers.adapters.engine_check import require_compose
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.expectations.line import SERIES, find_newest_series, find_series
+from pytest_rmqha.expectations.series import SERIES, find_newest_series, find_series
 from pytest_rmqha.runs.settings import Settings, image_overrides
 
 RELEASE_SERIES = re.compile(r"\d+\.\d+")

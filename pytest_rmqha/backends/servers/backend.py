@@ -28,7 +28,7 @@ from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import find_series
+from pytest_rmqha.expectations.series import find_series
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.runs.folder import refuse_unwritable

@@ -106,7 +106,7 @@ class FaultPolicy:
     def read_cluster(self, evaluate: Evaluate) -> None:
         """Read the foreign queues, and the brokers to which each balancer sends clients."""
         self.queues = read_foreign_queues(evaluate)
-        if self.settings.line.has_partition_strategies and self._partition_handling is None:
+        if self.settings.series.has_partition_strategies and self._partition_handling is None:
             self._partition_handling = _PartitionHandling.parse(evaluate(STRATEGY))
         if self.settings.allow_clients:
             self._backends = {balancer: self._read_backends(balancer) for balancer in self.balancers}
@@ -247,7 +247,7 @@ class FaultPolicy:
         """Describe each foreign queue that these faults could harm."""
         stopped = self._list_stopped_brokers(kinds, hosts)
         stops_all = self._loses_majority(stopped) or self._may_pause_others(kinds, hosts)
-        limits_deliveries = self.settings.line.delivery_limit is not None
+        limits_deliveries = self.settings.series.delivery_limit is not None
         is_in_use = self.settings.allow_clients
         dangers = []
         for queue in self.queues:

@@ -83,13 +83,13 @@ class ServerStack(RunningStack):
         self.topology = files.topology
         self.config_files = files.members
         self.imported = files.imported
-        self.line = settings.line
+        self.series = settings.series
         self.dump_policy = settings.dump
         self.timeline = Timeline()
         self.secrets = Secrets()
 
         self.leases = 0
-        self.worn = False
+        self.needs_rebuild = False
         self.failed_rebuilds = 0
         self.deleted_queues = set()
         self.hosts = inspection.hosts
@@ -174,7 +174,7 @@ class ServerStack(RunningStack):
 
     def _stop_faults(self) -> None:
         """Mark the stack as needing a rebuild. Servers cannot have one, so no further scenario runs."""
-        self.worn = True
+        self.needs_rebuild = True
 
     @property
     def clock(self) -> RemoteClock:

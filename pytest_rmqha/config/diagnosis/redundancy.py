@@ -15,7 +15,7 @@ from pytest_rmqha.config.lint.peers import PREFERRED, STRATEGY_KEY
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, get_queue_type, read_definitions
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import LossyQueues, describe
 
@@ -31,7 +31,7 @@ class _StopReason(NamedTuple):
     location: Location | None = None
 
 
-def check_redundancy(files: Configuration, line: Line, lossy: Sequence[LossyQueues] = ()) -> Verdict:
+def check_redundancy(files: Configuration, series: Series, lossy: Sequence[LossyQueues] = ()) -> Verdict:
     """Fail if the loss of some host must stop the service. Only faults can show that the remaining brokers do serve."""
     brokers = files.topology.brokers
     broker_addresses = {broker.address for broker in brokers}
@@ -45,10 +45,10 @@ def check_redundancy(files: Configuration, line: Line, lossy: Sequence[LossyQueu
         has_majority = 2 * len(remaining) > len(brokers)
         pauses = [_find_pause(files, name, remaining, has_majority) for name in remaining]
         reasons: list[_StopReason] = []
-        if line.has_partition_strategies and all(pauses):
+        if series.has_partition_strategies and all(pauses):
             reasons += [pause for pause in pauses if pause]
         if not has_majority:
-            reasons += _find_majority_needs(files, line, lossy)
+            reasons += _find_majority_needs(files, series, lossy)
 
         if reasons:
             loss = f"losing {host.name} leaves {len(remaining)} of {len(brokers)} brokers"
@@ -84,14 +84,14 @@ def _find_pause(files: Configuration, broker: str, remaining: Sequence[str], has
     return None
 
 
-def _find_majority_needs(files: Configuration, line: Line, lossy: Sequence[LossyQueues]) -> Iterator[_StopReason]:
+def _find_majority_needs(files: Configuration, series: Series, lossy: Sequence[LossyQueues]) -> Iterator[_StopReason]:
     """Yield what stops without a majority."""
-    series_supports_mirrors = Line(line.name).has_mirrors  # ``line`` also reflects this stack's policies
-    if line.metadata_needs_majority:
+    series_supports_mirrors = Series(series.name).has_mirrors  # ``series`` also reflects this stack's policies
+    if series.metadata_needs_majority:
         yield _StopReason("but Khepri needs a majority")
     elif not series_supports_mirrors:
-        yield _StopReason(f"but every replicated queue of RabbitMQ {line.name} needs a majority")
-    elif not line.has_mirrors:
+        yield _StopReason(f"but every replicated queue of RabbitMQ {series.name} needs a majority")
+    elif not series.has_mirrors:
         yield _StopReason("but no policy mirrors queues, and every other replicated queue needs a majority")
     if reason := _find_queue_needing_majority(files, lossy):
         yield reason

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.expectations.line import Line, parse_version
+from pytest_rmqha.expectations.series import Series, parse_version
 from pytest_rmqha.queues.queue import Queue
 
 MIRRORING = '"ha-mode": "all" and "ha-sync-mode": "automatic"'
@@ -14,11 +14,11 @@ STRICT_PRIORITIES_SINCE = (4, 3)
 """See https://www.rabbitmq.com/docs/quorum-queues#priorities."""
 
 
-def advise_replication(queue: Queue, line: Line) -> str:
+def advise_replication(queue: Queue, series: Series) -> str:
     """Return what to do about a queue that lacks replicas, lost its leader or lost messages."""
     required = queue.replicas_required(brokers=3)
     if queue.type not in ADD_REPLICA:
-        return _advise_classic(queue, Line(line.name), required)
+        return _advise_classic(queue, Series(series.name), required)
     if len(queue.replicas.members) < required:
         return (
             f"Give the queue {required} replicas: declare it after all brokers have joined, without a smaller initial "
@@ -27,7 +27,7 @@ def advise_replication(queue: Queue, line: Line) -> str:
     return "The queue has enough replicas. Search the brokers' logs in the run's evidence folder for its name."
 
 
-def _advise_classic(queue: Queue, series: Line, required: int) -> str:
+def _advise_classic(queue: Queue, series: Series, required: int) -> str:
     if not series.has_mirrors:
         return f"RabbitMQ {series.name} does not replicate classic queues. {_advise_quorum(queue, series)}"
     needs_classic = "x-max-priority" in queue.arguments
@@ -45,7 +45,7 @@ def _advise_classic(queue: Queue, series: Line, required: int) -> str:
     return f'{mirror} Or delete it and declare it with "x-queue-type": "quorum", which RabbitMQ 4 also replicates.'
 
 
-def _advise_quorum(queue: Queue, series: Line) -> str:
+def _advise_quorum(queue: Queue, series: Series) -> str:
     unsupported = [name for name in CLASSIC_ARGUMENTS if name in queue.arguments]
     if queue.auto_delete:
         unsupported.append("auto_delete")

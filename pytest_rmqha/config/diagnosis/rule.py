@@ -9,8 +9,8 @@ from typing import ParamSpec
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.rabbitmq.definitions import Entry
-from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.expectations.series import Series
 
 PORTS = "AMQP_PORTS"
 """In ``pattern``, ``required`` and ``setting``: any port on which the brokers listen for AMQP."""
@@ -52,7 +52,7 @@ class Rule:
     default: str = ""  # the line that the predicate tests if ``required`` is missing
     only_if: str = ""  # the rule applies only if a line matches this
     unless: str = ""  # the rule does not apply if a line matches this
-    needs: str = ""  # the rule applies only to release series with this fact (see ``expectations.line``)
+    needs: str = ""  # the rule applies only to release series with this fact (see ``expectations.series``)
     all_sections: bool = False  # HAProxy: also search the sections that do not serve AMQP
     entries: EntryFilter | None = None  # definitions: search only these entries
     rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
@@ -79,7 +79,7 @@ class Rule:
         for match in re.finditer(key_pattern + _JSON_VALUE, text):
             yield match[0]
 
-    def applies_to(self, series: Line | None) -> bool:
+    def applies_to(self, series: Series | None) -> bool:
         if series is None or not self.needs:
             return True
         return series.facts[self.needs].value is True

@@ -27,7 +27,7 @@ from pytest_rmqha.config.source.config_file import (
     get_member,
     join_haproxy_configs,
 )
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.location import MAX_SHOWN, Location, format_locations
 
 MAX_QUOTE = 160
@@ -42,7 +42,7 @@ def suspects(
     measure: str,
     members: Iterable[Files],
     most: int = MAX_SHOWN,
-    line: Line | None = None,
+    line: Series | None = None,
     beside: Iterable[Files] = (),
 ) -> str:
     """Format ``find_suspects`` for one symptom as ``; see FILE:LINE: TEXT (why), ...``, or as an empty string.
@@ -53,14 +53,13 @@ def suspects(
 
 
 def find_suspects(
-    symptoms: Iterable[str], members: Iterable[Files], line: Line | None = None, beside: Iterable[Files] = ()
+    symptoms: Iterable[str], members: Iterable[Files], series: Series | None = None, beside: Iterable[Files] = ()
 ) -> list[Location]:
     """Return each suspect line in the files of ``members`` once, in the order of ``symptoms``. Secrets are masked.
 
-    ``line`` is the brokers' release series, if known; settings without effect in it are ignored. ``beside`` has the
+    ``series`` is the brokers' release series, if known; settings without effect in it are ignored. ``beside`` has the
     files of healthy members, for comparison only. Raise KeyError for an unknown symptom.
     """
-    series = line
     searched = list(members)
     stack = StackContext([*searched, *beside])
     contexts = [Context(stack, files) for files in searched]

@@ -30,7 +30,7 @@ from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file, find_haproxy_config, get_member
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding, make_finding
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import KHEPRI, Line
+from pytest_rmqha.expectations.series import KHEPRI, Series
 from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
 
 _PORT_IN_ENVIRONMENT = re.compile(r"(?:\binet_dist_listen_(?:min|max)\W+|DIST_PORT\s*=\s*[\"']?)(\d+)")
@@ -90,7 +90,7 @@ def check_heartbeats(broker: Files, balancer: Files) -> Iterator[Finding]:
 def check_node_type(broker: Files, series: str) -> Iterator[Finding]:
     """Report a RAM node on a release series with Khepri."""
     node_type = read_settings(broker).values.get("cluster_formation.node_type")
-    if node_type and node_type.value == "ram" and KHEPRI in Line(series).stores:
+    if node_type and node_type.value == "ram" and KHEPRI in Series(series).stores:
         text = "RAM nodes are deprecated, and Khepri does not support them"
         yield make_finding(node_type.file, node_type.line, text, "rabbitmq.com/docs/clustering")
 
@@ -316,18 +316,18 @@ def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
 
 
 def check_stack(
-    topology: Topology, files: Mapping[str, Files], line: str, imported: ConfigFile | None
+    topology: Topology, files: Mapping[str, Files], series: str, imported: ConfigFile | None
 ) -> list[Finding]:
     """Run the static checks on a whole stack. They need no container, so the plan can show their findings.
 
-    ``files`` is keyed by service, and ``line`` is the RabbitMQ release series, such as "4.3".
+    ``files`` is keyed by service, and ``series`` is the RabbitMQ release series, such as "4.3".
     """
     haproxies = [balancer for balancer in topology.balancers if balancer.program == HAPROXY]
     return check_members(
         brokers={broker.service: files[broker.service] for broker in topology.brokers},
         balancers={balancer.service: files[balancer.service] for balancer in haproxies},
         addresses={balancer.service: balancer.address for balancer in topology.balancers},
-        series=line,
+        series=series,
         hosts={balancer.service: balancer.hostname for balancer in topology.balancers},
         vip=topology.vip or "",
         imported=imported,

@@ -22,7 +22,7 @@ from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding, select_errors
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
-from pytest_rmqha.expectations.line import Line, parse_version
+from pytest_rmqha.expectations.series import Series, parse_version
 
 DEFINITIONS = "rabbit_definitions.erl"
 REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {
@@ -228,7 +228,7 @@ def _check_mirroring_keys(file: ConfigFile, policy: Entry, series: str) -> Itera
     if not isinstance(definition, dict):
         return
     keys = sorted(key for key in definition if key.startswith("ha-"))
-    if keys and not Line(series).has_mirrors:
+    if keys and not Series(series).has_mirrors:
         name = policy.get("name", "")
         text = (
             f"policy {name} sets {', '.join(keys)}, but mirroring was removed in 4.0: "

@@ -11,8 +11,8 @@ from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.config.source.findings import Finding, make_finding
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import MNESIA, Line
 from pytest_rmqha.expectations.partitions import STRATEGIES, PartitionOutcome, expect_partition
+from pytest_rmqha.expectations.series import MNESIA, Series
 
 BACKEND = "cluster_formation.peer_discovery_backend"
 NODES = "cluster_formation.classic_config.nodes."
@@ -104,7 +104,7 @@ def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator
         nodes = [_get_node_name(files) for files in brokers.values()]
     except UserInputError:
         return
-    if "" in nodes or MNESIA not in Line(series).stores:
+    if "" in nodes or MNESIA not in Series(series).stores:
         return
     for files in brokers.values():
         listed = read_settings(files).with_prefix(PREFERRED)
@@ -146,7 +146,7 @@ def _group_nodes(peers_by_node: Mapping[str, set[str]]) -> list[set[str]]:
     return clusters
 
 
-def describe_two_node_cluster(brokers: Mapping[str, Files], series: Line) -> list[str]:
+def describe_two_node_cluster(brokers: Mapping[str, Files], series: Series) -> list[str]:
     """Return a header line on what happens when one of exactly two brokers is down."""
     if len(brokers) != 2:
         return []

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.expectations.line import SERIES, Line, parse_version
+from pytest_rmqha.expectations.series import SERIES, Series, parse_version
 from pytest_rmqha.results.model import UNDECIDED, Manifest
 from pytest_rmqha.results.overall import OverallResult, RunState, overall_result
 from pytest_rmqha.runs.compare.comparison import RunFolder
@@ -111,11 +111,11 @@ def format_column_name(manifest: Manifest) -> str:
     if version not in SERIES:
         return version
     store = str(manifest.setting("store") or "")
-    return name_series(Line(version, store))
+    return name_series(Series(version, store))
 
 
-def name_series(line: Line) -> str:
-    return f"{line.name} {line.store}" if len(line.stores) > 1 else line.name
+def name_series(series: Series) -> str:
+    return f"{series.name} {series.store}" if len(series.stores) > 1 else series.name
 
 
 def _group_shards(runs: Iterable[RunFolder]) -> list[list[RunFolder]]:

@@ -124,7 +124,7 @@ def _format_scenarios(experiment: ExperimentGroup, settings: Settings, tests_per
             if scenario.title and tests_per_id[scenario.id] > 1:
                 yield f"         test: {item.name}"
             if settings.is_reference:
-                for expectation in describe_expectations(scenario.id, settings.line):
+                for expectation in describe_expectations(scenario.id, settings.series):
                     yield f"         on {settings.version}, {expectation}"
 
 

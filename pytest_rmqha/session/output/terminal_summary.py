@@ -21,7 +21,7 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.output.causes import attach_causes
 from pytest_rmqha.session.recorder import PHASES, build_record, is_unsuccessful, to_error
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, FINDINGS, LEFT_OUT, MANIFEST, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, DESELECTED, FINDINGS, MANIFEST, RUN, SETTINGS, is_dry_run
 
 COLOURS = {
     RunVerdict.SAFE: "green",
@@ -99,7 +99,7 @@ def _wants_details(config: pytest.Config) -> bool:
 
 def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     chosen = config.stash.get(CHOSEN, [])
-    deselected = config.stash[LEFT_OUT]
+    deselected = config.stash[DESELECTED]
     is_refused = chosen and ACCEPTED not in config.stash  # pytest prints why
     if is_refused or not (chosen or deselected):
         return
@@ -128,7 +128,7 @@ def _format_plan(config: pytest.Config) -> list[str]:
     stash = config.stash
     chosen = stash.get(CHOSEN, [])
     findings = stash.get(FINDINGS, [])
-    deselected = stash[LEFT_OUT]
+    deselected = stash[DESELECTED]
     verbose = config.get_verbosity() > 0
     planned = group_by_experiment(chosen) if is_dry_run(config) else []
 

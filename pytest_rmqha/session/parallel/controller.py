@@ -33,7 +33,7 @@ from pytest_rmqha.session.output.status import WorkerProgress
 from pytest_rmqha.session.parallel import ORDERS, remote
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
 from pytest_rmqha.session.parallel.worker import ALLURE, RESULTS
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, RECORDS, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, DESELECTED, RECORDS, RUN, SETTINGS, is_dry_run
 
 STOP_TIMEOUT = 120.0
 """The seconds that interrupted workers have to save their evidence and remove their stacks."""
@@ -394,7 +394,7 @@ class Controller:
     def _has_unreached(self) -> bool:
         """Return whether a selected test has neither a record nor a reason for its deselection."""
         stash = self._config.stash
-        done = {record.nodeid for record in stash[RECORDS]} | {test.nodeid for test in stash[LEFT_OUT]}
+        done = {record.nodeid for record in stash[RECORDS]} | {test.nodeid for test in stash[DESELECTED]}
         return not done.issuperset(self._scenario_nodeids)
 
     def _await_workers(self) -> None:
@@ -421,12 +421,12 @@ class Controller:
 
     def _adopt_inapplicable_tests(self, manifests: Sequence[Manifest]) -> None:
         """List as deselected, once each, the tests that turned out not to apply when a worker reached them."""
-        deselected = self._config.stash[LEFT_OUT].copy()
+        deselected = self._config.stash[DESELECTED].copy()
         for manifest in manifests:
             for test in manifest.left_out:
                 if test.nodeid in self._scenario_nodeids and test.code == "not_applicable":
                     deselected.append(test)
-        self._config.stash[LEFT_OUT][:] = dict.fromkeys(deselected)
+        self._config.stash[DESELECTED][:] = dict.fromkeys(deselected)
 
 
 class Peer:

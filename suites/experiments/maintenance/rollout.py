@@ -243,7 +243,7 @@ def _list_notes(traffic: RolloutTraffic, assessment: BacklogAssessment) -> tuple
 def _run_traffic(stage: Stage) -> Iterator[RolloutTraffic]:
     """Run the standard load, and fill a test queue and the user's replicated queues, which are read only at the end."""
     standard = [stage.quorum("quorum.load")]
-    if stage.line.has_mirrors:
+    if stage.series.has_mirrors:
         standard.append(stage.mirrored("ha.load"))
     api = stage.cluster.any_answering().api
     backlog_queue = stage.replicated("ha.backlog")

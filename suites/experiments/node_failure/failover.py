@@ -11,9 +11,9 @@ from pytest_rmqha.expectations.scenarios import MIRRORED
 from pytest_rmqha.testing import (
     Cluster,
     InvariantNotUpheld,
-    Line,
     Node,
     Replicas,
+    Series,
     ToolFailed,
     Verdict,
     await_match,
@@ -45,14 +45,14 @@ def await_failover(cluster: Cluster, victim: Node, in_sync_before: frozenset[str
     )
 
 
-def check_new_leaders(failover: Failover, line: Line, *, ends: str = "crash") -> tuple[Verdict, Verdict]:
+def check_new_leaders(failover: Failover, series: Series, *, ends: str = "crash") -> tuple[Verdict, Verdict]:
     """Check the new leaders of the replicated queue (mirrored, if the series has mirrors) and of the quorum queue."""
-    if line.has_mirrors:
+    if series.has_mirrors:
         name = "a_mirror_in_sync_is_promoted"
-        expected = expect_promotion(line, "classic", MIRRORED, ends=ends)
+        expected = expect_promotion(series, "classic", MIRRORED, ends=ends)
     else:
         name = "a_member_in_sync_is_elected"
-        expected = expect_promotion(line, "quorum", {}, ends=ends)
+        expected = expect_promotion(series, "quorum", {}, ends=ends)
 
     action = ACTIONS[QueueOutcome(expected.outcome)]
     in_sync = failover.mirrors_in_sync_before

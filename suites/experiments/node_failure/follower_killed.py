@@ -66,7 +66,7 @@ def a_followers_node_is_killed(stage: Stage) -> FollowerKilled:
     cluster = stage.cluster
     workload = stage.workload_led_by(home)
     measured = [cluster.declare("rate.plain", home=home), stage.quorum("rate.quorum", home=home)]
-    if stage.line.has_mirrors:
+    if stage.series.has_mirrors:
         measured.append(stage.mirrored("rate.mirrored", home=home))
     workload.prepare()
 

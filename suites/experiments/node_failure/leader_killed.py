@@ -87,7 +87,7 @@ def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     quorum = stage.quorum("quorum.load", home=victim)
     led_elsewhere = stage.replicated("ha.elsewhere", home=keeper)
     flooded = stage.replicated("ha.flooded", home=keeper)
-    pair_queue = _declare_with_mirror_on(victim, keeper, stage) if stage.line.has_mirrors else ""
+    pair_queue = _declare_with_mirror_on(victim, keeper, stage) if stage.series.has_mirrors else ""
     plain = cluster.declare("plain.durable", home=victim)
     workload = stage.workload(replicated, quorum, led_elsewhere)
     servers = _servers_of(stage, victim)

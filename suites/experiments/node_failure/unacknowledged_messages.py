@@ -17,7 +17,7 @@ from experiments.events import list_client_events
 from experiments.node_failure.failover import Failover, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
 from experiments.waits import await_connected, await_delivered, count_delivered, read_counter
-from pytest_rmqha.expectations.line import QUORUM_MEMBERS
+from pytest_rmqha.expectations.series import QUORUM_MEMBERS
 from pytest_rmqha.testing import (
     Cluster,
     Fault,
@@ -95,7 +95,7 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
     keeper, victim, *_ = cluster.nodes
     workload = stage.workload_led_by(victim)
     _declare_queues(stage, victim)
-    misnamed = MisnamedQueue(cluster, victim) if stage.line.has_mirrors else None
+    misnamed = MisnamedQueue(cluster, victim) if stage.series.has_mirrors else None
 
     workload.prepare()
     unreplicated = UnreplicatedQueues(stage, workload, victim)
@@ -329,7 +329,7 @@ def hold_a_batch(workload: Workload, queue: str, on: Node, *, reconnect: bool = 
 
 def count_redelivered(stage: Stage, workload: Workload, queue: str) -> int:
     """Return the number of redeliveries to the holder. A promoted mirror redelivers all; a quorum queue need not."""
-    if not stage.line.has_mirrors:
+    if not stage.series.has_mirrors:
         return _count_repeated(workload, queue)
     return await_match(
         lambda: _count_repeated(workload, queue),

@@ -65,7 +65,7 @@ class UnreplicatedQueues:
         self._cluster = stage.cluster
         self._workload = workload
         self.home = home
-        self.queues = (DURABLE, NON_DURABLE) if stage.line.allows_transient_queues else (DURABLE,)
+        self.queues = (DURABLE, NON_DURABLE) if stage.series.allows_transient_queues else (DURABLE,)
 
     def fill(self) -> None:
         """Declare and fill the queues, and wait for their counts. The workload must be prepared."""
@@ -157,12 +157,12 @@ def try_declarations(stage: Stage, workload: Workload, queue: str, home: Node) -
 
     If the release series may not answer, use the API, which times out. The load client would block.
     """
-    if stage.line.answers_for_dead_homes:
+    if stage.series.answers_for_dead_homes:
         return try_declare(workload, queue, passive=True), try_declare(workload, queue)
     api = stage.cluster.any_answering(excluded=(home,)).api
     vhost = stage.cluster.vhost
     # From 4.0 on, a redeclaration must repeat every original argument, including the leader locator.
-    body = {"durable": True, "auto_delete": False, "arguments": {stage.line.home_argument: "client-local"}}
+    body = {"durable": True, "auto_delete": False, "arguments": {stage.series.home_argument: "client-local"}}
     with ThreadPoolExecutor(1) as pool:  # each request may take 5 s to time out
         passive_response = pool.submit(_capture_response, lambda: api.counts(vhost, queue))
         redeclared = _capture_response(lambda: api.ask("PUT", f"queues/{vhost}/{queue}", body, timeout=API_TIMEOUT))

@@ -24,8 +24,8 @@ from pytest_rmqha.testing import (
     Budget,
     BudgetSpent,
     InvariantNotUpheld,
-    Line,
     Node,
+    Series,
     ServiceState,
     ToolFailed,
     await_match,
@@ -112,19 +112,19 @@ def extend_by_watch_time(budget: Budget, *waits: PeerWait) -> Budget:
     return replace(budget, stated=budget.stated + excess)
 
 
-def watch_waiting(node: Node, since: float, line: Line | None = None) -> PeerWait:
+def watch_waiting(node: Node, since: float, series: Series | None = None) -> PeerWait:
     """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves, or 90 s have passed."""
-    return _watch(node, since, line, lambda wait: wait.waited, what=f"{node} to wait for its peers", within=MAX_WATCH)
+    return _watch(node, since, series, lambda wait: wait.waited, what=f"{node} to wait for its peers", within=MAX_WATCH)
 
 
-def watch_excluded(node: Node, since: float, line: Line | None = None) -> PeerWait:
+def watch_excluded(node: Node, since: float, series: Series | None = None) -> PeerWait:
     """Watch a refused broker, started at ``since``, until it serves, has waited for 5 s, or 35 s have passed."""
     what = f"{node} to stay out of the cluster"
-    return _watch(node, since, line, lambda wait: wait.proves_exclusion, what=what, within=seconds(EXCLUDED_FOR + 20))
+    return _watch(node, since, series, lambda wait: wait.proves_exclusion, what=what, within=seconds(EXCLUDED_FOR + 20))
 
 
 def _watch(
-    node: Node, since: float, line: Line | None, is_enough: Callable[[PeerWait], bool], what: str, within: Budget
+    node: Node, since: float, series: Series | None, is_enough: Callable[[PeerWait], bool], what: str, within: Budget
 ) -> PeerWait:
     """Poll a broker until it serves clients, the evidence ``is_enough``, or the time is up.
 
@@ -143,7 +143,7 @@ def _watch(
         elif silent_since is None:
             silent_since = now
 
-        if reported_since is None and reports_waiting(node, since, line):
+        if reported_since is None and reports_waiting(node, since, series):
             reported_since = now
 
         evidence = PeerWait(
@@ -167,9 +167,9 @@ def _watch(
     return evidence
 
 
-def reports_waiting(node: Node, since: float, line: Line | None = None) -> bool:
+def reports_waiting(node: Node, since: float, series: Series | None = None) -> bool:
     """Return whether the broker has logged that it waits for Mnesia tables or, with Khepri, is requesting votes."""
-    if line is None or not line.metadata_needs_majority:
+    if series is None or not series.metadata_needs_majority:
         return any(WAITING in log_line for log_line in node.read_log(since))
     try:
         return REQUESTS_VOTES.search(node.evaluate(ELECTION)) is not None

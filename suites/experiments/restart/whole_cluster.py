@@ -29,8 +29,8 @@ from pytest_rmqha.testing import (
     Fault,
     HarnessError,
     History,
-    Line,
     Node,
+    Series,
     Stage,
     Symptom,
     ToolFailed,
@@ -104,7 +104,7 @@ def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden
     workload.leave_out(lambda stream: stream.startswith("transient."))
 
     expected = {replicated: PERSISTENT, plain: PERSISTENT}
-    if not stage.line.has_mirrors:
+    if not stage.series.has_mirrors:
         expected[replicated] += transient
     return ClusterRestart(history=workload.history, left=left, expected=expected, healthy_after=healthy_after)
 
@@ -161,7 +161,7 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
         started = clock.now()
         start_in_order(backwards[:stopped_last])
         try:
-            if not stage.line.metadata_needs_majority:
+            if not stage.series.metadata_needs_majority:
                 solo_starts.append(watch_solo_start(backwards[0], started))
         finally:
             start_in_order(backwards[stopped_last:])
@@ -251,7 +251,7 @@ def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
         stage.cluster.await_written("quorum.load")
         with stage.chaos.inject(_kill_all(stage.cluster, first)):
             started_at = start_timed(first)
-            wait = watch_waiting(first, started_at, stage.line)
+            wait = watch_waiting(first, started_at, stage.series)
         healthy_after = seconds_since_heal(stage.events)
     return OneAlone(history=workload.history, peer_wait=wait, healthy_after=healthy_after)
 
@@ -337,7 +337,7 @@ class Durability:
 def restart_all_nodes_at_once(stage: Stage) -> Durability:
     """Stop all brokers gracefully at the same moment, and start them again."""
     first = stage.cluster.nodes[0]
-    allowed = stage.line.allows_transient_queues
+    allowed = stage.series.allows_transient_queues
     workload = stage.workload_led_by(first)
     return restart_with_both_kinds(stage, workload, stopped_at_once, home=first, non_durable_queue=allowed)
 
@@ -399,9 +399,9 @@ def _publish_both_kinds(stage: Stage, workload: Workload, quorum_queue: str, *, 
     workload.publish_some(quorum_queue, TRANSIENT, stream="transient.quorum", persistent=False)
 
 
-def kept_by(line: Line) -> Objects:
+def kept_by(series: Series) -> Objects:
     """Return the resources that survive a restart: the durable ones and, with Khepri, every exchange."""
-    if line.keeps_every_exchange:
+    if series.keeps_every_exchange:
         return KEPT | {"nondurable.exchange", "nondurable.exchange→durable.queue"}
     return KEPT
 

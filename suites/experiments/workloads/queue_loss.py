@@ -89,7 +89,7 @@ class QueueLoss:
 
     def advise(self, queue: Queue) -> str:
         """Return the change that replicates the queue in the release series under test."""
-        return advise_replication(queue, self.stack.line)
+        return advise_replication(queue, self.stack.series)
 
     def locate(self, queue: Queue, keys: Sequence[str], why: str = "", *, fix: str) -> list[Location]:
         """Return the lines of the definitions that set these keys for the queue."""

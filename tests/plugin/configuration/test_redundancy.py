@@ -12,7 +12,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.runs.manifest import read_manifest
 from tests.support.small_deployments import MINORITY, run_in_checkout, write_deployment
@@ -28,7 +28,7 @@ def pause_if_all_down(*nodes):
 
 
 def check(folder, line="3.10", store="", lossy=()) -> Verdict:
-    return check_redundancy(Configuration.of_deployment(load_deployment(folder)), Line(line, store), lossy)
+    return check_redundancy(Configuration.of_deployment(load_deployment(folder)), Series(line, store), lossy)
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_brokers_on_one_host_are_lost_together(tmp_path, brokers, sharing, reaso
     moved = tuple(replace(member, address=members[0].address) for member in members[:sharing])
     files = replace(files, topology=replace(files.topology, brokers=moved + members[sharing:]))
 
-    verdict = check_redundancy(files, Line("4.3"))
+    verdict = check_redundancy(files, Series("4.3"))
 
     assert reason in verdict.reason
     assert (verdict.outcome is Outcome.HELD) == (brokers == 5)

@@ -11,7 +11,7 @@ from pytest_rmqha import cli
 from pytest_rmqha.backends.containers import machine
 from pytest_rmqha.checkers.notes import KNOWN_RISK
 from pytest_rmqha.commands.verify import parse_settings
-from pytest_rmqha.expectations.line import SERIES
+from pytest_rmqha.expectations.series import SERIES
 from pytest_rmqha.expectations.support import END_OF_SUPPORT
 from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.session.notes import list_series_notes

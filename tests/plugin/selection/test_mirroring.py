@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.stash import SETTINGS
 from tests.support.small_deployments import MINORITY, run_in_checkout, write_deployment
@@ -33,7 +33,7 @@ def test_mirror_scenarios_need_a_mirroring_policy(tmp_path, policies):
 )
 def test_policies_of_the_running_brokers_count(tmp_path, is_reference, running, expected):
     files = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, 3, MINORITY, "quorum")))
-    config, stack = SimpleNamespace(stash=pytest.Stash()), Mock(line=Line("3.13"), configuration=files)
+    config, stack = SimpleNamespace(stash=pytest.Stash()), Mock(series=Series("3.13"), configuration=files)
     config.stash[SETTINGS] = SimpleNamespace(is_reference=is_reference)
     stack.cluster.any_answering().api.get.return_value = running
 

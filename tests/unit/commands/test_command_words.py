@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha import catalogue, cli
 from pytest_rmqha.commands import run, verify
-from pytest_rmqha.expectations import line
+from pytest_rmqha.expectations import series
 from pytest_rmqha.runs import options
 from pytest_rmqha.runs.settings import NEVER_EMPTY
 
@@ -131,7 +131,7 @@ def test_every_command_has_a_summary():
 
 def test_copied_constants_are_equal():
     assert options.PROFILES == catalogue.PROFILES
-    assert (options.SERIES, options.REFERENCE, options.STORES) == (line.SERIES, line.REFERENCE, line.STORES)
+    assert (options.SERIES, options.REFERENCE, options.STORES) == (series.SERIES, series.REFERENCE, series.STORES)
 
 
 @pytest.mark.parametrize(

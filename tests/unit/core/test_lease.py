@@ -12,7 +12,7 @@ import pytest
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NotHealed, NoVerdict, StackNotUp, ToolFailed
 from pytest_rmqha.execution.leasing import lease
-from pytest_rmqha.expectations.problems import Measure, blaming
+from pytest_rmqha.expectations.problems import Symptom, blaming
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.location import Location
@@ -211,7 +211,7 @@ def test_an_interrupt_heals_and_does_not_wait_for_a_stack_that_is_taken_down(
     assert world.links.problems() == []
     assert client.verbs == []
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST), "the stack may be kept"
-    assert stack.worn, "nobody saw it whole"
+    assert stack.needs_rebuild, "nobody saw it whole"
     assert stack.timeline.last("scenario.end") is None
     left_open.close()
 
@@ -239,7 +239,7 @@ def test_failed_scenario_still_waits_for_steady_state(world: World, stack: FakeS
         raise InvariantNotUpheld("lost")
 
     assert fake_clock.at > began
-    assert not stack.worn
+    assert not stack.needs_rebuild
 
 
 def test_interrupt_ends_the_wait_for_steady_state(world: World, stack: FakeStack, fake_clock: FakeClock) -> None:
@@ -251,7 +251,7 @@ def test_interrupt_ends_the_wait_for_steady_state(world: World, stack: FakeStack
         world.holders.clear()
 
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
-    assert stack.worn
+    assert stack.needs_rebuild
 
 
 def test_the_dump_is_taken_before_anything_is_healed(
@@ -420,7 +420,7 @@ def test_broker_crash_fails_the_scenario_despite_recovery(stack: FakeStack) -> N
 
     with pytest.raises(InvariantNotUpheld, match=r"rmq_allows_log.*rmq1's log: start-broker"), open_lease(stack):
         pass
-    assert not stack.worn, "it is whole again: the next scenario can have it"
+    assert not stack.needs_rebuild, "it is whole again: the next scenario can have it"
 
     allowed = (AllowedLog(re.compile("ended with 1"), "it is what the scenario is about"),)
     with lease(stack, "t", lambda: Chaos(stack.timeline), allowed) as stage:
@@ -430,11 +430,11 @@ def test_broker_crash_fails_the_scenario_despite_recovery(stack: FakeStack) -> N
 def test_only_a_stack_left_unsteady_needs_a_rebuild(world: World, stack: FakeStack) -> None:
     with open_lease(stack):
         pass
-    assert (stack.leases, stack.worn) == (1, False)
+    assert (stack.leases, stack.needs_rebuild) == (1, False)
 
     with contextlib.suppress(InvariantNotUpheld), open_lease(stack):
         world.holders.clear()
-    assert (stack.leases, stack.worn) == (2, True)
+    assert (stack.leases, stack.needs_rebuild) == (2, True)
 
 
 def test_vhost_deletion_is_retried(world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -443,7 +443,7 @@ def test_vhost_deletion_is_retried(world: World, stack: FakeStack, monkeypatch: 
     with open_lease(stack):
         pass
 
-    assert not stack.worn
+    assert not stack.needs_rebuild
 
 
 def test_undeletable_vhost_requires_a_rebuild(world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -452,7 +452,7 @@ def test_undeletable_vhost_requires_a_rebuild(world: World, stack: FakeStack, mo
     with pytest.raises(ToolFailed, match="delete"), open_lease(stack):
         pass
 
-    assert stack.worn
+    assert stack.needs_rebuild
 
 
 def test_undeletable_vhost_requires_a_rebuild_after_a_failed_scenario(
@@ -463,7 +463,7 @@ def test_undeletable_vhost_requires_a_rebuild_after_a_failed_scenario(
     with pytest.raises(ValueError, match="own"), open_lease(stack):
         raise ValueError("own")
 
-    assert stack.worn
+    assert stack.needs_rebuild
 
 
 def fail_vhost_deletions(world: World, monkeypatch: pytest.MonkeyPatch, times: int) -> None:
@@ -484,8 +484,8 @@ def fail_vhost_deletions(world: World, monkeypatch: pytest.MonkeyPatch, times: i
 
 def test_failed_recovery_names_the_suspect_lines(world: World, stack: FakeStack) -> None:
     stack.files = {
-        Measure.HAPROXY: Location("notify.sh", 6, "pkill haproxy", "stops it"),
-        Measure.DISK: Location("rabbitmq.conf", 30, "x"),
+        Symptom.HAPROXY: Location("notify.sh", 6, "pkill haproxy", "stops it"),
+        Symptom.DISK: Location("rabbitmq.conf", 30, "x"),
     }
 
     with pytest.raises(InvariantNotUpheld) as caught, open_lease(stack):
@@ -508,7 +508,7 @@ def test_dead_load_client_does_not_hide_unexpected_log_lines(stack: FakeStack, c
     with pytest.raises(InvariantNotUpheld, match="the broker ended with 1") as caught, open_lease(stack):
         client.fails["reset"] = ToolFailed("the load client is gone")
 
-    assert stack.worn
+    assert stack.needs_rebuild
     assert caught.value.__notes__ == ["Also: ToolFailed: the load client is gone"]
 
 
@@ -523,18 +523,18 @@ def test_scenario_that_ignores_a_failed_injection_is_undecided(world: World, sta
     ):
         pytest.fail("the block must not run")
 
-    assert not stack.worn
+    assert not stack.needs_rebuild
 
 
 def test_scenario_aborted_by_the_stack_names_the_suspects_for_recovery(
     stack: FakeStack,
 ) -> None:
-    stack.files = {Measure.HEALED: Location("rabbitmq.conf", 2, "cluster_partition_handling = ignore", "stays apart")}
+    stack.files = {Symptom.HEALED: Location("rabbitmq.conf", 2, "cluster_partition_handling = ignore", "stays apart")}
 
     with (
         pytest.raises(InvariantNotUpheld, match=r"not back; see rabbitmq\.conf:2: cluster_partition_handling = ignore"),
         open_lease(stack),
-        blaming([Measure.HEALED]),
+        blaming([Symptom.HEALED]),
     ):
         raise InvariantNotUpheld("not back")
 
@@ -552,7 +552,7 @@ def test_recovery_that_timed_out_is_not_awaited_again(world: World, stack: FakeS
         pass
 
     assert "the stack is not healthy after" in raised.value.__notes__[0]
-    assert stack.worn
+    assert stack.needs_rebuild
 
 
 @pytest.mark.parametrize(("kind", "is_judged"), [("classic", False), ("quorum", True)])
@@ -561,4 +561,4 @@ def test_a_scenario_about_quorum_queues_leaves_a_stopped_classic_queue_to_a_rebu
         stage.judges_classic_queues = False
         world.has_queue("idle", type=kind, state="stopped")
 
-    assert stack.worn
+    assert stack.needs_rebuild

@@ -53,7 +53,7 @@ def test_unsynced_mirror_of_an_aborted_scenario_does_not_affect_the_verdict(
         raise ToolFailed("no answer in time")
 
     assert not hasattr(caught.value, "__notes__")
-    assert not stack.worn
+    assert not stack.needs_rebuild
     assert fake_clock.at == 100, "nobody waits for what nobody does"
     with open_lease(stack):
         assert world.apis[0].objects.queues == [], "it went with its vhost"
@@ -74,7 +74,7 @@ def test_damage_to_the_queues_of_an_aborted_scenario_fails_the_stack(
         add_unsynced_queue(world, policy, **changes)
         raise ToolFailed("no answer in time")
 
-    assert stack.worn
+    assert stack.needs_rebuild
 
 
 def test_other_queues_are_checked_however_the_scenario_ends(world: World, stack: FakeStack) -> None:

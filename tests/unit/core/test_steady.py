@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
-from pytest_rmqha.expectations.problems import Measure
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import seconds
@@ -159,8 +159,8 @@ def test_queue_with_its_requested_replicas_is_steady(world: World, steady: Stead
 @pytest.mark.parametrize(
     ("vhost", "queue", "measure"),
     [
-        ("/", mirrored(synchronised_slave_nodes=[B]), Measure.SYNCHRONISED),
-        ("/", mirrored(slave_nodes=[B], synchronised_slave_nodes=[B]), Measure.REPLICAS),
+        ("/", mirrored(synchronised_slave_nodes=[B]), Symptom.SYNCHRONISED),
+        ("/", mirrored(slave_nodes=[B], synchronised_slave_nodes=[B]), Symptom.REPLICAS),
         ("/", quorum(online=[A]), ""),
         ("rmqha.test-x", mirrored(synchronised_slave_nodes=[B]), ""),
         ("rmqha.test-x", quorum(members=[A], online=[A]), ""),
@@ -171,7 +171,7 @@ def test_files_are_blamed_only_for_their_own_queues(
 ) -> None:
     world.has_queue("q", vhost=vhost, **queue)
 
-    assert [problem.measure for problem in steady.problems()] == [measure]
+    assert [problem.symptom for problem in steady.problems()] == [measure]
 
 
 def test_a_quorum_queue_begins_with_three_members_on_five_brokers_as_well() -> None:

@@ -29,7 +29,7 @@ def test_a_sound_scenario_passes(stack):
     with stack.lease("sound") as stage:
         publish(stage)
 
-    assert (stage.safety, stack.managed.worn) == ((), False)
+    assert (stage.safety, stack.managed.needs_rebuild) == ((), False)
 
 
 @pytest.mark.parametrize("error", [None, NoVerdict("precondition"), ToolFailed("tool")])
@@ -46,7 +46,7 @@ def test_messages_that_were_never_accounted_for_raise(stack):
 
 
 def test_a_dirty_stack_is_rebuilt_first(stack):
-    stack.managed.worn = True
+    stack.managed.needs_rebuild = True
 
     with stack.lease("x"):
         stack.managed.rebuild.assert_called_once()

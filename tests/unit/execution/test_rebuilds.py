@@ -20,7 +20,7 @@ class Unbuildable:
     """A minimal stack whose rebuild always fails."""
 
     def __init__(self) -> None:
-        self.worn, self.leases, self.failed_rebuilds, self.tried = True, 1, 0, 0
+        self.needs_rebuild, self.leases, self.failed_rebuilds, self.tried = True, 1, 0, 0
 
     def rebuild(self, _variant: str | None) -> None:
         self.failed_rebuilds += 1

@@ -111,7 +111,7 @@ def test_an_abort_does_not_hide_a_loss_from_a_queue_that_was_swept(stack, monkey
             raise NoVerdict("precondition")
     queues = [{"vhost": stage.cluster.vhost, "name": name} for name in ("q", "dead-letters")]
     monkeypatch.setattr(type(stage.cluster.any_answering().api), "queues", lambda *_: queues)
-    stack.worn = case == "worn"
+    stack.needs_rebuild = case == "worn"
 
     assert [(one.checker, one.outcome) for one in check_safety(stage)] == [(LOSS, outcome)]
 
@@ -193,7 +193,7 @@ def test_a_stack_without_mirroring_policies_gets_no_mirrored_queue(stack, monkey
         monkeypatch.setattr(stage, "quorum", lambda *_, **__: "quorum")
         assert stage.replicated("q") == "mirrored"
         stage.may_mirror = False
-        assert (stage.replicated("q"), stage.line.has_mirrors, stack.line.has_mirrors) == ("quorum", False, True)
+        assert (stage.replicated("q"), stage.series.has_mirrors, stack.series.has_mirrors) == ("quorum", False, True)
 
 
 def test_the_planted_loss_drops_one_message_of_each_stream(monkeypatch):

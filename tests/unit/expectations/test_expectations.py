@@ -6,21 +6,21 @@ import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import (
-    Line,
     PartitionOutcome,
     QueueOutcome,
+    Series,
     expect_partial_partition,
     expect_partition,
     expect_promotion,
 )
-from pytest_rmqha.expectations.line import SERIES, find_series
 from pytest_rmqha.expectations.scenarios import describe_expectations
+from pytest_rmqha.expectations.series import SERIES, find_series
 
 ALL = {"ha-mode": "all"}
 
 
 @pytest.mark.parametrize(
-    ("line", "mirrors", "ram", "store", "limit", "strategies"),
+    ("series", "mirrors", "ram", "store", "limit", "strategies"),
     [
         ("3.8", True, True, "mnesia", None, True),
         ("3.10", True, True, "mnesia", None, True),
@@ -32,9 +32,9 @@ ALL = {"ha-mode": "all"}
     ],
 )
 def test_supported_series_are_listed(
-    line: str, mirrors: bool, ram: bool, store: str, limit: int | None, strategies: bool
+    series: str, mirrors: bool, ram: bool, store: str, limit: int | None, strategies: bool
 ) -> None:
-    found = Line(line)
+    found = Series(series)
 
     assert (found.has_mirrors, found.has_ram_nodes, found.store) == (mirrors, ram, store)
     assert (found.delivery_limit, found.has_partition_strategies) == (limit, strategies)
@@ -42,21 +42,21 @@ def test_supported_series_are_listed(
 
 
 @pytest.mark.parametrize(
-    ("line", "answers"), [("3.8", True), ("3.10", True), ("3.11", False), ("3.12", False), ("4.3", False)]
+    ("series", "answers"), [("3.8", True), ("3.10", True), ("3.11", False), ("3.12", False), ("4.3", False)]
 )
-def test_request_for_a_classic_queue_of_a_dead_broker_may_block_from_3_11(line: str, answers: bool) -> None:
-    assert Line(line).answers_for_dead_homes is answers
+def test_request_for_a_classic_queue_of_a_dead_broker_may_block_from_3_11(series: str, answers: bool) -> None:
+    assert Series(series).answers_for_dead_homes is answers
 
 
 def test_every_fact_of_every_series_has_a_source() -> None:
     for name in SERIES:
-        for fact, found in Line(name).facts.items():
+        for fact, found in Series(name).facts.items():
             assert found.source.startswith(("https://", "inferred", "measured")), (name, fact)
 
 
 def test_full_version_maps_to_its_series() -> None:
-    assert Line("3.10.8").name == "3.10"
-    assert str(Line("4.0.5")) == "4.0 (mnesia)"
+    assert Series("3.10.8").name == "3.10"
+    assert str(Series("4.0.5")) == "4.0 (mnesia)"
 
 
 @pytest.mark.parametrize(
@@ -78,7 +78,9 @@ def test_version_maps_to_its_own_or_the_nearest_older_series(version: str, line:
 
 
 def test_each_series_and_store_has_a_matching_configuration() -> None:
-    found = {str(line): line.configured_like for name in SERIES for line in (Line(name, s) for s in Line(name).stores)}
+    found = {
+        str(line): line.configured_like for name in SERIES for line in (Series(name, s) for s in Series(name).stores)
+    }
 
     assert found == {
         "3.8 (mnesia)": "3.8",
@@ -89,7 +91,7 @@ def test_each_series_and_store_has_a_matching_configuration() -> None:
 
 
 def test_khepri_is_optional_from_4_0_to_4_2_without_ram_nodes_or_strategies() -> None:
-    opted_in = Line("4.0", "khepri")
+    opted_in = Series("4.0", "khepri")
 
     assert (opted_in.has_ram_nodes, opted_in.has_partition_strategies, opted_in.metadata_needs_majority) == (
         False,
@@ -97,9 +99,9 @@ def test_khepri_is_optional_from_4_0_to_4_2_without_ram_nodes_or_strategies() ->
         True,
     )
     assert opted_in.withholds_confirms_in_minority
-    assert not Line("4.3").withholds_confirms_in_minority
-    assert Line("4.2").store == "khepri"
-    assert Line("4.2", "mnesia").has_partition_strategies
+    assert not Series("4.3").withholds_confirms_in_minority
+    assert Series("4.2").store == "khepri"
+    assert Series("4.2", "mnesia").has_partition_strategies
 
 
 @pytest.mark.parametrize(
@@ -113,7 +115,7 @@ def test_khepri_is_optional_from_4_0_to_4_2_without_ram_nodes_or_strategies() ->
 )
 def test_unknown_series_or_store_is_refused(version: str, store: str, message: str) -> None:
     with pytest.raises(UserInputError, match=message):
-        Line(version, store)
+        Series(version, store)
 
 
 @pytest.mark.parametrize(
@@ -133,43 +135,43 @@ def test_unknown_series_or_store_is_refused(version: str, store: str, message: s
 def test_promotion_of_unsynced_mirrors_follows_the_policy(
     policy: dict[str, object], ends: str, outcome: QueueOutcome
 ) -> None:
-    assert expect_promotion(Line("3.10"), "classic", policy, ends=ends, synced=False).outcome == outcome
-    assert expect_promotion(Line("3.10"), "classic", policy, ends=ends, synced=True).outcome == QueueOutcome.PROMOTED
+    assert expect_promotion(Series("3.10"), "classic", policy, ends=ends, synced=False).outcome == outcome
+    assert expect_promotion(Series("3.10"), "classic", policy, ends=ends, synced=True).outcome == QueueOutcome.PROMOTED
 
 
 @pytest.mark.parametrize("policy", [{}, {"ha-mode": "exactly", "ha-params": 1}, {"max-length": 5}])
 def test_a_queue_without_mirrors_waits_for_its_home_or_is_gone(policy: dict[str, object]) -> None:
-    line = Line("3.10")
+    series = Series("3.10")
 
-    assert expect_promotion(line, "classic", policy).outcome == QueueOutcome.UNAVAILABLE
-    assert expect_promotion(line, "classic", policy, durable=False).outcome == QueueOutcome.GONE
+    assert expect_promotion(series, "classic", policy).outcome == QueueOutcome.UNAVAILABLE
+    assert expect_promotion(series, "classic", policy, durable=False).outcome == QueueOutcome.GONE
 
 
 def test_mirroring_policies_mean_nothing_from_4_0() -> None:
-    expected = expect_promotion(Line("4.0"), "classic", ALL)
+    expected = expect_promotion(Series("4.0"), "classic", ALL)
 
     assert expected.outcome == QueueOutcome.UNAVAILABLE
     assert expected.reason == "4.0 ignores ha-mode: the only replica is on the lost node"
     assert expected.source.endswith("4.0.1.md")
 
 
-@pytest.mark.parametrize("line", SERIES)
-def test_quorum_queues_elect_while_they_have_a_majority(line: str) -> None:
-    assert expect_promotion(Line(line), "quorum", {}).outcome == QueueOutcome.ELECTED
-    assert expect_promotion(Line(line), "quorum", ALL, majority=False).outcome == QueueOutcome.NO_MAJORITY
+@pytest.mark.parametrize("series", SERIES)
+def test_quorum_queues_elect_while_they_have_a_majority(series: str) -> None:
+    assert expect_promotion(Series(series), "quorum", {}).outcome == QueueOutcome.ELECTED
+    assert expect_promotion(Series(series), "quorum", ALL, majority=False).outcome == QueueOutcome.NO_MAJORITY
 
 
 def test_unknown_queue_case_is_refused() -> None:
     with pytest.raises(UserInputError, match="queue type: got stream; expected classic or quorum"):
-        expect_promotion(Line("3.10"), "stream", {})
+        expect_promotion(Series("3.10"), "stream", {})
     with pytest.raises(UserInputError, match="got SIGKILL; expected crash or shutdown"):
-        expect_promotion(Line("3.10"), "classic", {}, ends="SIGKILL")
+        expect_promotion(Series("3.10"), "classic", {}, ends="SIGKILL")
     with pytest.raises(UserInputError, match="policy key ha-promote-on-failure: got never"):
-        expect_promotion(Line("3.10"), "classic", {"ha-promote-on-failure": "never"})
+        expect_promotion(Series("3.10"), "classic", {"ha-promote-on-failure": "never"})
 
 
 @pytest.mark.parametrize(
-    ("line", "strategy", "position", "outcome"),
+    ("series", "strategy", "position", "outcome"),
     [
         ("3.10", "ignore", "minority", PartitionOutcome.SPLITS),
         ("3.10", "pause_minority", "minority", PartitionOutcome.PAUSES),
@@ -183,36 +185,36 @@ def test_unknown_queue_case_is_refused() -> None:
     ],
 )
 def test_partition_outcome_follows_the_strategy(
-    line: str, strategy: str, position: str, outcome: PartitionOutcome
+    series: str, strategy: str, position: str, outcome: PartitionOutcome
 ) -> None:
-    assert expect_partition(Line(line), strategy, position).outcome == outcome
+    assert expect_partition(Series(series), strategy, position).outcome == outcome
 
 
 def test_pause_if_all_down_asks_for_the_listed_nodes_and_not_for_the_majority() -> None:
-    blind = expect_partition(Line("3.10"), "pause_if_all_down", "majority", sees_listed=False)
+    blind = expect_partition(Series("3.10"), "pause_if_all_down", "majority", sees_listed=False)
 
     assert blind.outcome == PartitionOutcome.PAUSES
-    assert expect_partition(Line("3.10"), "pause_if_all_down", "minority").outcome == PartitionOutcome.SERVES
+    assert expect_partition(Series("3.10"), "pause_if_all_down", "minority").outcome == PartitionOutcome.SERVES
 
 
 def test_partial_partition_outcome_follows_the_strategy() -> None:
-    assert expect_partial_partition(Line("3.10"), "pause_minority").outcome == PartitionOutcome.PAUSES
-    assert expect_partial_partition(Line("3.10"), "ignore").outcome == PartitionOutcome.PARTIAL_BECOMES_FULL
-    assert expect_partial_partition(Line("4.3"), "pause_minority").outcome == PartitionOutcome.SERVES
+    assert expect_partial_partition(Series("3.10"), "pause_minority").outcome == PartitionOutcome.PAUSES
+    assert expect_partial_partition(Series("3.10"), "ignore").outcome == PartitionOutcome.PARTIAL_BECOMES_FULL
+    assert expect_partial_partition(Series("4.3"), "pause_minority").outcome == PartitionOutcome.SERVES
 
 
 def test_khepri_with_pause_minority_is_marked_as_unconfirmed() -> None:
-    assert "not yet verified" in expect_partition(Line("4.0", "khepri"), "pause_minority", "minority").reason
-    assert "to be calibrated" not in expect_partition(Line("4.3"), "pause_minority", "minority").reason
+    assert "not yet verified" in expect_partition(Series("4.0", "khepri"), "pause_minority", "minority").reason
+    assert "to be calibrated" not in expect_partition(Series("4.3"), "pause_minority", "minority").reason
 
 
 def test_unknown_partition_case_is_refused() -> None:
     with pytest.raises(UserInputError, match="cluster_partition_handling: got pause; expected ignore, "):
-        expect_partition(Line("3.10"), "pause", "minority")
+        expect_partition(Series("3.10"), "pause", "minority")
     with pytest.raises(UserInputError, match="position in the partition: got left"):
-        expect_partition(Line("3.10"), "ignore", "left")
+        expect_partition(Series("3.10"), "ignore", "left")
 
 
-@pytest.mark.parametrize(("line", "expected"), [("4.2", ["durable", "not durable"]), ("4.3", ["durable"])])
-def test_queue_that_the_series_refuses_has_no_expectation(line: str, expected: list[str]) -> None:
-    assert [text.partition(":")[0] for text in describe_expectations("N15", Line(line))] == expected
+@pytest.mark.parametrize(("series", "expected"), [("4.2", ["durable", "not durable"]), ("4.3", ["durable"])])
+def test_queue_that_the_series_refuses_has_no_expectation(series: str, expected: list[str]) -> None:
+    assert [text.partition(":")[0] for text in describe_expectations("N15", Series(series))] == expected

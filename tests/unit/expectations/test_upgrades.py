@@ -15,7 +15,7 @@ from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import SERIES
+from pytest_rmqha.expectations.series import SERIES
 from pytest_rmqha.expectations.upgrades import PATHS, find_upgrade_path, refuse_upgrade
 from pytest_rmqha.runs.settings import Settings, resolve
 from pytest_rmqha.topology import Topology
@@ -53,7 +53,7 @@ def make_settings(**given: str) -> Settings:
 def test_each_series_has_an_upgrade_path_to_the_newest() -> None:
     assert tuple(PATHS) == SERIES
     assert find_upgrade_path("3.8", "4.3") == ("3.9", "3.10", "3.11", "3.12", "3.13", "4.2", "4.3")
-    assert all(find_upgrade_path(line, SERIES[-1]) for line in SERIES[:-1])
+    assert all(find_upgrade_path(series, SERIES[-1]) for series in SERIES[:-1])
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,7 @@ def test_failed_recovery_fails_the_stack_and_leaves_nothing_to_heal() -> None:
     ):
         pass
 
-    assert raised.value.measures == ("healed partition",)
+    assert raised.value.symptoms == ("healed partition",)
     chaos.heal_all()
     assert (broken.heals, chaos.active, chaos.unhealed) == (1, (), [])
 

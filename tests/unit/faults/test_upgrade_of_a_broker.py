@@ -17,7 +17,7 @@ from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.leasing import lease
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
 from pytest_rmqha.topology import BrokerSpec, Topology
@@ -100,12 +100,12 @@ def test_an_upgraded_stack_is_built_again_for_the_next_scenario() -> None:
     stack = FakeStack(world, FakeClient())
     with lease(stack, "test_upgrade", lambda: Chaos(stack.timeline)) as stage:
         with pytest.raises(HarnessError, match="--rmq-upgrade-to is not set"):
-            _ = stage.upgrade_line
-        stack.upgrade_line = Line("3.11")
-        assert stage.upgrade_line.name == "3.11"
+            _ = stage.upgrade_series
+        stack.upgrade_series = Series("3.11")
+        assert stage.upgrade_series.name == "3.11"
         stage.upgrade(world.nodes[1])
 
-    assert (stack.upgraded, stack.worn) == (["rmq2"], True)
+    assert (stack.upgraded, stack.needs_rebuild) == (["rmq2"], True)
 
 
 class Engine:
@@ -156,7 +156,7 @@ def replaced(engine: Engine) -> Any:
         project=SimpleNamespace(replace=replace),
         logs=MemberLogs(ONE, cast(Any, engine), cast(Any, None)),
         secrets=SimpleNamespace(cookie="c", admin="a"),
-        next_version=NextVersion("new:1", Line("4.2"), {"rmq1": []}),
+        next_version=NextVersion("new:1", Series("4.2"), {"rmq1": []}),
     )
     Stack.upgrade(cast(Any, stack), "rmq1")
     return stack

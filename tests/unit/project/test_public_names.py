@@ -22,7 +22,7 @@ from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.words import expand_short_options
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.results import exit_code
 from pytest_rmqha.results.former_names import to_present_nodeid
 from pytest_rmqha.runs.settings import OPTIONS
@@ -37,7 +37,7 @@ HERE = Path(__file__).parent
 SIGNATURES = (HERE / "public_signatures.txt").read_text().splitlines()
 """One line per name: ``module:name``, or ``module:Class.member``, followed by the parameters of a callable."""
 WORKLOAD_ATTRIBUTES = "collect history publish_some queues running wire"
-STACK_ATTRIBUTES = "cluster config_files engine folders front imported load_password timeline topology worn"
+STACK_ATTRIBUTES = "cluster config_files engine folders front imported line load_password series timeline topology worn"
 FIXTURES = (
     "rmq_amqp_url rmq_app rmq_balancers rmq_budget rmq_chaos rmq_cluster rmq_diagnose rmq_links rmq_note rmq_observe "
     "rmq_random rmq_series rmq_settings rmq_stack rmq_stage rmq_timeline rmq_topology rmq_vip rmq_workload"
@@ -147,7 +147,7 @@ def test_attributes_of_the_stack_stay(tmp_path: Path, monkeypatch: pytest.Monkey
         compose_file=tmp_path / "unused.yaml",
         reports=tmp_path / "reports",
         timeline=Timeline(),
-        line=Line("3.10"),
+        series=Series("3.10"),
     )
 
     assert [name for name in STACK_ATTRIBUTES.split() if not hasattr(stack, name)] == []

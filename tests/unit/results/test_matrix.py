@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from scripts import matrix as series
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.manifests import left_out, scenario
@@ -155,7 +155,7 @@ raise SystemExit(outcome != "passed")
 def test_matrix_continues_after_a_failure_and_shows_a_series_without_a_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def commands(line: Line, folder: Path, arguments: Sequence[str]) -> list[list[str]]:
+    def commands(line: Series, folder: Path, arguments: Sequence[str]) -> list[list[str]]:
         assert arguments == ["--rmq-profile=gate", "--rmq-deadline=9"]
         if line.name == "4.0":
             return [[sys.executable, "-c", "raise SystemExit('ERROR: no image')"], ["never", "reached"]]
@@ -210,7 +210,7 @@ def test_each_series_gets_its_images_and_its_store() -> None:
     images, run = series.commands(series.parse_series("4.0:khepri"), Path("/r"), ["--rmq-profile=gate"])
     assert images[-3:] == ["images", "build", "--version=4.0"]
     assert run[-5:] == ["suites/", "--rmq-version=4.0", "--rmq-store=khepri", "--rmq-reports=/r", "--rmq-profile=gate"]
-    assert not [word for word in series.commands(Line("3.10"), Path("/r"), [])[1] if "store" in word]
+    assert not [word for word in series.commands(Series("3.10"), Path("/r"), [])[1] if "store" in word]
 
 
 def test_unknown_series_is_reported_before_anything_runs(capsys: pytest.CaptureFixture[str]) -> None:

@@ -63,7 +63,7 @@ def test_the_nearest_source_wins_and_is_remembered(given: dict[str, dict[str, st
     ],
 )
 def test_series_and_metadata_store_are_resolved_together(given: dict[str, dict[str, str]], line: str) -> None:
-    assert str(settled(**given).line) == line  # type: ignore[arg-type]
+    assert str(settled(**given).series) == line  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(

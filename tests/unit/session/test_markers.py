@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.expectations import Line
+from pytest_rmqha.expectations import Series
 from pytest_rmqha.session.capabilities import CAPABILITIES, explain_missing
 from pytest_rmqha.session.markers import MARKERS, Marks, read
 from pytest_rmqha.topology import BrokerSpec, Topology
@@ -90,7 +90,7 @@ def make_topology(*node_types: str) -> Topology:
 
 
 @pytest.mark.parametrize(
-    ("needed", "line", "reason"),
+    ("needed", "series", "reason"),
     [
         (("mirrors", "three_nodes", "links", "mnesia"), "3.10", ""),
         (("mirrors",), "4.3", "requires mirrored queues (RabbitMQ 3.8 to 3.13, not 4.3)"),
@@ -117,16 +117,16 @@ def make_topology(*node_types: str) -> Topology:
         (("mnesia", "no_mirrors"), "4.1", ""),
         (("khepri",), "4.1", "requires --rmq-store=khepri (RabbitMQ 4.1 uses mnesia in this run)"),
         (("khepri",), "4.2", ""),
-        (("khepri",), Line("4.0", "khepri"), ""),
-        (("mnesia",), Line("4.0", "khepri"), "requires --rmq-store=mnesia (RabbitMQ 4.0 uses khepri in this run)"),
-        (("ram",), Line("4.0", "khepri"), "requires RAM nodes, which RabbitMQ 4.0 does not support on khepri"),
+        (("khepri",), Series("4.0", "khepri"), ""),
+        (("mnesia",), Series("4.0", "khepri"), "requires --rmq-store=mnesia (RabbitMQ 4.0 uses khepri in this run)"),
+        (("ram",), Series("4.0", "khepri"), "requires RAM nodes, which RabbitMQ 4.0 does not support on khepri"),
         (("vip", "five_nodes"), "3.10", "requires a VIP (three has none); requires at least 5 brokers (three has 3)"),
         (("single",), "3.10", "requires exactly 1 broker (three has 3)"),
         (("majority",), "3.10", ""),
     ],
 )
-def test_missing_capability_is_reported(needed: tuple[str, ...], line: Line | str, reason: str) -> None:
-    assert explain_missing(needed, make_topology("disc", "disc", "disc"), line) == reason
+def test_missing_capability_is_reported(needed: tuple[str, ...], series: Series | str, reason: str) -> None:
+    assert explain_missing(needed, make_topology("disc", "disc", "disc"), series) == reason
 
 
 def test_two_brokers_have_no_majority_when_one_dies() -> None:

@@ -62,5 +62,5 @@ def test_session_end_does_not_wait_for_steady_state() -> None:
     leased = lease(stack, "s", lambda: Chaos(stack.timeline))
     leased.__enter__()
     _leave_uncalled(make_request(1), leased)
-    assert stack.worn
+    assert stack.needs_rebuild
     assert not [event for event in stack.timeline.events if event.kind == "scenario.end"]

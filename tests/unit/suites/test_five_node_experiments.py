@@ -15,7 +15,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import slowed
@@ -48,7 +48,7 @@ def stage_of(world: World, line: str = "3.10") -> Any:
         is_disposable=True,
         cluster=world.cluster,
         links=world.links,
-        line=Line(line),
+        series=Series(line),
         balancers=(),
         started=1.0,
         services=SimpleNamespace(management_at_vip=None),

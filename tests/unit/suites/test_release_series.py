@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.adapters.queue_depth import QueueTimeout
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations import Line
+from pytest_rmqha.expectations import Series
 from pytest_rmqha.node import read_partition_strategy
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
 from tests.mutation.scenarios import SUITES
@@ -37,7 +37,7 @@ def survivors(leads: str) -> Any:
 @pytest.mark.parametrize(("version", "done"), [("3.10", "was promoted"), ("4.3", "was elected")])
 def test_verdict_says_how_the_series_keeps_the_promise(suite: Any, version: str, done: str) -> None:
     took_over, elected = suite("experiments.node_failure.failover").check_new_leaders(
-        survivors("rabbit@rmq2"), Line(version)
+        survivors("rabbit@rmq2"), Series(version)
     )
 
     assert (took_over.outcome, elected.outcome) == (Outcome.HELD, Outcome.HELD)
@@ -46,7 +46,9 @@ def test_verdict_says_how_the_series_keeps_the_promise(suite: Any, version: str,
 
 @pytest.mark.parametrize("version", ["3.10", "4.3"])
 def test_an_expectation_excuses_nothing(suite: Any, version: str) -> None:
-    took_over, _ = suite("experiments.node_failure.failover").check_new_leaders(survivors("rabbit@rmq3"), Line(version))
+    took_over, _ = suite("experiments.node_failure.failover").check_new_leaders(
+        survivors("rabbit@rmq3"), Series(version)
+    )
     assert took_over.outcome is Outcome.BROKEN
 
 

@@ -15,7 +15,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.overload import excuse_time_limit
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import seconds
@@ -78,10 +78,10 @@ def test_only_failed_checks_list_suspects(limits: Any) -> None:
         assert Diagnosis(verdict.locations, verdict.findings) == (LINES if outcome is Outcome.BROKEN else Diagnosis())
 
 
-@pytest.mark.parametrize(("line", "is_blamed"), [("3.13", True), ("4.3", False)])
-def test_only_settings_of_the_tested_series_are_blamed(limits: Any, line: str, is_blamed: bool) -> None:
+@pytest.mark.parametrize(("series", "is_blamed"), [("3.13", True), ("4.3", False)])
+def test_only_settings_of_the_tested_series_are_blamed(limits: Any, series: str, is_blamed: bool) -> None:
     conf = ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), "", b"net_ticktime = 8\n", 0o644)
-    stack = SimpleNamespace(config_files={"rmq1": [conf]}, imported=None, line=Line(line))
+    stack = SimpleNamespace(config_files={"rmq1": [conf]}, imported=None, series=Series(series))
     stack.suspects = lambda symptoms: Stack.suspects(stack, symptoms)
 
     assert ("cluster_partition_handling" in str(limits.make_diagnoser(stack)("partition"))) is is_blamed
@@ -134,7 +134,7 @@ def test_a_lagging_replica_depends_on_timing_and_an_undeclared_one_does_not(memb
     entry = {"vhost": "/", "name": "orders", "type": "quorum", "online": ["a"]}
     queues = [Queue.from_api({**entry, "members": list(nodes)}) for nodes in members]
     files = SimpleNamespace(definitions=())
-    stack = SimpleNamespace(suspects=lambda _: (), configuration=files, line=Line("4.3"))
+    stack = SimpleNamespace(suspects=lambda _: (), configuration=files, series=Series("4.3"))
 
     verdict = importlib.import_module("queue_checks").QueueChecks(stack).check_replicas(queues, 3)
 

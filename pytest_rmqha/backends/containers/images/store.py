@@ -18,7 +18,7 @@ from pytest_rmqha.backends.containers.adapters.engine import run_once
 from pytest_rmqha.backends.containers.images.building import build, build_base, prepare_base, toxiproxy_server
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import REFERENCE, SERIES, find_newest_series, find_series, find_unknown_series
+from pytest_rmqha.expectations.series import REFERENCE, SERIES, find_newest_series, find_series, find_unknown_series
 
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
 PROGRAMS: Mapping[str, str] = {
@@ -81,7 +81,7 @@ def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
     absent = find_missing(specs)
     if absent:
         options = "".join(f" --{spec.role}-image {spec.override}" for spec in absent if spec.override)
-        all_series = [spec.line for spec in specs if spec.line]
+        all_series = [spec.series for spec in specs if spec.series]
         if all_series and all_series[0] != default_series():
             options += f" --version {all_series[0]}"
         absent_tags = ", ".join(spec.tag for spec in absent)
@@ -200,11 +200,11 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
         with _report_errors(f"the unusable image {spec.tag} could not be removed"):
             if _exists(client, spec.tag):
                 client.images.remove(spec.tag, force=True)
-        problem = f"Debian {spec.suite} did not provide RabbitMQ {spec.line}"
-        pulled = puller.pull(official_image(spec.line))
+        problem = f"Debian {spec.suite} did not provide RabbitMQ {spec.series}"
+        pulled = puller.pull(official_image(spec.series))
         if pulled is None:
             raise ToolFailed(
-                f"{problem}, and {official_image(spec.line)} could not be pulled. To do: name a registry that has it "
+                f"{problem}, and {official_image(spec.series)} could not be pulled. To do: name a registry that has it "
                 f"(--registry, RMQ_REGISTRY), or load it with 'docker load' and name it with --rmq-image.\n{error}"
             ) from error
         say(f"broker: using {pulled} because {problem}: {error}")
@@ -216,7 +216,7 @@ def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) 
     pulled = puller.pull(spec.tag, exactly=is_exact(spec.tag))
     if pulled is None and spec.is_official:
         raise UserInputError(
-            f"image of RabbitMQ {spec.line}",
+            f"image of RabbitMQ {spec.series}",
             f"{spec.tag}, which could not be pulled",
             "the official image, because no Debian package provides that release series",
             "name a registry that has it (--registry), load it with 'docker load', "

@@ -23,7 +23,7 @@ from pytest_rmqha.config.rabbitmq.plugins import WITH_MANAGEMENT
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, MemberFiles, find_file
 from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES, parse_version
+from pytest_rmqha.expectations.series import SERIES, parse_version
 from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
 
 BROKER_HOME = "/var/lib/rabbitmq"

@@ -148,7 +148,7 @@ class Members:
         self.ignorable_names.update(names)
         return bool(names)
 
-    def is_left_out(self, name: str) -> bool:
+    def is_omitted(self, name: str) -> bool:
         """Return whether an ignored name is that of a host, or of files and folders that nothing reads."""
         if name in self.ignorable_names:
             return True

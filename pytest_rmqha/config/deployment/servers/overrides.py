@@ -31,7 +31,7 @@ def _check_roles(members: Members) -> Iterator[UserInputError]:
     known_names = _list_member_names(members)
     for name, role in members.overrides.roles.items():
         what = f"role in {members.overrides.locate('roles', name)}"
-        if role == StatedRole.IGNORE and not members.is_left_out(name):
+        if role == StatedRole.IGNORE and not members.is_omitted(name):
             remedy = suggest(name.lower(), known_names, "remove it")
             yield UserInputError(what, name, f"one of {', '.join(known_names)}", remedy)
         elif role == StatedRole.PROXY and not find_member(name, members.proxies):

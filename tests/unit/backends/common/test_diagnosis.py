@@ -13,7 +13,7 @@ from pytest_rmqha.checkers.vip import find_slow_balancer
 from pytest_rmqha.config.diagnosis.differences import compare, find_outlier
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.execution.leasing import lease
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.location import Diagnosis
@@ -67,11 +67,11 @@ def explain(world, configure):
         if measures is None:
             with pytest.raises(StackNotUp) as raised:
                 FakeStack(world).steady.wait(within=seconds(0), error=StackNotUp, what="steady state")
-            measures, hosts = raised.value.measures, raised.value.hosts
+            measures, hosts = raised.value.symptoms, raised.value.hosts
         files = configure(*edits)
         stack = SimpleNamespace(
             config_files=files.members, imported=files.imported, topology=files.topology, services=files.services,
-            line=Line("4.3"), nodes=world.nodes, balancers=world.balancers,
+            series=Series("4.3"), nodes=world.nodes, balancers=world.balancers,
             engine=SimpleNamespace(logs=logs, clock=world.containers.clock),
         )  # fmt: skip
         diagnosis = diagnose(stack, measures, hosts, clean)

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.bring_up import parse_user_ids, require_statistics, select_metadata_store
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations import Line
+from pytest_rmqha.expectations import Series
 from tests.support.fakes import FakeClock
 
 
@@ -49,8 +49,8 @@ def test_the_cookie_belongs_to_the_images_own_user(passwd: str, ids: tuple[int, 
 class Brokers:
     """Two brokers with the feature flag khepri_db. The second sees a change with a delay."""
 
-    def __init__(self, line: Line, state: str) -> None:
-        self.line, self.states, self.told = line, [state, state], list[tuple[str, ...]]()
+    def __init__(self, series: Series, state: str) -> None:
+        self.series, self.states, self.told = series, [state, state], list[tuple[str, ...]]()
         self.nodes = [SimpleNamespace(service=f"rmq{n + 1}", api=SimpleNamespace(get=self._flags(n))) for n in range(2)]
         self.engine = self
 
@@ -74,53 +74,53 @@ ENABLED = ("rmq1", "rabbitmqctl", "enable_feature_flag", "--experimental", "khep
 
 
 @pytest.mark.parametrize(
-    ("line", "state", "expected"),
+    ("series", "state", "expected"),
     [
-        (Line("3.13"), "disabled", []),
-        (Line("4.0"), "disabled", []),
-        (Line("4.0", "khepri"), "disabled", [ENABLED]),
-        (Line("4.1", "khepri"), "disabled", [ENABLED]),
-        (Line("4.1", "khepri"), "enabled", []),
-        (Line("4.2"), "enabled", []),
-        (Line("4.2", "mnesia"), "disabled", []),
-        (Line("4.3"), "enabled", []),
+        (Series("3.13"), "disabled", []),
+        (Series("4.0"), "disabled", []),
+        (Series("4.0", "khepri"), "disabled", [ENABLED]),
+        (Series("4.1", "khepri"), "disabled", [ENABLED]),
+        (Series("4.1", "khepri"), "enabled", []),
+        (Series("4.2"), "enabled", []),
+        (Series("4.2", "mnesia"), "disabled", []),
+        (Series("4.3"), "enabled", []),
     ],
     ids=str,
 )
 def test_cluster_is_migrated_to_khepri_if_that_is_not_its_default(
-    monkeypatch: pytest.MonkeyPatch, line: Line, state: str, expected: list[tuple[str, ...]]
+    monkeypatch: pytest.MonkeyPatch, series: Series, state: str, expected: list[tuple[str, ...]]
 ) -> None:
     FakeClock().hold(monkeypatch, "backends.containers.bring_up")
-    brokers: Any = Brokers(line, state)
+    brokers: Any = Brokers(series, state)
 
     select_metadata_store(brokers)
 
     assert brokers.told == expected
-    assert set(brokers.states) == {"enabled" if line.store == "khepri" and len(line.stores) > 1 else state}
+    assert set(brokers.states) == {"enabled" if series.store == "khepri" and len(series.stores) > 1 else state}
 
 
 @pytest.mark.parametrize(
-    ("line", "state", "message"),
+    ("series", "state", "message"),
     [
         (
-            Line("4.1"),
+            Series("4.1"),
             "enabled",
             r"got khepri on the running brokers; expected mnesia, the default of RabbitMQ 4\.1\. .*=khepri",
         ),
         (
-            Line("4.2"),
+            Series("4.2"),
             "disabled",
             r"got mnesia on the running brokers; expected khepri, the default of RabbitMQ 4\.2\. .*=mnesia",
         ),
-        (Line("4.2", "mnesia"), "enabled", r"expected mnesia, as selected for RabbitMQ 4\.2"),
+        (Series("4.2", "mnesia"), "enabled", r"expected mnesia, as selected for RabbitMQ 4\.2"),
     ],
     ids=str,
 )
 def test_store_chosen_by_the_files_or_image_must_match_the_requested_one(
-    monkeypatch: pytest.MonkeyPatch, line: Line, state: str, message: str
+    monkeypatch: pytest.MonkeyPatch, series: Series, state: str, message: str
 ) -> None:
     FakeClock().hold(monkeypatch, "backends.containers.bring_up")
-    brokers: Any = Brokers(line, state)
+    brokers: Any = Brokers(series, state)
 
     with pytest.raises(UserInputError, match=message):
         select_metadata_store(brokers)

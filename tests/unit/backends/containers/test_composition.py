@@ -21,7 +21,7 @@ from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations import Line
+from pytest_rmqha.expectations import Series
 from tests.support.compositions import ENGINE, IMAGES, LABELS, OFFICIAL, make_composition
 from tests.support.topologies import make_topology
 
@@ -188,23 +188,23 @@ def test_members_with_one_address_share_a_host() -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "stated", "cookie", "added"),
+    ("series", "stated", "cookie", "added"),
     [
-        (Line("4.1"), {}, "ours", {}),
-        (Line("4.2"), {}, "ours", {}),
-        (Line("4.2", "mnesia"), {}, "ours", {"RABBITMQ_FEATURE_FLAGS": "-khepri_db"}),
-        (Line("4.2"), {"RABBITMQ_NODE_PORT": "5670"}, "ours", {"RABBITMQ_DIST_PORT": "25672"}),
-        (Line("4.2"), {project.COOKIE: "theirs"}, "ours", {project.COOKIE: "ours"}),
-        (Line("4.2"), {project.COOKIE: "theirs"}, "", {}),
+        (Series("4.1"), {}, "ours", {}),
+        (Series("4.2"), {}, "ours", {}),
+        (Series("4.2", "mnesia"), {}, "ours", {"RABBITMQ_FEATURE_FLAGS": "-khepri_db"}),
+        (Series("4.2"), {"RABBITMQ_NODE_PORT": "5670"}, "ours", {"RABBITMQ_DIST_PORT": "25672"}),
+        (Series("4.2"), {project.COOKIE: "theirs"}, "ours", {project.COOKIE: "ours"}),
+        (Series("4.2"), {project.COOKIE: "theirs"}, "", {}),
     ],
 )
 def test_brokers_get_only_the_variables_that_the_run_needs(
-    line: Line, stated: dict[str, str], cookie: str, added: dict[str, str]
+    series: Series, stated: dict[str, str], cookie: str, added: dict[str, str]
 ) -> None:
     of = make_topology(2)
     of = replace(of, brokers=(of.brokers[0], replace(of.brokers[1], environment=tuple(stated.items()))))
 
-    assert project.find_broker_variables(of, line, {"rmq1": [], "rmq2": []}, cookie) == added
+    assert project.find_broker_variables(of, series, {"rmq1": [], "rmq2": []}, cookie) == added
 
 
 class Creation:

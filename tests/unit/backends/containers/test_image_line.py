@@ -55,7 +55,7 @@ def test_series_is_read_from_the_image(
 
     settings = resolve_series(make_settings(image="team/rabbit:1"), load_three_nodes)
 
-    assert (settings.line.name, settings.line.store) == (line, store_of_it)
+    assert (settings.series.name, settings.series.store) == (line, store_of_it)
     assert settings.sources["version"] == "detected from team/rabbit:1"
 
 
@@ -110,7 +110,7 @@ def test_store_must_be_supported_by_the_images_series(
     image_versions["team/rabbit:1"] = "4.1.8"
 
     assert (
-        str(resolve_series(make_settings(image="team/rabbit:1", store="khepri"), load_three_nodes).line)
+        str(resolve_series(make_settings(image="team/rabbit:1", store="khepri"), load_three_nodes).series)
         == "4.1 (khepri)"
     )
     image_versions["team/rabbit:1"] = "3.13.7"

@@ -15,7 +15,7 @@ from pytest_rmqha.backends.containers.bring_up import join_manually
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import StackNotUp, UserInputError
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.topology import Topology
 from tests.support.fakes import Answer, World
 
@@ -108,9 +108,9 @@ def test_a_broker_that_cannot_join_keeps_the_stack_from_coming_up() -> None:
 def test_series_without_ram_nodes_is_refused_with_alternatives() -> None:
     topology = declared("3node-ram")
 
-    refuse_ram_nodes(topology, Line("3.13"))
-    refuse_ram_nodes(replace(topology, brokers=topology.brokers[1:2]), Line("4.3"))
+    refuse_ram_nodes(topology, Series("3.13"))
+    refuse_ram_nodes(replace(topology, brokers=topology.brokers[1:2]), Series("4.3"))
     with pytest.raises(
         UserInputError, match=r"RAM nodes \(rmq1, rmq3\) with RabbitMQ 4\.3.*release series 3\.8 to 4\.1"
     ):
-        refuse_ram_nodes(topology, Line("4.3"))
+        refuse_ram_nodes(topology, Series("4.3"))

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.backends.containers import kept
 from pytest_rmqha.backends.containers.kept import format_access_instructions
 from pytest_rmqha.backends.containers.parts import DIGEST
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.topology import DEFAULT_SERVICES
 from tests.support.fakes import FakeStack, World
@@ -23,9 +23,9 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
     brokers, balancers = [member("rmq1", 1), member("rmq2", 2)], [member("lb1", 11)]
     stack = SimpleNamespace(
         run="r7",
-        worn=False,
+        needs_rebuild=False,
         services=DEFAULT_SERVICES,
-        line=Line("4.0", "khepri"),
+        series=Series("4.0", "khepri"),
         front="192.0.2.100",
         nodes=brokers,
         balancers=balancers,
@@ -51,14 +51,14 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
         "remove it: rmqha down r7",
     ]
 
-    stack.worn = True
+    stack.needs_rebuild = True
     assert format_access_instructions(cast(Any, stack)) == [
         *instructions[:-2],
         "it cannot be reused: a scenario left it unhealthy",
         instructions[-1],
     ]
 
-    stack.worn, stack.composition.hosts.has_uplink = False, lambda: False
+    stack.needs_rebuild, stack.composition.hosts.has_uplink = False, lambda: False
     stack.configuration.deployment = SimpleNamespace(folder="our files")
     assert format_access_instructions(cast(Any, stack))[-3:-1] == [
         "this machine has no route to these addresses: connect from a shell",

@@ -14,8 +14,8 @@ from pytest_rmqha.backends.containers import listening
 from pytest_rmqha.config.loading.endpoints import find_services
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.errors import DefinitionsRejected, StackNotUp, UserInputError
-from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.expectations.problems import Measure
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
 from pytest_rmqha.waiting import await_match
@@ -35,7 +35,7 @@ class Brokers:
         )
         patch.setattr(listening, "_is_open", lambda host, port: port in ports[host])
         self.nodes = [Named(name) for name in ports]
-        self.services, self.line = DEFAULT_SERVICES, Line("3.10")
+        self.services, self.series = DEFAULT_SERVICES, Series("3.10")
         self.engine = SimpleNamespace(
             state=lambda _: "running", exec=lambda *_: SimpleNamespace(code=0), logs=lambda _: ""
         )
@@ -130,7 +130,7 @@ def test_failed_start_points_at_the_cluster_formation_settings(monkeypatch: pyte
 
     with pytest.raises(StackNotUp, match="every broker to listen on 5672 and 15672") as caught:
         listening.await_listeners(stack)
-    assert caught.value.measures == (Measure.FORMED,)
+    assert caught.value.symptoms == (Symptom.FORMED,)
 
 
 def boot(error: str) -> str:

@@ -16,7 +16,7 @@ from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.source.findings import WARNING, Finding
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
-from pytest_rmqha.expectations.problems import Measure, Problem, blaming
+from pytest_rmqha.expectations.problems import Problem, Symptom, blaming
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.session.stack_fixture import blame_configuration
 from pytest_rmqha.steady import SteadyState
@@ -34,7 +34,7 @@ SEEN = "waited in vain for the stack in steady state (60.0 s of 60 s); last seen
 CONF, CFG, NOTIFY = "rabbitmq.conf", "haproxy.cfg", "notify.sh"
 LINES = ("3.10", "4.0", "4.3")
 UNHEALTHY = [
-    Measure[name]
+    Symptom[name]
     for name in (
         "FORMED",
         "HEALED",
@@ -191,7 +191,7 @@ def test_a_problem_leads_to_the_line_of_the_mistake(
 ) -> None:
     error = catch_steady_error(amiss, monkeypatch)
 
-    failure = make_failure(error, [], locate_suspects(BY_ID[mutant].write(tmp_path / "config"), error.measures))
+    failure = make_failure(error, [], locate_suspects(BY_ID[mutant].write(tmp_path / "config"), error.symptoms))
 
     assert line in str(failure).partition("\n")[0]
     assert classify_first_suspect(BY_ID[mutant], failure.locations) == THE_LINE
@@ -205,7 +205,7 @@ def test_unclustered_brokers_point_at_their_peer_lists(monkeypatch: pytest.Monke
     with pytest.raises(StackNotUp, match="all brokers to join the cluster") as raised:
         bring_up.import_topology(stack)
     assert raised.value.hosts == ("a", "b")
-    assert raised.value.measures == (Measure.FORMED,)
+    assert raised.value.symptoms == (Symptom.FORMED,)
 
 
 @pytest.mark.parametrize(
@@ -240,16 +240,16 @@ def test_harmless_stacks_have_no_suspect(change: Harmless, tmp_path: Path) -> No
 @pytest.mark.parametrize(
     ("measure", "edit"),
     [
-        (Measure.DISK, Replaced(CONF, "disk_free_limit.absolute = 500MB", "disk_free_limit.absolute = 2GiB")),
-        (Measure.MEMORY, Replaced(CONF, "high_watermark.absolute = 1GB", "high_watermark.relative = 0.4")),
-        (Measure.HAPROXY, Replaced(NOTIFY, "echo", "pkill -HUP haproxy; killall -0 haproxy\necho")),
-        (Measure.HAPROXY, Replaced(NOTIFY, "echo", "systemctl stop haproxy-exporter; service haproxy reload\necho")),
+        (Symptom.DISK, Replaced(CONF, "disk_free_limit.absolute = 500MB", "disk_free_limit.absolute = 2GiB")),
+        (Symptom.MEMORY, Replaced(CONF, "high_watermark.absolute = 1GB", "high_watermark.relative = 0.4")),
+        (Symptom.HAPROXY, Replaced(NOTIFY, "echo", "pkill -HUP haproxy; killall -0 haproxy\necho")),
+        (Symptom.HAPROXY, Replaced(NOTIFY, "echo", "systemctl stop haproxy-exporter; service haproxy reload\necho")),
         (
-            Measure.HAPROXY,
+            Symptom.HAPROXY,
             Replaced("lb1/keepalived.conf", "    notify ", "    notify_stop 'killall haproxy'\n    notify "),
         ),
-        (Measure.CHECKED, Replaced(CFG, "frontend alive", "backend shop\n    server a 192.0.2.9:80\nfrontend alive")),
-        (Measure.HEALED, Replaced(CONF, "= pause_minority", "= autoheal")),
+        (Symptom.CHECKED, Replaced(CFG, "frontend alive", "backend shop\n    server a 192.0.2.9:80\nfrontend alive")),
+        (Symptom.HEALED, Replaced(CONF, "= pause_minority", "= autoheal")),
     ],
 )
 def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) -> None:
@@ -264,36 +264,36 @@ def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) 
 @pytest.mark.parametrize(
     ("measure", "edit", "line"),
     [
-        (Measure.DISK, Replaced(CONF, "disk_free_limit.absolute = 500MB", "disk_free_limit.relative = 9.0"), "= 9.0"),
-        (Measure.MEMORY, Replaced(CONF, "high_watermark.absolute = 1GB", "high_watermark.absolute = 64MiB"), "64MiB"),
+        (Symptom.DISK, Replaced(CONF, "disk_free_limit.absolute = 500MB", "disk_free_limit.relative = 9.0"), "= 9.0"),
+        (Symptom.MEMORY, Replaced(CONF, "high_watermark.absolute = 1GB", "high_watermark.absolute = 64MiB"), "64MiB"),
         (
-            Measure.MEMORY,
+            Symptom.MEMORY,
             Replaced(CONF, "high_watermark.absolute = 1GB", "high_watermark.relative = 0"),
             "relative = 0",
         ),
         (
-            Measure.HAPROXY,
+            Symptom.HAPROXY,
             Replaced(NOTIFY, "echo", "[ $3 = MASTER ] || systemctl stop haproxy\necho"),
             "systemctl stop",
         ),
-        (Measure.HAPROXY, Replaced(NOTIFY, "echo", "kill $(cat /run/haproxy.pid)\necho"), "kill $(cat"),
+        (Symptom.HAPROXY, Replaced(NOTIFY, "echo", "kill $(cat /run/haproxy.pid)\necho"), "kill $(cat"),
         (
-            Measure.HAPROXY,
+            Symptom.HAPROXY,
             Replaced(
                 "lb1/keepalived.conf", "    notify ", '    notify_backup "/usr/sbin/service haproxy stop"\n    notify '
             ),
             "notify_backup",
         ),
-        (Measure.CHECKED, Replaced(CFG, "40:15672 check", "40:15672"), "server rmq1 198.18.40.40:15672"),
+        (Symptom.CHECKED, Replaced(CFG, "40:15672 check", "40:15672"), "server rmq1 198.18.40.40:15672"),
         (
-            Measure.UP,
+            Symptom.UP,
             Replaced(CFG, "40:15672 check", "40:15673 check"),
             "40:15673 check (no broker listens on this port)",
         ),
-        (Measure.UP, Replaced(CFG, "40:5672 check", "40:5672 check port 5673"), "check port 5673 (no broker listens"),
-        (Measure.UP, Replaced(CFG, "connect port 5672", "connect port 5673"), "tcp-check connect port 5673 (no broker"),
+        (Symptom.UP, Replaced(CFG, "40:5672 check", "40:5672 check port 5673"), "check port 5673 (no broker listens"),
+        (Symptom.UP, Replaced(CFG, "connect port 5672", "connect port 5673"), "tcp-check connect port 5673 (no broker"),
         (
-            Measure.HEALED,
+            Symptom.HEALED,
             Replaced(CONF, "cluster_partition_handling = pause_minority\n", ""),
             "cluster_partition_handling is not set",
         ),
@@ -308,16 +308,16 @@ def test_a_line_that_does_harm_is_named(measure: str, edit: Edit, line: str, tmp
 
 
 def test_each_symptom_has_rules() -> None:
-    assert {*Measure} <= RULES.keys()
+    assert {*Symptom} <= RULES.keys()
 
 
 def test_error_lists_each_failed_symptom_once() -> None:
-    problems = [Problem("a", Measure.DISK), Problem("b"), Problem("c", Measure.DISK), Problem("d", Measure.UP)]
+    problems = [Problem("a", Symptom.DISK), Problem("b"), Problem("c", Symptom.DISK), Problem("d", Symptom.UP)]
 
-    with pytest.raises(InvariantNotUpheld) as raised, blaming(problem.measure for problem in problems):
+    with pytest.raises(InvariantNotUpheld) as raised, blaming(problem.symptom for problem in problems):
         raise InvariantNotUpheld("not whole")
-    assert raised.value.measures == (Measure.DISK, Measure.UP)
-    assert re.fullmatch(r"rmq1: a", problems[0].of("rmq1")) and problems[0].of("rmq1").measure == Measure.DISK
+    assert raised.value.symptoms == (Symptom.DISK, Symptom.UP)
+    assert re.fullmatch(r"rmq1: a", problems[0].of("rmq1")) and problems[0].of("rmq1").symptom == Symptom.DISK
 
 
 def test_unrelated_finding_comes_after_the_suspects() -> None:

@@ -12,7 +12,7 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.haproxy.parser import split_words
 from pytest_rmqha.config.source.config_file import MemberFiles
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.mutants import BY_ID
 from tests.support.rewritten import file, generate_variants
@@ -273,30 +273,32 @@ def test_a_queue_may_have_its_type_from_the_brokers_settings(
 
 
 @pytest.mark.parametrize(
-    ("line", "measures"),
+    ("series", "measures"),
     [
         (None, ["partition", "policy", "synchronisation"]),
-        (Line("3.13"), ["partition", "policy", "synchronisation"]),
-        (Line("4.0"), ["partition"]),
-        (Line("4.0", "khepri"), []),
-        (Line("4.3"), []),
+        (Series("3.13"), ["partition", "policy", "synchronisation"]),
+        (Series("4.0"), ["partition"]),
+        (Series("4.0", "khepri"), []),
+        (Series("4.3"), []),
     ],
     ids=str,
 )
 def test_setting_that_the_series_lacks_is_not_reported_as_missing(
-    line: Line | None, measures: list[str], tmp_path: Path
+    series: Series | None, measures: list[str], tmp_path: Path
 ) -> None:
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\nnet_ticktime = 8\n")
     (tmp_path / "definitions.json").write_text('{"queues": [{"vhost": "/", "name": "orders"}]}')
 
     found = [
-        measure for measure in ("partition", "policy", "synchronisation") if describe_suspects(measure, tmp_path, line)
+        measure
+        for measure in ("partition", "policy", "synchronisation")
+        if describe_suspects(measure, tmp_path, series)
     ]
     assert found == measures
 
 
 def test_rule_requirements_are_known_facts_of_a_series() -> None:
-    assert {rule.needs for rules in RULES.values() for rule in rules} <= {"", *Line("3.10").facts}
+    assert {rule.needs for rules in RULES.values() for rule in rules} <= {"", *Series("3.10").facts}
 
 
 def test_a_comment_is_not_suspect(tmp_path: Path) -> None:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from tests.support.rewritten import file
 
 CUT = "cluster_partition_handling"
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "message"),
+    ("text", "series", "message"),
     [
         (
             "heartbeat = 20",
@@ -32,15 +32,15 @@ CUT = "cluster_partition_handling"
         ),
     ],
 )
-def test_two_node_cluster_is_warned_that_one_broker_is_no_majority(text: str, line: str, message: str) -> None:
+def test_two_node_cluster_is_warned_that_one_broker_is_no_majority(text: str, series: str, message: str) -> None:
     files = [file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
 
-    (description,) = describe_two_node_cluster({"rmq1": files, "rmq2": files}, Line(line))
+    (description,) = describe_two_node_cluster({"rmq1": files, "rmq2": files}, Series(series))
     assert description.startswith("two-node cluster: one broker alone has no majority. If one is down, ")
     assert message in description
-    assert describe_two_node_cluster({"rmq1": files, "rmq2": files, "rmq3": files}, Line(line)) == []
+    assert describe_two_node_cluster({"rmq1": files, "rmq2": files, "rmq3": files}, Series(series)) == []
 
 
 def test_misspelt_strategy_is_left_to_the_brokers_own_check() -> None:
     files = [file("rabbitmq.conf", f"{CUT} = pause", "/etc/rabbitmq/rabbitmq.conf")]
-    assert describe_two_node_cluster({"rmq1": files, "rmq2": files}, Line("3.10")) == []
+    assert describe_two_node_cluster({"rmq1": files, "rmq2": files}, Series("3.10")) == []

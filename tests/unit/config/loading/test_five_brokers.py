@@ -15,7 +15,7 @@ from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.session.capabilities import explain_missing
 from tests.support.fakes import World
@@ -45,8 +45,8 @@ def test_example_is_accepted_without_findings(files: Configuration) -> None:
 
 def test_example_has_no_suspects_for_a_minority_or_a_cold_start(files: Configuration) -> None:
     for measure in ("cold start", "connections served", "connections spread", "loss", "idle client", "silent client"):
-        assert suspects(measure, files.members.values(), line=Line("3.10")) == "", measure
-    assert "cluster_partition_handling" not in suspects("partition", files.members.values(), line=Line("3.10"))
+        assert suspects(measure, files.members.values(), line=Series("3.10")) == "", measure
+    assert "cluster_partition_handling" not in suspects("partition", files.members.values(), line=Series("3.10"))
 
 
 def test_each_of_twenty_links_has_a_unique_address(files: Configuration) -> None:
@@ -65,7 +65,7 @@ def test_each_broker_is_found_by_its_short_and_its_long_name(files: Configuratio
 
 
 def test_brokers_talk_to_each_other_where_the_link_proxies_listen(files: Configuration) -> None:
-    assert find_broker_variables(files.topology, Line("3.10"), files.members, "c") == {"RABBITMQ_DIST_PORT": "25672"}
+    assert find_broker_variables(files.topology, Series("3.10"), files.members, "c") == {"RABBITMQ_DIST_PORT": "25672"}
 
 
 def test_scenarios_of_exactly_three_brokers_are_left_out_with_the_reason(files: Configuration) -> None:

@@ -15,7 +15,7 @@ from pytest_rmqha.checkers.verdict import Outcome, recording
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.waiting import seconds
@@ -59,8 +59,8 @@ def stage_of(world: World, running: str, target: str) -> Any:
     load.running.return_value = contextlib.nullcontext()
     return SimpleNamespace(
         cluster=world.cluster,
-        line=Line(running),
-        upgrade_line=Line(target),
+        series=Series(running),
+        upgrade_series=Series(target),
         started=1.0,
         timeline=world.timeline,
         vip=world.vip,
@@ -186,7 +186,7 @@ def test_an_upgrade_without_messages_proves_nothing(module: Any) -> None:
 def test_upgrade_waits_for_policies_to_identify_mirrored_queues(module: Any) -> None:
     fresh = {"vhost": "orders", "name": "ha.q"}
     answers = [[fresh], [{**fresh, "effective_policy_definition": {"ha-mode": "all"}}]]
-    stage = SimpleNamespace(cluster=make_cluster(lambda: answers.pop(0)), upgrade_line=SimpleNamespace(name="4.1"))
+    stage = SimpleNamespace(cluster=make_cluster(lambda: answers.pop(0)), upgrade_series=SimpleNamespace(name="4.1"))
 
     with pytest.raises(InvariantNotUpheld, match=r"a single copy of ha\.q in orders: move them"):
         module("test_6_upgrade")._refuse_mirrors(stage)

@@ -26,18 +26,18 @@ class Watched:
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
-        self.play = importlib.import_module("experiments.restart.start_alone")
+        self.experiment = importlib.import_module("experiments.restart.start_alone")
         self.hands = FakeClock()
         self.ports: list[tuple[float, frozenset[int] | None]] = [(0, CLUSTER)]
         self.waits = float("inf")
         patch.setattr(
-            self.play,
+            self.experiment,
             "matches_in_time",
             functools.partial(matches_in_time, clock=self.hands.now, sleep=self.hands.sleep),
         )
-        patch.setattr(self.play, "clock", SimpleNamespace(now=self.hands.now))
-        patch.setattr(self.play, "listening_ports", lambda _node: self.listens())
-        patch.setattr(self.play, "reports_waiting", lambda *_: self.since_start() >= self.waits)
+        patch.setattr(self.experiment, "clock", SimpleNamespace(now=self.hands.now))
+        patch.setattr(self.experiment, "listening_ports", lambda _node: self.listens())
+        patch.setattr(self.experiment, "reports_waiting", lambda *_: self.since_start() >= self.waits)
 
     def since_start(self) -> float:
         return self.hands.at - 100
@@ -49,7 +49,7 @@ class Watched:
         return ports
 
     def __call__(self) -> Any:
-        return self.play.watch_excluded(World().nodes[2], 100.0)
+        return self.experiment.watch_excluded(World().nodes[2], 100.0)
 
 
 @pytest.fixture
@@ -73,7 +73,7 @@ def test_broker_that_logs_waiting_and_then_serves_is_detected(watched: Watched) 
 def test_silent_broker_is_watched_for_35_s(watched: Watched) -> None:
     observation = watched()
     assert (observation.served, observation.reported, observation.proves_exclusion) == (frozenset(), False, True)
-    assert observation.lasted == watched.play.EXCLUDED_FOR
+    assert observation.lasted == watched.experiment.EXCLUDED_FOR
 
 
 @pytest.mark.parametrize("at", [0, 20, 34])

@@ -8,7 +8,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History
 from tests.mutation.scenarios import SUITES
@@ -46,7 +46,7 @@ def make_stage(world, output, line="3.10"):
     workload = MagicMock(history=History(streams=()))
     workload.running.return_value = contextlib.nullcontext()
     workload.count_messages.return_value = (0, 0)
-    stage = MagicMock(cluster=world.cluster, links=world.links, line=Line(line), balancers=(), injected=[])
+    stage = MagicMock(cluster=world.cluster, links=world.links, series=Series(line), balancers=(), injected=[])
     stage.events = [SimpleNamespace(kind=kind, at=-100.0, data={}) for kind in ("fault.injected", "fault.healed")]
     stage.workload.return_value = stage.workload_led_by.return_value = workload
     stage.chaos.inject = lambda fault: contextlib.nullcontext(stage.injected.append(fault.title))

@@ -15,7 +15,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.queues.overflow import EXCESS, list_bounded, plan_fills
 from pytest_rmqha.queues.plan import make_plan
 from pytest_rmqha.workload.history import History, Stream
@@ -36,7 +36,9 @@ def suites(monkeypatch):
 def prepare(*entries):
     """Return the checks of these definitions, and their first queue."""
     file = ConfigFile("definitions.json", Path("mine/d.json"), "", json.dumps(export(*entries), indent=1).encode(), 0)
-    stack = SimpleNamespace(suspects=lambda _: (), configuration=SimpleNamespace(definitions=[file]), line=Line("4.3"))
+    stack = SimpleNamespace(
+        suspects=lambda _: (), configuration=SimpleNamespace(definitions=[file]), series=Series("4.3")
+    )
     return importlib.import_module("queue_checks").QueueChecks(stack), make_plan(inventory(*entries)).targets[0]
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.queues.queue import Queue
 
 PRIORITY = {"arguments": {"x-max-priority": 5}}
@@ -26,7 +26,7 @@ def prepare(monkeypatch):
         content = json.dumps({"queues": [entry] if is_defined else []}, indent=1).encode()
         file = ConfigFile("definitions.json", Path("mine/definitions.json"), "", content, 0)
         files = SimpleNamespace(definitions=[file])
-        stack = SimpleNamespace(suspects=lambda _: (), configuration=files, line=Line(series, may_mirror=False))
+        stack = SimpleNamespace(suspects=lambda _: (), configuration=files, series=Series(series, may_mirror=False))
         return importlib.import_module("queue_checks").QueueChecks(stack), Queue.from_api(entry)
 
     return make

@@ -73,7 +73,7 @@ def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
 def test_transient_queues_are_refused_from_4_3_on(suite: Any, version: str, takes: bool) -> None:
     node = replace(World().nodes[0], api=ScriptedNode({"overview": {"rabbitmq_version": version}}).api)
 
-    assert node.line.allows_transient_queues is takes
+    assert node.series.allows_transient_queues is takes
 
 
 def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:

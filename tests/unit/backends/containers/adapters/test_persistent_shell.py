@@ -107,11 +107,11 @@ def test_late_output_is_not_returned_for_the_next_command(engine, tmp_path, monk
     shell = PersistentShell(engine, "lb1", ("cat", str(file)))
     file.write_text("before")
 
-    def broken_off(_):
+    def abort(_):
         raise KeyboardInterrupt
 
     with monkeypatch.context() as interrupted:
-        interrupted.setattr(persistent_shell, "_read_result", broken_off)
+        interrupted.setattr(persistent_shell, "_read_result", abort)
         with pytest.raises(KeyboardInterrupt):
             shell.ask()
     file.write_text("after")

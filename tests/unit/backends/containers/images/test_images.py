@@ -50,9 +50,9 @@ class ScriptedPuller(Puller):
             raise PullFailed(self.answers[name])
 
 
-@pytest.mark.parametrize("line", PACKAGED)
-def test_series_needs_an_image_for_each_role(line: str) -> None:
-    specs = image_specs(line, {})
+@pytest.mark.parametrize("series", PACKAGED)
+def test_series_needs_an_image_for_each_role(series: str) -> None:
+    specs = image_specs(series, {})
     assert tuple(each.role for each in specs) == ROLES
     for each in specs:
         name, _, tag = each.tag.partition(":")
@@ -61,7 +61,7 @@ def test_series_needs_an_image_for_each_role(line: str) -> None:
 
 
 def test_series_share_only_the_client_and_link_proxy_images() -> None:
-    tags = {line: {each.role: each.tag for each in image_specs(line, {})} for line in PACKAGED}
+    tags = {series: {each.role: each.tag for each in image_specs(series, {})} for series in PACKAGED}
     assert len({of["client"] for of in tags.values()}) == len({of["toxiproxy"] for of in tags.values()}) == 1
     assert len({of["broker"] for of in tags.values()}) == len({of["balancer"] for of in tags.values()}) == len(PACKAGED)
 
@@ -72,7 +72,7 @@ def test_broker_and_balancer_use_the_same_debian_suite() -> None:
 
 
 def test_only_the_expired_suite_skips_the_date_check() -> None:
-    excused = {line for line in PACKAGED if any(each.apt_options for each in image_specs(line, {}))}
+    excused = {series for series in PACKAGED if any(each.apt_options for each in image_specs(series, {}))}
     assert excused == {"4.3"}
 
 

@@ -17,7 +17,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment, ImageFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES, Line
+from pytest_rmqha.expectations.series import SERIES, Series
 from pytest_rmqha.session.notes import known_risks
 from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT, HAPROXY
 
@@ -119,7 +119,7 @@ def test_policies_that_no_broker_sets_are_named(
 
 def test_missing_policies_qualify_the_plan_and_the_verdict_until_they_are_imported(tmp_path: Path) -> None:
     deployment = load(tmp_path, brokers(), {"ha.sh": POLICY})
-    (line,) = summarise_notes(known_risks(Configuration.of_deployment(deployment), Line("3.12")))
+    (line,) = summarise_notes(known_risks(Configuration.of_deployment(deployment), Series("3.12")))
     assert line.startswith("known risk: ha.sh: the policies or definitions set there are MISSING")
     assert describe(deployment).assumptions[0].startswith("ha.sh: the policies")
     assert not load(tmp_path, brokers(), {"d.json": EXPORT}, definitions="d.json").skipped_setup

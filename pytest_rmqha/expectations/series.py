@@ -92,10 +92,10 @@ def find_unknown_series(version: str) -> str:
     return ""
 
 
-def format_series(lines: Sequence[str]) -> str:
+def format_series(series: Sequence[str]) -> str:
     """Format series as ranges, such as ``3.8 to 3.13, 4.3``."""
     ranges = []
-    for is_listed, group in groupby(SERIES, key=lambda name: name in lines):
+    for is_listed, group in groupby(SERIES, key=lambda name: name in series):
         if is_listed:
             names = list(group)
             ranges.append(f"{names[0]} to {names[-1]}" if len(names) > 1 else names[0])
@@ -120,23 +120,23 @@ class Expectation:
 
 
 class _Value(Generic[T]):
-    """A read-only attribute of ``Line`` that returns the value of the fact of the same name.
+    """A read-only attribute of ``Series`` that returns the value of the fact of the same name.
 
-    With ``has_mirrors = _Value[bool]()``, ``line.has_mirrors`` is ``line.facts["has_mirrors"].value``, typed as bool.
+    With ``has_mirrors = _Value[bool]()``, ``series.has_mirrors`` is ``series.facts["has_mirrors"].value``, a bool.
     """
 
     def __set_name__(self, owner: type, name: str) -> None:
         self._name = name
 
-    def __get__(self, line: Line | None, owner: type) -> T:
-        if line is None:  # accessed on the class
+    def __get__(self, series: Series | None, owner: type) -> T:
+        if series is None:  # accessed on the class
             return cast("T", self)
-        return cast("T", line.facts[self._name].value)
+        return cast("T", series.facts[self._name].value)
 
 
 @dataclass(frozen=True)
-class Line:
-    """A RabbitMQ release series, given as ``Line("3.10")`` or by a full version such as ``Line("3.10.8")``.
+class Series:
+    """A RabbitMQ release series, given as ``Series("3.10")`` or by a full version such as ``Series("3.10.8")``.
 
     ``store`` defaults to the series' own metadata store. Only 4.0 to 4.2 offer a choice: Khepri on 3.13 is unsupported
     and excludes mirrored queues.
@@ -182,7 +182,7 @@ class Line:
                 "RabbitMQ version",
                 self.version,
                 f"one of the release series {', '.join(SERIES)}",
-                "choose one of these, or add the series with its sources to expectations/line.py",
+                "choose one of these, or add the series with its sources to expectations/series.py",
             )
         if not self.store:
             object.__setattr__(self, "store", self._default_store)
@@ -249,3 +249,6 @@ class Line:
         if self._number >= (4, 0):
             return "4.0"
         return "3.8" if self._number < (3, 9) else REFERENCE
+
+
+Line = Series  # the released name

@@ -44,7 +44,7 @@ def test_stack_ids_are_unique() -> None:
 @pytest.mark.parametrize("stack", PUBLIC_STACKS, ids=lambda stack: stack.id)
 def test_control_runs_every_scenario_of_the_public_stacks(stack: Mutant | Harmless) -> None:
     assert stack.scenarios
-    assert {*stack.scenarios} <= {*CONTROLS[stack.series].scenarios}
+    assert {*stack.scenarios} <= {*CONTROLS[stack.line].scenarios}
 
 
 @pytest.mark.parametrize("name", BY_ID)

@@ -17,7 +17,13 @@ from datetime import UTC, datetime
 import pytest
 from experiments.baseline.balancer_failover import Takeover, fail_over_each_balancer
 from experiments.baseline.declared_resources import DeclaredResources, inspect_resources, judge_resources
-from experiments.baseline.healthy_stack import BUSIEST_SHARE, CONNECTIONS, HealthyStack, inspect_healthy_stack
+from experiments.baseline.healthy_stack import (
+    BUSIEST_SHARE,
+    CONNECTIONS,
+    GuestLogin,
+    HealthyStack,
+    inspect_healthy_stack,
+)
 from experiments.baseline.idle_connections import IdleClients
 from experiments.baseline.queue_leader_killed import (
     CROWD,
@@ -56,6 +62,7 @@ from pytest_rmqha.testing import (
     Count,
     Diagnoser,
     Event,
+    EventKind,
     HarnessError,
     LeasedStack,
     Note,
@@ -194,7 +201,8 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
 
     require(baseline.endpoints_answered, "no endpoint responded")
     require(
-        baseline.guest_by_amqp != "unknown", "the broker's response did not show whether guest can log in over AMQP"
+        baseline.guest_by_amqp != GuestLogin.UNKNOWN,
+        "the broker's response did not show whether guest can log in over AMQP",
     )
 
     exposed = baseline.open_endpoints
@@ -450,10 +458,11 @@ def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose
     """The VIP holder's host is killed and booted again. It must not take the VIP back from its successor."""
     failovers = rmq_observe(fail_over_each_balancer)
 
-    require(not failovers.unseen, failovers.unseen)
+    changes = failovers.after_return
+    require(changes.why_unknown is None, changes.why_unknown)
 
     returned_host = failovers.turns[0].failed
-    interruptions = failovers.interrupted_by_return
+    interruptions = changes.interruptions
     cost = format_count(interruptions, "interruption")
     reason = f"the return of {returned_host} caused {cost} in {failovers.watched:g} s (limit 0)"
     diagnosis = rmq_diagnose(Symptom.RETURN, returned_host) if interruptions else None
@@ -573,6 +582,6 @@ def test_declared_objects_remain_on_every_node_after_the_faults(resources, rmq_s
 
 def find_faults_since_build(events: Sequence[Event]) -> list[Event]:
     """Return an event for each fault that has ended since the stack was last built."""
-    build_times = [event.at for event in events if event.kind == "note" and event.subject == "stack"]
+    build_times = [event.at for event in events if event.kind == EventKind.NOTE and event.subject == "stack"]
     built_at = max(build_times, default=0.0)
-    return [event for event in events if event.kind == "fault.gone" and event.at > built_at]
+    return [event for event in events if event.kind == EventKind.FAULT_GONE and event.at > built_at]

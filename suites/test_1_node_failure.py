@@ -137,7 +137,8 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
 
     require(kill.clients_on_victim, "no client of the queue led elsewhere was connected to the killed node")
 
-    before, after = kill.leaders_elsewhere
+    before = kill.other_leader_before
+    after = kill.other_leader_after
     reason = f"a queue on another node was led by {before}, then by {after}; its leader must not change"
     leader_stays = check("a_queue_led_elsewhere_is_untouched", before == after, reason, timed=True)
 
@@ -162,9 +163,9 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     Once the node is back, every node must report the queue's 200 persistent messages."""
     kill = rmq_observe(the_leaders_node_is_killed)
 
-    judge(check_unavailable(kill.plain_redeclared, rmq_series))
+    judge(check_unavailable(kill.unreplicated_response, rmq_series))
 
-    counts = kill.plain_counts_after
+    counts = kill.unreplicated_counts
     is_complete = all(count == PLAIN_PERSISTENT for count in counts.values())
     reason = f"messages in the unmirrored queue, by node: {format_remaining(counts)}; expected {PLAIN_PERSISTENT}"
     judge(check("persistent_messages_remain", is_complete, reason))

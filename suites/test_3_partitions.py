@@ -92,6 +92,11 @@ TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the
 WATCH_WITHOUT_PAUSE = seconds(8)  # a health check on the metadata store drains one of a disconnected pair after 6 s
 WATCH_AFTER_FIRST_PAUSE = seconds(6)  # the other broker of the pair follows within 5 s; a third must not
 
+# Publishers on an isolated broker, whose channels were opened before or after the cut.
+OLD_CHANNEL = "known"  # to a mirrored queue
+NEW_CHANNEL = "fresh"  # to a mirrored queue
+NEW_QUORUM_CHANNEL = "fresh, quorum"
+
 READ_RAFT_TERM = (
     'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
     '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
@@ -207,19 +212,19 @@ def test_new_channel_on_isolated_mirrored_leader_loses_confirmed_messages(rmq_st
     """
     keeper, victim, *_ = rmq_stage.cluster.nodes
     queues = {
-        "known": rmq_stage.mirrored("ha.known", home=victim),
-        "fresh": rmq_stage.mirrored("ha.fresh", home=victim),
-        "fresh, quorum": rmq_stage.quorum("quorum.fresh", home=victim),
+        OLD_CHANNEL: rmq_stage.mirrored("ha.known", home=victim),
+        NEW_CHANNEL: rmq_stage.mirrored("ha.fresh", home=victim),
+        NEW_QUORUM_CHANNEL: rmq_stage.quorum("quorum.fresh", home=victim),
     }
-    rmq_stage.expect_loss("fresh", reason="the isolated leader confirms them on its own")
+    rmq_stage.expect_loss(NEW_CHANNEL, reason="the isolated leader confirms them on its own")
     tick_time = rmq_stage.cluster.tick_time()
     workload = rmq_stage.workload(rmq_stage.mirrored("ha.load", home=keeper), patience=confirm_timeout(tick_time))
 
     with workload.running():
-        workload.pin_publisher(victim, queues["known"], stream="known")
+        workload.pin_publisher(victim, queues[OLD_CHANNEL], stream=OLD_CHANNEL)
         with rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim, silently=True)):
-            confirmed_before, _ = workload.progress()["known"]
-            for name in ("fresh", "fresh, quorum"):
+            confirmed_before, _ = workload.progress()[OLD_CHANNEL]
+            for name in (NEW_CHANNEL, NEW_QUORUM_CHANNEL):
                 open_channel(workload, victim, queues[name], stream=name)
             opened_after = clock.now() - find_injection_time(rmq_stage.events)
             paused_after = await_pause(rmq_stage, victim, detection_budget(tick_time))
@@ -230,25 +235,25 @@ def test_new_channel_on_isolated_mirrored_leader_loses_confirmed_messages(rmq_st
         for name, queue in queues.items():
             workload.consume(queue, role=f"c.{name}")
 
-    streams = {stream.name: stream for stream in workload.history.streams}
-    enough = ENOUGH_ON_NEW_CHANNEL
     require(math.isfinite(paused_after), "the isolated broker did not pause")
     require(
         opened_after < paused_after,
         f"the channels opened {opened_after:.1f} s after the cut, but the broker paused after {paused_after:.1f} s",
     )
-
-    for new_stream in (streams["fresh"], streams["fresh, quorum"]):
-        require(
-            new_stream.attempted >= enough,
-            f"{new_stream.name} attempted only {new_stream.attempted} of {enough} publishes",
-        )
+    streams = {stream.name: stream for stream in workload.history.streams}
+    require_enough_publishes(streams[NEW_CHANNEL])
+    require_enough_publishes(streams[NEW_QUORUM_CHANNEL])
     require(confirmed_before, "the existing channel received no confirm before the cut")
     judge(
-        loss_is_seen(streams["fresh"], enough),
-        check_no_loss("existing_channel_loses_nothing", "an existing channel", streams["known"]),
-        check_no_loss("a_quorum_queue_loses_nothing", "a new channel to a quorum queue", streams["fresh, quorum"]),
+        loss_is_seen(streams[NEW_CHANNEL], at_least=ENOUGH_ON_NEW_CHANNEL),
+        check_no_loss("existing_channel_loses_nothing", "an existing channel", streams[OLD_CHANNEL]),
+        check_no_loss("a_quorum_queue_loses_nothing", "a new channel to a quorum queue", streams[NEW_QUORUM_CHANNEL]),
     )
+
+
+def require_enough_publishes(stream: Stream) -> None:
+    reason = f"{stream.name} attempted only {stream.attempted} of {ENOUGH_ON_NEW_CHANNEL} publishes"
+    require(stream.attempted >= ENOUGH_ON_NEW_CHANNEL, reason)
 
 
 def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Diagnosis | None) -> Verdict:
@@ -524,23 +529,29 @@ def require_one_way_cut(toxics: Mapping[str, tuple[str, ...]]) -> None:
     require(len(set(toxics.values())) == 2, f"the links must drop opposite streams: {format_groups(toxics)}")
 
 
+def describe_new_clients(isolation: IsolatedBackend) -> str:
+    """Describe how many new clients were served, and when the balancers marked the isolated broker DOWN."""
+    victim = isolation.victim
+    if isolation.led_the_metadata:
+        victim += ", which led the metadata store,"
+    if isolation.drained_after is None:
+        state = "was never marked DOWN"
+    else:
+        state = f"went DOWN after {isolation.drained_after:.1f} s"
+
+    served = NEWCOMERS - len(isolation.waiting)
+    text = f"{served} of {NEWCOMERS} new clients were served (all are required) while {victim} was isolated; it {state}"
+    if isolation.waiting:
+        text += f"; {HANG_ADVICE}"
+    return text
+
+
 def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose: Diagnoser) -> None:
     """Require that the balancers keep new clients away from the isolated broker, and from no other."""
     diagnosis = diagnose(Symptom.ISOLATED_BROKER)
-    victim = f"{isolation.victim}, which led the metadata store," if isolation.led_the_metadata else isolation.victim
     require(isolation.held, f"no client was connected to {isolation.victim} when it was cut off")
 
-    served = NEWCOMERS - len(isolation.waiting)
-    down = (
-        "was never marked DOWN"
-        if isolation.drained_after is None
-        else f"went DOWN after {isolation.drained_after:.1f} s"
-    )
-    new_clients = (
-        f"{served} of {NEWCOMERS} new clients were served (all are required) while {victim} was isolated; it {down}"
-    )
-    if isolation.waiting:
-        new_clients += f"; {HANG_ADVICE}"
+    new_clients = describe_new_clients(isolation)
     others = f"healthy brokers must stay UP; marked DOWN: {format_names(isolation.others)}"
     judge(
         check("new_clients_are_served", not isolation.waiting, new_clients, diagnosis, timed=True),

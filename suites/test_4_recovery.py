@@ -6,6 +6,7 @@ adds what it observes to a collection of the test. Its ``finally`` clause starts
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 import pytest
 from experiments.restart.lost_disk import MESSAGES, MIRRORED, PLAIN, lose_disk_of_last_stopped_node
@@ -252,27 +253,33 @@ def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
     return open_ports
 
 
+class BootProgress(NamedTuple):
+    """How far a broker's boot has come, relative to the awaited stage."""
+
+    is_at_stage: bool
+    open_client_ports: Ports
+
+    def is_at_or_past_stage(self) -> bool:
+        return self.is_at_stage or bool(self.open_client_ports)  # client ports open last
+
+
 def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
     """Wait for a boot stage. Return the open client ports, which are empty unless the stage was missed."""
 
-    def poll() -> tuple[bool, Ports]:
+    def read_progress() -> BootProgress:
         ports = listening_ports(node)
         is_at_stage = DISTRIBUTION in ports and has_reached(node, since)
-        return is_at_stage, client_ports(ports)
+        return BootProgress(is_at_stage, client_ports(ports))
 
-    def is_at_or_past_stage(progress: tuple[bool, Ports]) -> bool:
-        is_at_stage, open_ports = progress
-        return is_at_stage or bool(open_ports)  # client ports open last
-
-    _, open_client_ports = await_match(
-        poll,
-        is_at_or_past_stage,
+    progress = await_match(
+        read_progress,
+        BootProgress.is_at_or_past_stage,
         what=f"{node} to reach the middle of its boot",
         within=seconds(30),
         every=0.05,
         ignore=(ToolFailed,),
     )
-    return open_client_ports
+    return progress.open_client_ports
 
 
 def is_reachable(_node: Node, _since: float) -> bool:

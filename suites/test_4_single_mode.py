@@ -3,15 +3,8 @@
 from collections.abc import Callable
 
 import pytest
-from experiments.restart.whole_cluster import (
-    KEPT,
-    PERSISTENT,
-    TRANSIENT,
-    Durability,
-    Objects,
-    kept_by,
-    restart_with_both_kinds,
-)
+from experiments.restart.durability import KEPT, Durability, Objects, kept_by, restart_with_both_kinds
+from experiments.restart.whole_cluster import PERSISTENT, TRANSIENT
 
 from pytest_rmqha.testing import (
     COLD_START,

@@ -3,15 +3,14 @@
 from dataclasses import replace
 
 import pytest
+from experiments.restart.durability import kept_by, restart_all_nodes_at_once
 from experiments.restart.start_alone import extend_by_watch_time, start_timed, watch_waiting
 from experiments.restart.whole_cluster import (
     PERSISTENT,
     TRANSIENT,
     check_healthy,
     check_messages_kept,
-    kept_by,
     kill_all_nodes_and_start_one,
-    restart_all_nodes_at_once,
     restart_cluster_in_reverse_order,
     restart_under_load,
 )

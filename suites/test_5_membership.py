@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 from experiments.membership.refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.probes.definitions import find_missing_names
 from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
 from experiments.waits import await_counter, read_counter
@@ -79,10 +80,7 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(
 
     exports = kill.exports_after
     declared = kill.declared_during
-    missing: dict[str, list[str]] = {node: [] for node in exports}
-    for node, exported in exports.items():
-        for kind, names in declared.items():
-            missing[node].extend(names - exported[kind])
+    missing = find_missing_names(declared, exports)
 
     all_have_exported = len(exports) == len(rmq_topology.brokers)
     has_every_kind = all(declared.values())

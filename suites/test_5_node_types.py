@@ -4,23 +4,30 @@ RAM nodes keep definitions only in memory, so the cluster restarts from what a d
 cannot boot alone. A change of type resets the node.
 """
 
-from collections.abc import Mapping, Set
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
 
 import pytest
-from experiments.node_failure.leader_killed import declare_everything, exported_names
-from experiments.restart.start_alone import FailedBoot, start_stopped_nodes, start_timed, watch_failing_boot
-from experiments.waits import read_counter
+from experiments.membership.node_types import (
+    DISC,
+    EARLY_QUEUE,
+    LATE_QUEUE,
+    MESSAGES,
+    RAM,
+    REPLICATED,
+    UNREPLICATED,
+    RestartAfterDiscLoss,
+    change_ram_node_to_disc_and_back,
+    kill_disc_node_then_restart_cluster,
+    list_nodes_of_type,
+    read_node_types,
+)
+from experiments.probes.definitions import NamesByKind, declare_everything, find_missing_names, read_exports
 
 from pytest_rmqha.outside import CommandResult
 from pytest_rmqha.testing import (
     BROKER_KILL,
-    Cluster,
-    History,
     Node,
     NoVerdict,
-    ServiceState,
-    Stage,
     ToolFailed,
     Verdict,
     app_stopped,
@@ -39,10 +46,7 @@ from pytest_rmqha.testing import (
     require,
     require_confirmed,
     seconds,
-    start_in_order,
     stopped,
-    stopped_whole,
-    type_changed,
     verify,
 )
 
@@ -53,20 +57,10 @@ pytestmark = [
 ]
 
 
-NamesByKind = Mapping[str, Set[str]]  # the names of queues, of exchanges and so on
-
-DISC = "disc"
-RAM = "ram"
-UNREPLICATED = "on.one.broker"
-REPLICATED = "on.every.broker"
-# The queues that are declared before and after a disc node is killed.
-EARLY_QUEUE = "before.its.death"
-LATE_QUEUE = "after.its.death"
-MESSAGES = 100
-NO_PEER_ERROR = "failed_to_cluster_with"
-"""The boot error of a RAM node without peers (``change_extra_db_nodes`` in rabbit_mnesia.erl, v3.10.8)."""
+# The numbers of messages in the durable queue of a RAM node that is restarted.
 PERSISTENT = 100
 TRANSIENT = 40
+
 ONLY_DISC_NODE = "only disc node"
 """Appears in the refusal as prose, or in the name of an error (``resetting_only_disc_node``)."""
 
@@ -90,8 +84,8 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, rmq_budget, rmq_diagnose, _disc_nodes):
     """A disc node is killed, and a RAM node receives declarations. Once it is back, every node must export them."""
     cluster = rmq_stage.cluster
-    victim = nodes_of_type(cluster, DISC)[0]
-    keeper = nodes_of_type(cluster, RAM)[0]
+    victim = list_nodes_of_type(cluster, DISC)[0]
+    keeper = list_nodes_of_type(cluster, RAM)[0]
     workload = rmq_stage.workload_led_by(victim)
     declared = {}
     refusal = None
@@ -101,10 +95,10 @@ def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, rmq_b
         with rmq_stage.chaos.inject(killed(cluster, victim)):
             workload.await_progress(within=seconds(15))
             try:
-                declared = declare_everything(cluster, keeper, f"during.{rmq_stage.started:.0f}")
+                declared = declare_everything(cluster, keeper, user=f"during.{rmq_stage.started:.0f}")
             except ToolFailed as error:
                 refusal = str(error)
-    exports = {str(node): exported_names(node, cluster.vhost) for node in cluster.nodes}
+    exports = read_exports(cluster)
 
     judge(check_declarations(victim, declared, exports, refusal))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -114,11 +108,7 @@ def check_declarations(
     victim: Node, declared: NamesByKind, exports: Mapping[str, NamesByKind], refusal: str | None
 ) -> Verdict:
     """Check that every node exports what was declared. After a ``refusal``, nothing counts as declared."""
-    missing: dict[str, list[str]] = {node: [] for node in exports}
-    for node, exported in exports.items():
-        for kind, names in declared.items():
-            missing[node].extend(names - exported[kind])
-
+    missing = find_missing_names(declared, exports)
     if refusal:
         outcome = f"a declaration was refused ({refusal})"
     else:
@@ -127,53 +117,6 @@ def check_declarations(
     reason = f"{outcome} while {victim} was down; every node must have them; missing: {format_groups(missing)}"
     is_complete = bool(declared) and not any(missing.values())
     return check("declarations_succeed_without_disc_node", is_complete, reason)
-
-
-@dataclass(frozen=True, kw_only=True)
-class RestartAfterDiscLoss:
-    """Persistent messages in two durable queues on a RAM node, one declared after a disc node was killed."""
-
-    ram_alone: FailedBoot  # the RAM node that was started first
-    confirmed: dict[str, int]
-    remaining: dict[str, int | None]  # messages by queue after the restart; None if the queue no longer exists
-
-
-@experiment(seconds=90)
-def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
-    """Kill a disc node and fill a new queue without it. Then stop the other nodes, and start a RAM node first."""
-    cluster = stage.cluster
-    first_disc, *other_discs = nodes_of_type(cluster, DISC)
-    ram_nodes = nodes_of_type(cluster, RAM)
-    home = ram_nodes[0]
-    workload = stage.workload(cluster.declare(EARLY_QUEUE, home=home), quiet_clients=False)
-    if not other_discs:
-        stage.expect_loss(LATE_QUEUE, reason="only RAM nodes know the queue")
-    workload.prepare()
-    stage.fill_queues(workload, [EARLY_QUEUE], MESSAGES)
-    boots: list[FailedBoot] = []
-    last_disc = other_discs[-1] if other_discs else first_disc  # the disc node with the latest state
-
-    def start_a_ram_node_first() -> None:
-        """Heal the stop: record how the RAM node fails alone, then start all nodes in an order that works."""
-        try:
-            if home.state() != ServiceState.RUNNING:
-                boots.append(watch_failing_boot(home, start_timed(home), failed=NO_PEER_ERROR, remedy=""))
-        finally:
-            start_in_order((last_disc, first_disc))
-            start_stopped_nodes((home, *ram_nodes), last_disc)
-
-    first_disc.flush_metadata()
-    with stage.chaos.inject(killed(cluster, first_disc)):
-        cluster.declare(LATE_QUEUE, home=home)
-        stage.fill_queues(workload, [LATE_QUEUE], MESSAGES)
-        confirmed = {queue: read_counter(workload, queue, "confirmed") for queue in (EARLY_QUEUE, LATE_QUEUE)}
-        stop_others = stopped_whole(cluster, stop=(*ram_nodes, *other_discs), start=(home,))
-        title = f"the remaining brokers stopped, and the RAM node {home} started first"
-        with stage.chaos.inject(replace(stop_others, title=title, heal=start_a_ram_node_first)):
-            pass  # the observation is made by the heal
-    remaining = {queue: cluster.count_remaining(queue, home) for queue in (EARLY_QUEUE, LATE_QUEUE)}
-    workload.read_back(remaining)
-    return RestartAfterDiscLoss(ram_alone=boots[0], confirmed=confirmed, remaining=remaining)
 
 
 def check_remaining_messages(restart: RestartAfterDiscLoss, *, keeps_late_queue: bool) -> tuple[Verdict, ...]:
@@ -222,50 +165,6 @@ def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     judge(check("ram_node_cannot_boot_alone", alone.logged_failure and not alone.served, reason))
 
 
-@dataclass(frozen=True, kw_only=True)
-class TypeChange:
-    """The effect of the change on node types and persistent messages."""
-
-    history: History
-    changed: str  # the node whose type was changed
-    types_before: dict[str, str]  # by node
-    types_during: dict[str, str]
-    types_after: dict[str, str]
-    confirmed: dict[str, int]  # by queue, before the first change
-    remaining: dict[str, int | None]  # by queue, after it; None if the queue no longer exists
-
-
-@experiment(seconds=60)
-def change_ram_node_to_disc_and_back(stage: Stage) -> TypeChange:
-    cluster = stage.cluster
-    node = nodes_of_type(cluster, RAM)[0]
-    keeper = nodes_of_type(cluster, DISC)[0]
-    before = read_node_types(cluster)
-    parked = cluster.declare(UNREPLICATED, home=node), stage.replicated(REPLICATED, home=node)
-    workload = stage.workload_led_by(keeper)
-    workload.prepare()
-    stage.expect_loss(UNREPLICATED, reason="their only replica is on the node that changes its type")
-    confirmed = stage.fill_queues(workload, parked, MESSAGES)
-
-    with workload.running():
-        with stage.chaos.inject(type_changed(cluster, node, DISC, through=keeper)):
-            during = read_node_types(cluster)
-            remaining = {queue: cluster.count_remaining(queue, keeper) for queue in parked}
-            workload.await_progress(within=seconds(15))
-        workload.consume(REPLICATED)
-    workload.leave_out(lambda stream: stream == UNREPLICATED)
-    after = read_node_types(cluster)
-    return TypeChange(
-        history=workload.history,
-        changed=str(node),
-        types_before=before,
-        types_during=during,
-        types_after=after,
-        confirmed=confirmed,
-        remaining=remaining,
-    )
-
-
 @pytest.mark.rmq_scenario("C8", kind="promise")
 def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq_diagnose):
     """``change_cluster_node_type`` runs twice under load. A replicated queue that the node led must lose nothing."""
@@ -307,7 +206,7 @@ def test_node_type_change_deletes_its_unreplicated_queues(rmq_observe):
 def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_budget, rmq_diagnose):
     """One RAM node serves the load, while another, which hosts an unreplicated durable queue, is restarted."""
     cluster = rmq_stage.cluster
-    rams = nodes_of_type(cluster, RAM)
+    rams = list_nodes_of_type(cluster, RAM)
     if len(rams) < 2:
         raise NoVerdict(f"{rams[0]} is the only RAM node; the scenario needs a second one to serve clients")
     home, serving_node = rams[:2]
@@ -343,8 +242,8 @@ def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_bud
 def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(rmq_stage):
     """The last disc node can neither be reset nor become a RAM node. A reset node can join through a RAM node."""
     cluster = rmq_stage.cluster
-    disc = nodes_of_type(cluster, DISC)[0]
-    ram_node, joiner = nodes_of_type(cluster, RAM)[:2]
+    disc = list_nodes_of_type(cluster, DISC)[0]
+    ram_node, joiner = list_nodes_of_type(cluster, RAM)[:2]
     before = read_node_types(cluster)
 
     with rmq_stage.chaos.inject(app_stopped(cluster, disc)):
@@ -380,18 +279,3 @@ def check_commands_refused(disc: Node, results: Mapping[str, CommandResult]) -> 
 
     reason = f"{disc} must remain the disc node; {'; '.join(answers)}"
     return check("the_last_disc_node_stays", all_refused, reason)
-
-
-def read_node_types(cluster: Cluster) -> dict[str, str]:
-    """Return the type of each broker, as reported by one of them."""
-    view = cluster.any_answering().view()
-    return {str(node): str(view[node.name].get("type", "")) for node in cluster.nodes}
-
-
-def nodes_of_type(cluster: Cluster, kind: str) -> tuple[Node, ...]:
-    """Return the nodes of this type. Raise NoVerdict if there is none."""
-    node_types = read_node_types(cluster)
-    nodes = tuple(node for node in cluster.nodes if node_types[str(node)] == kind)
-    if not nodes:
-        raise NoVerdict(f"the scenario needs a {kind} node, but the cluster has none")
-    return nodes

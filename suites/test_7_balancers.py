@@ -21,6 +21,7 @@ from experiments.balancers.failover import (
     takeover_time,
     watch_holders_during_outage,
 )
+from experiments.events import list_down_events
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.partitions.isolated_backend import move_metadata_leader_from
 from experiments.waits import await_stable
@@ -37,6 +38,8 @@ from pytest_rmqha.testing import (
     Budgets,
     Count,
     Diagnoser,
+    Diagnosis,
+    Event,
     EventKind,
     Fault,
     History,
@@ -136,7 +139,7 @@ def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_
 
 def has_preempted(stage: Stage, old: Balancer) -> bool:
     """Return whether a server that may preempt has taken the VIP back after its fault was healed."""
-    healed_at = min((event.at for event in stage.events if event.kind == "fault.healed"), default=math.inf)
+    healed_at = min((event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED), default=math.inf)
     return may_preempt(stage, old) and takeover_time(stage, old, healed_at) < math.inf
 
 
@@ -145,36 +148,69 @@ def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
     return [Note(KNOWN_RISK, text, (str(old),))] if has_preempted(stage, old) else []
 
 
-# Each failure points to other settings: a second move to the old holder's preemption, a late move to the timers of the
-# slow host, and any other wrong number of holders to VRRP itself.
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class VipFailover:
+    """What the timeline shows of a failover of the VIP."""
+
+    events: tuple[Event, ...]
+    window: tuple[float, float]  # the start and end of the scenario
+    moves: int  # of the VIP, without an expected preemption
+    took: float  # seconds from the fault until the other balancer held the VIP
+    old_holder: str
+    slow_host: str  # the balancer that contributed more to that time
+
+
+def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
+    window = (stage.started, clock.now())
+    events = tuple(stage.timeline.events)
+    moves = stage.count_vip_moves()
+    if has_preempted(stage, old_holder):  # it is reported as a risk, and the clients' limits still apply to it
+        moves -= 1
+
+    injected_at = find_event(stage.events, EventKind.FAULT_INJECTED).at
+    new_holder = stage.vip.other(old_holder)
+    return VipFailover(
+        events=events,
+        window=window,
+        moves=moves,
+        took=takeover_time(stage, new_holder, injected_at) - injected_at,
+        old_holder=old_holder.service,
+        slow_host=find_slow_balancer(stage.events, stage.vip.address, old_holder.service, new_holder.service),
+    )
+
+
+def check_vip_moves_once(failover: VipFailover, takeover_diagnosis: Diagnosis | None, diagnose: Diagnoser) -> Verdict:
+    """Check the number of moves. A second one points to the old holder's preemption, and none to the takeover."""
+    diagnosis = diagnose(Symptom.RETURN, host=failover.old_holder) if failover.moves > 1 else takeover_diagnosis
+    reason = f"the VIP had {format_count(failover.moves, 'interruption')}; expected exactly 1 failover"
+    return check("the_vip_moves_once", failover.moves == 1, reason, diagnosis, timed=True)
+
+
+def check_one_holder(failover: VipFailover, limit: Budget, budget: Budgets) -> Verdict:
+    """Check that the VIP had exactly one holder, except while it moved.
+
+    The reference configuration must move it within one transition. A user's may leave it without a holder for as long
+    as the failover may take.
+    """
+    unheld = None if budget.objectives.is_reference else with_grace(limit)
+    return one_holder_outside_transitions(failover.events, TRANSITION, window=failover.window, unheld=unheld)
+
+
 def judge_failover(
     stage: Stage, history: History, old_holder: Balancer, budget: Budgets, diagnose: Diagnoser, situation: str
 ) -> None:
     """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time."""
-    window = (stage.started, clock.now())
-    events = tuple(stage.timeline.events)
-    moves = stage.count_vip_moves()
-    if has_preempted(stage, old_holder):  # the limits on the clients' outage apply to that move too
-        moves -= 1
-
-    fault = find_event(stage.events, "fault.injected")
-    new_holder = stage.vip.other(old_holder)
-    took = takeover_time(stage, new_holder, fault.at) - fault.at
+    failover = measure_failover(stage, old_holder)
     limit = budget.of(situation, "failover")
-    is_late = took >= limit.seconds
-    slow_host = find_slow_balancer(stage.events, stage.vip.address, old_holder.service, new_holder.service)
+    is_late = failover.took >= limit.seconds
+    takeover_diagnosis = diagnose(Symptom.TAKE_OVER, host=failover.slow_host if is_late else None)
 
-    reason = f"the VIP had {format_count(moves, 'interruption')}; expected exactly 1 failover"
-    # The time without a holder is a service level. The reference configuration must finish within one transition.
-    unheld = None if budget.objectives.is_reference else with_grace(limit)
-    take_over = diagnose(Symptom.TAKE_OVER, host=slow_host if is_late else None)
-    cause = diagnose(Symptom.RETURN, host=old_holder.service) if moves > 1 else take_over
-    one_holder = one_holder_outside_transitions(events, TRANSITION, window=window, unheld=unheld)
-    judge(
-        check("the_vip_moves_once", moves == 1, reason, cause, timed=True),
-        check_time("the_vip_is_taken_over", took, limit, "the VIP", "fail over", take_over),
-        blame(one_holder, take_over if is_late else diagnose(Symptom.ONE_HOLDER)),
-    )
+    moves_once = check_vip_moves_once(failover, takeover_diagnosis, diagnose)
+    one_holder = check_one_holder(failover, limit, budget)
+    in_time = check_time("the_vip_is_taken_over", failover.took, limit, "the VIP", "fail over", takeover_diagnosis)
+    # A late takeover explains a time without a holder. Any other wrong number of holders points to VRRP itself.
+    holder_diagnosis = takeover_diagnosis if is_late else diagnose(Symptom.ONE_HOLDER)
+    judge(moves_once, in_time, blame(one_holder, holder_diagnosis))
 
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
     served = attach_diagnosis(served, diagnose, Symptom.CONNECTIONS_SERVED)
@@ -256,10 +292,10 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_obse
     )
     require(kill.clients_elsewhere, "every client was on the killed broker")
 
-    reason = f"clients of other brokers must stay connected; disconnected: {format_names(kill.broken_elsewhere)}"
-    count = Count(len(kill.broken_elsewhere), "clients")
+    reason = f"clients of other brokers must stay connected; disconnected: {format_names(kill.disconnected_elsewhere)}"
+    count = Count(len(kill.disconnected_elsewhere), "clients")
     diagnosis = rmq_diagnose(Symptom.SESSIONS)
-    judge(check("only_its_own_sessions_break", not kill.broken_elsewhere, reason, diagnosis, count, timed=True))
+    judge(check("only_its_own_sessions_break", not kill.disconnected_elsewhere, reason, diagnosis, count, timed=True))
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
@@ -292,51 +328,74 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
     if rmq_stage.series.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
         victim = move_metadata_leader_from(keeper, rmq_stage.cluster)
     workload = rmq_stage.workload_led_by(keeper)
-    amqp = {balancer: amqp_servers(balancer, victim) for balancer in rmq_stage.balancers}
-    healthy = list_other_servers(rmq_stage, victim)
+    victim_servers = {balancer: amqp_servers(balancer, victim) for balancer in rmq_stage.balancers}
+    healthy_servers = list_other_servers(rmq_stage, victim)
 
     with workload.running():
-        serving = tuple(map(str, rmq_stage.find_serving_balancers()))
+        serving_balancers = tuple(map(str, rmq_stage.find_serving_balancers()))
         clients = rmq_stage.place_publishers(workload, "ha.load", victim, patience=CONFIRM_TIMEOUT)
         with rmq_stage.chaos.inject(freeze_broker(rmq_stage, victim)):
-            frozen_at = find_event(rmq_stage.events, "fault.injected").at
-            times = await_down(amqp, frozen_at)
-            # The broker's other ports may have other health checks, so they are only reported.
-            ports = {}
-            for balancer in rmq_stage.balancers:
-                other_servers = balancer.servers_of(victim) - amqp[balancer]
-                ports[str(balancer)] = read_states(balancer, other_servers)
-            stayed = set(clients) - await_reconnected(rmq_stage, clients, frozen_at)
-            down = healthy & list_servers_marked_down(rmq_stage)
+            frozen_at = find_event(rmq_stage.events, EventKind.FAULT_INJECTED).at
+            down_after = await_down(victim_servers, frozen_at)
+            other_ports = read_states_of_other_ports(victim, victim_servers)
+            unmoved_clients = set(clients) - await_reconnected(rmq_stage, clients, frozen_at)
+            wrongly_down = healthy_servers & list_servers_marked_down(rmq_stage)
 
     require(clients, "no client was connected to the frozen broker")
-
-    slowest = max(times.values())
     limit = rmq_budget.of(BROKER_FREEZE, "noticed")
-    action = f"mark the AMQP port of the frozen {victim} DOWN on every balancer"
-    detail = f"{format_seconds(times)}; its other ports: {format_groups(ports)}"
-    move_reason = f"clients of the frozen {victim} must move within {MOVED_WITHIN}; not moved: {format_names(stayed)}"
-    others_reason = f"healthy brokers must stay UP; marked DOWN: {format_names(down)}"
-    late_diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
-    sessions_diagnosis = rmq_diagnose(Symptom.SESSIONS, host=serving if stayed else None)
-    others_diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in down})
     judge(
-        check_time("a_frozen_broker_is_marked_down", slowest, limit, "HAProxy", action, late_diagnosis, detail=detail),
-        check(
-            "its_clients_move", not stayed, move_reason, sessions_diagnosis, Count(len(stayed), "clients"), timed=True
-        ),
-        check(
-            "no_other_is_marked_down",
-            not down,
-            others_reason,
-            others_diagnosis,
-            Count(len(down), "servers"),
-            timed=True,
-        ),
+        check_frozen_broker_is_down(victim, down_after, other_ports, limit, rmq_diagnose),
+        check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose),
+        check_healthy_servers_stay_up(wrongly_down, rmq_diagnose),
     )
-
     served = new_connections_are_served_within(rmq_budget.of(BROKER_KILL, "connecting"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose), served)
+
+
+def read_states_of_other_ports(broker: Node, amqp: Mapping[Balancer, frozenset[str]]) -> dict[str, frozenset[str]]:
+    """Return for each balancer the states of the broker's servers, except for its ``amqp`` servers."""
+    states = {}
+    for balancer, servers in amqp.items():
+        other_servers = balancer.servers_of(broker) - servers
+        states[str(balancer)] = read_states(balancer, other_servers)
+    return states
+
+
+def check_frozen_broker_is_down(
+    victim: Node,
+    seconds_by_host: Mapping[str, float],
+    other_ports: Mapping[str, frozenset[str]],
+    limit: Budget,
+    diagnose: Diagnoser,
+) -> Verdict:
+    """Check that even the slowest balancer marked the broker's AMQP port DOWN in time.
+
+    Its other ports may have other health checks, so their states are only reported.
+    """
+    return check_time(
+        "a_frozen_broker_is_marked_down",
+        max(seconds_by_host.values()),
+        limit,
+        subject="HAProxy",
+        action=f"mark the AMQP port of the frozen {victim} DOWN on every balancer",
+        diagnosis=diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(seconds_by_host, limit)),
+        detail=f"{format_seconds(seconds_by_host)}; its other ports: {format_groups(other_ports)}",
+    )
+
+
+def check_clients_move(victim: Node, unmoved: set[str], balancers: Sequence[str], diagnose: Diagnoser) -> Verdict:
+    """Check that no client stayed on the frozen broker. The ``balancers`` that serve clients must disconnect them."""
+    reason = f"clients of the frozen {victim} must move within {MOVED_WITHIN}; not moved: {format_names(unmoved)}"
+    diagnosis = diagnose(Symptom.SESSIONS, host=balancers if unmoved else None)
+    return check("its_clients_move", not unmoved, reason, diagnosis, Count(len(unmoved), "clients"), timed=True)
+
+
+def check_healthy_servers_stay_up(down: set[str], diagnose: Diagnoser) -> Verdict:
+    """Check that no server of a healthy broker went ``down``. Each is written "balancer/backend/server"."""
+    reason = f"healthy brokers must stay UP; marked DOWN: {format_names(down)}"
+    balancers = {server.partition("/")[0] for server in down}
+    diagnosis = diagnose(Symptom.MARKED_DOWN, host=balancers)
+    return check("no_other_is_marked_down", not down, reason, diagnosis, Count(len(down), "servers"), timed=True)
 
 
 def freeze_broker(stage: Stage, victim: Node) -> Fault:
@@ -356,7 +415,7 @@ def freeze_broker(stage: Stage, victim: Node) -> Fault:
             return True
         if not restarted and any(reports_partition(peer) for peer in peers):
             restarted = True
-            stage.timeline.add("note", str(victim), "restarted because it resumed as a separate partition")
+            stage.timeline.add(EventKind.NOTE, str(victim), "restarted because it resumed as a separate partition")
             victim.kill()
             victim.start()
         return False
@@ -370,7 +429,7 @@ def reports_partition(node: Node) -> bool:
 
 def list_servers_marked_down(stage: Stage) -> set[str]:
     """Return "balancer/backend/server" for each server that has gone DOWN during the scenario."""
-    return {event.subject for event in stage.events if event.kind == "backend" and event.data.get("state") == "DOWN"}
+    return {event.subject for event in list_down_events(stage.events)}
 
 
 def amqp_servers(balancer: Balancer, broker: Node) -> frozenset[str]:

@@ -59,7 +59,7 @@ def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_obse
     kill = rmq_observe(the_leaders_node_is_killed)
 
     stream = kill.flood
-    in_flight = kill.unknown_after_kill
+    in_flight = kill.flood_unanswered
     require(in_flight, "no publish was awaiting its confirm at the kill")
 
     republished = stream.republished.count()
@@ -98,7 +98,7 @@ def show_in_summary(verdict: Verdict) -> Verdict:
 @pytest.mark.rmq_requires("no_stranded_publishers")
 def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own."""
-    publisher = rmq_observe(the_leaders_node_is_killed).ordinary
+    publisher = rmq_observe(the_leaders_node_is_killed).default_publisher
 
     limit = rmq_budget.of(BROKER_KILL, "publishing")
     diagnosis = rmq_diagnose(Symptom.SESSIONS)
@@ -119,7 +119,7 @@ def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_bu
 def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_observe):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own.
     This release series may never send the pending confirm, so the outage is reported and has no limit."""
-    publisher = rmq_observe(the_leaders_node_is_killed).ordinary
+    publisher = rmq_observe(the_leaders_node_is_killed).default_publisher
 
     measured = publisher.outage > 0 or publisher.served_at_last  # a new leader may be there before the next message
     judge(show_in_summary(check("default_publisher_outage", measured, describe_outage(publisher))))
@@ -131,19 +131,20 @@ def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budge
     """The consumer's node gets SIGKILL; its replicated queue is led elsewhere. No stale subscription may remain."""
     kill = rmq_observe(kill_broker_of_clients)
 
-    require(kill.consumers_before == kill.wanted, f"{kill.consumers_before} of {kill.wanted} consumers were subscribed")
+    expected = kill.consumers_started
+    require(kill.consumers_before == expected, f"{kill.consumers_before} of {expected} consumers were subscribed")
 
     limit = rmq_budget.of(BROKER_KILL, "recovery")
-    reason = f"the broker counts {format_count(kill.consumers_after, 'consumer')}; expected {kill.wanted}"
+    reason = f"the broker counts {format_count(kill.consumers_after, 'consumer')}; expected {expected}"
     deliveries_resume = check_time(
         "deliveries_flow_again",
         kill.delivered_again_after,
         limit,
-        subject=kill.returned,
+        subject=kill.consumer_on_victim,
         action="get a delivery again",
         history=kill.history,
     )
-    subscribed_once = check("subscribed_once_again", kill.consumers_after == kill.wanted, reason, timed=True)
+    subscribed_once = check("subscribed_once_again", kill.consumers_after == expected, reason, timed=True)
     judge(deliveries_resume, subscribed_once)
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pytest_rmqha.testing import Event
+from pytest_rmqha.testing import Event, EventKind
 
 
 def list_events(events: Iterable[Event], kind: str) -> list[Event]:
@@ -14,12 +14,12 @@ def list_events(events: Iterable[Event], kind: str) -> list[Event]:
 
 def list_client_events(events: Iterable[Event], text: str) -> list[Event]:
     """Return the events in which a load client reported ``text``, such as ``connected``."""
-    return [event for event in list_events(events, "client") if event.text == text]
+    return [event for event in list_events(events, EventKind.CLIENT) if event.text == text]
 
 
 def list_down_events(events: Iterable[Event]) -> list[Event]:
     """Return the events in which a balancer marked a server DOWN."""
-    return [event for event in list_events(events, "backend") if event.data.get("state") == "DOWN"]
+    return [event for event in list_events(events, EventKind.BACKEND) if event.data.get("state") == "DOWN"]
 
 
 def find_last_event(events: Iterable[Event], kind: str) -> Event:
@@ -29,7 +29,7 @@ def find_last_event(events: Iterable[Event], kind: str) -> Event:
 
 def find_last_injection(events: Iterable[Event]) -> Event:
     """Return the injection of the latest fault."""
-    return find_last_event(events, "fault.injected")
+    return find_last_event(events, EventKind.FAULT_INJECTED)
 
 
 def get_end_time(event: Event) -> float:

@@ -40,6 +40,21 @@ def await_stable(
     return answer
 
 
+def poll_for_last_answer(ask: Callable[[], T], matches: Callable[[T], bool], *, default: T, **options: Any) -> T:
+    """Return the first matching answer. On a timeout, return the last answer, or ``default`` if every poll failed.
+
+    Unlike ``poll_until``, this does not ask again after the timeout, so an ignored error is never raised.
+    """
+    answers = [default]
+
+    def ask_and_record() -> T:
+        answers.append(ask())
+        return answers[-1]
+
+    matches_in_time(ask_and_record, matches, **options)
+    return answers[-1]
+
+
 def time_match(stage: Stage, ask: Callable[[], T], matches: Callable[[T], bool], what: str, **options: Any) -> float:
     """Record a wait on the timeline. Return the time at which an answer matched, or infinity on a timeout."""
     with stage.timeline.waiting(what):

@@ -81,7 +81,7 @@ def await_preemption(stage: Stage, balancer: Balancer) -> None:
 def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:
     """Return when the balancer was first seen holding the VIP after ``since``, or infinity."""
     earliest = math.inf
-    for event in list_events(stage.events, "vip"):
+    for event in list_events(stage.events, EventKind.VIP):
         is_holder = event.data.get("member") == str(balancer) and event.data.get("held")
         if is_holder and event.at > since:
             earliest = min(earliest, event.at)

@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import cast
+from typing import NamedTuple, cast
 
 from experiments.events import find_last_injection, list_events
 from experiments.waits import makes_progress
@@ -24,6 +24,7 @@ from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.testing import (
     Balancer,
     BudgetSpent,
+    EventKind,
     Fault,
     History,
     InvariantNotUpheld,
@@ -76,22 +77,28 @@ class Takeover:
     slow_host: str = ""  # the balancer that contributed more to the delay
 
 
+class HolderChanges(NamedTuple):
+    """How often the VIP changed its holder between a takeover and the end of the watch for preemption."""
+
+    interruptions: int = 0
+    why_unknown: str | None = None  # set if they could not be counted
+
+
 @dataclass(frozen=True)
 class Takeovers:
     """All takeovers, and the effect of the first balancer's return."""
 
     history: History
     turns: tuple[Takeover, ...]
-    interrupted_by_return: int  # changes of holder from the takeover until the end of the watch
+    after_return: HolderChanges
     watched: float  # seconds that the VIP was watched after the return
-    unseen: str  # why the changes were not counted; empty if they were
 
 
 @experiment(seconds=29, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER], under_load=True)
 def fail_over_each_balancer(stage: Stage) -> Takeovers:
     """Kill the VIP's holder under load and watch its return, then freeze HAProxy on each holder in turn."""
     vip = stage.vip
-    watched = _preemption_window(stage)
+    watched = _read_preemption_window(stage)
     _await_pending_preemption(stage, watched)
     workload = _start_workload(stage)
 
@@ -99,7 +106,7 @@ def fail_over_each_balancer(stage: Stage) -> Takeovers:
     successor = vip.other(first)
     kill = vip_faults.killed(first, vip)
     turns = [_run_takeover(stage, workload, kill, TakeoverCause.HOST_KILLED, first, successor)]
-    interrupted, unseen = _interrupted_by_return(stage, turns[0], watched)
+    after_return = _watch_return(stage, turns[0], watched)
 
     # With VIPs on both hosts, killing the successor moves the other addresses.
     if any(other.holder() == successor for other in stage.other_vips):
@@ -115,9 +122,8 @@ def fail_over_each_balancer(stage: Stage) -> Takeovers:
     return Takeovers(
         history=workload.collect(),
         turns=tuple(turns),
-        interrupted_by_return=interrupted,
+        after_return=after_return,
         watched=watched,
-        unseen=unseen,
     )
 
 
@@ -182,32 +188,44 @@ def _await_pending_preemption(stage: Stage, within: float) -> None:
     services = {balancer.service for balancer in stage.balancers}
     events = stage.timeline.events
     # The balancers start when the stack is built or rebuilt, and when a fault on them ends.
-    start_times = [event.at for event in list_events(events, "note") if event.subject == "stack"]
+    start_times = [event.at for event in list_events(events, EventKind.NOTE) if event.subject == "stack"]
     if not start_times:
         start_times.append(events[0].at)
-    for event in list_events(events, "fault.gone"):
+    for event in list_events(events, EventKind.FAULT_GONE):
         targets = cast("Iterable[str]", event.data["targets"])
         if services.intersection(targets):
             start_times.append(event.at)
     _await_end_of_watch(stage, max(start_times), within)
 
 
-def _interrupted_by_return(stage: Stage, turn: Takeover, watched: float) -> tuple[int, str]:
-    """Return the number of holder changes since the takeover, and the reason if they could not be counted."""
-    if turn.taken_after is None:
-        return 0, "the VIP was not taken over, so the balancer's return could not interrupt clients"
-    if watched > LONGEST_WATCH:
-        return 0, f"keepalived may preempt up to {watched:g} s after a restart; the watch ends at {LONGEST_WATCH:g} s"
-    _await_end_of_watch(stage, clock.now(), watched)
+def _watch_return(stage: Stage, takeover: Takeover, duration: float) -> HolderChanges:
+    """Watch the VIP for ``duration`` seconds after the failed balancer has returned."""
+    if takeover.taken_after is None:
+        reason = "the VIP was not taken over, so the balancer's return could not interrupt clients"
+        return HolderChanges(why_unknown=reason)
+    if duration > LONGEST_WATCH:
+        reason = f"keepalived may preempt up to {duration:g} s after a restart; the watch ends at {LONGEST_WATCH:g} s"
+        return HolderChanges(why_unknown=reason)
+
+    _await_end_of_watch(stage, clock.now(), duration)
+    return _count_holder_changes(stage, takeover.successor)
+
+
+def _count_holder_changes(stage: Stage, successor: str) -> HolderChanges:
+    """Count the changes on the timeline since the successor became the only holder after the latest fault."""
     address = stage.vip.address
     injected_at = find_last_injection(stage.events).at
-    held = stretches(stage.timeline.events, address, (injected_at, clock.now()))
-    sole_holders = [stretch.sole for stretch in held]
-    if turn.successor not in sole_holders or (held[-1].sole is None and held[-1].unknown):
-        history = "; ".join(stretch.describe(injected_at) for stretch in held)
-        return 0, f"the holder of {address} after the restart is unknown: {history}"
-    takeover = sole_holders.index(turn.successor)
-    return interruptions(held[takeover:]), ""
+    periods = stretches(stage.timeline.events, address, (injected_at, clock.now()))  # each has constant holders
+    sole_holders = [period.sole for period in periods]
+
+    if successor in sole_holders:
+        is_final_holder_unknown = periods[-1].sole is None and periods[-1].unknown
+        if not is_final_holder_unknown:
+            takeover_index = sole_holders.index(successor)
+            return HolderChanges(interruptions(periods[takeover_index:]))
+
+    history = "; ".join(period.describe(injected_at) for period in periods)
+    return HolderChanges(why_unknown=f"the holder of {address} after the restart is unknown: {history}")
 
 
 def _await_end_of_watch(stage: Stage, since: float, watched: float) -> None:
@@ -221,7 +239,7 @@ def _await_end_of_watch(stage: Stage, since: float, watched: float) -> None:
         raise NoVerdict("the wait for a possible preemption timed out") from None
 
 
-def _preemption_window(stage: Stage) -> float:
+def _read_preemption_window(stage: Stage) -> float:
     """Return the preemption window over all balancers' configurations, with includes and ``@host`` lines."""
     lines = []
     for balancer in stage.balancers:

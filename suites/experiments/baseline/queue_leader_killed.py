@@ -1,5 +1,8 @@
 """Kills the leader of one user queue of each kind under load, then leaves the queues without consumers.
 
+A *target* is a queue and the route by which the load reaches it. Targets of one *kind* are defined alike, so one stands
+for all.
+
 Quorum queue leaders are first moved to one broker. Classic queues and streams are not moved, so each other broker that
 leads one is killed in a separate round. The broker returns to a backlog, which exposes mirrors that do not synchronise.
 The brokers that run shovels are killed last, in rounds of their own.
@@ -36,7 +39,6 @@ from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Budget,
-    BudgetSpent,
     HarnessError,
     History,
     Node,
@@ -53,6 +55,8 @@ from pytest_rmqha.testing import (
     experiment,
     format_list,
     killed,
+    matches_in_time,
+    poll_until,
     seconds,
     with_grace,
 )
@@ -61,12 +65,17 @@ T = TypeVar("T")
 Kind = Sequence[Target]  # queues that are so similar that one can stand for all
 
 CROWD = 24  # the new connections that are opened while the broker is down
+CROWD_PREFIX = "crowd."  # of the names of those clients
 SERVING_STATES = ("running", "idle", "flow")
 LED_WITHIN = seconds(15)
 SERVED_WITHIN = seconds(15)
 DELIVERED_WITHIN = seconds(25)
 CROWD_WITHIN = seconds(15)
 SYNCED_WITHIN = seconds(30)
+
+# The wording of this module's waits, and the errors that they ignore: a queue may be unavailable for some time.
+EXPECTED_STATE = "the expected queue or client state"
+UNAVAILABLE = (HarnessError, KeyError)
 
 # Makes the node that evaluates it the leader of a quorum queue. The placeholders take the vhost and the name.
 TAKE_LEADERSHIP = (
@@ -113,22 +122,13 @@ def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
     with user_queues(stage) as reported:
         plan = plan_load(stage, reported.queues)
         shovels = follow_shovels(stage, plan.inventory)
-        pending: list[Kind] = list(plan.kinds)
-        rounds: list[Round] = []
-        first_victim = sole_active_broker(stage)  # backup servers take clients only if this broker is killed
-        for _ in range(len(stage.cluster.nodes) + 1):
-            victim, targets = choose_victim(stage, pending, None if rounds else first_victim)
-            with load_access(stage, collect_affected_queues(targets)):
-                rounds.append(_run_round(stage, victim, targets))
-            pending = [kind for kind in pending if not _is_represented(kind, targets)]
-            if not pending or not rounds[-1].has_recovered:
-                break
-            stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
+        rounds, untested_kinds = _run_rounds(stage, plan.kinds)
         fail_over_shovels(stage, shovels, may_kill=rounds[-1].has_recovered)
 
     skipped = list(reported.unread)
-    for kind in (*pending, plan.excess):
+    for kind in untested_kinds:
         skipped += [str(target.queue) for target in kind]
+    skipped += [str(target.queue) for target in plan.excess]
     return LeaderKills(
         plan=plan,
         rounds=tuple(rounds),
@@ -136,6 +136,26 @@ def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
         notes=_list_notes(reported, plan, rounds, shovels),
         shovel_verdicts=tuple(shovels.verdicts),
     )
+
+
+def _run_rounds(stage: Stage, kinds: Sequence[Kind]) -> tuple[list[Round], list[Kind]]:
+    """Kill one broker per round. Return the rounds, of which there is at least one, and the kinds left untested."""
+    pending = list(kinds)
+    rounds: list[Round] = []
+    first_victim = sole_active_broker(stage)  # backup servers take clients only if this broker is killed
+    max_rounds = len(stage.cluster.nodes) + 1
+    for number in range(max_rounds):
+        required_victim = first_victim if number == 0 else None
+        victim, targets = choose_victim(stage, pending, required_victim)
+        with load_access(stage, collect_affected_queues(targets)):
+            kill = _run_round(stage, victim, targets)
+        rounds.append(kill)
+
+        pending = [kind for kind in pending if not _is_represented(kind, targets)]
+        if not pending or not kill.has_recovered:
+            break
+        stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
+    return rounds, pending
 
 
 def _is_represented(kind: Kind, targets: Sequence[Target]) -> bool:
@@ -157,7 +177,7 @@ def _list_notes(reported: UserQueues, plan: Plan, rounds: Sequence[Round], shove
     return (*reported.notes, *unread, *coverage, *shovels.notes)
 
 
-def choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:
+def choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None = None) -> tuple[Node, list[Target]]:
     """Return the broker to kill, and a queue of each kind that it leads.
 
     Unless a ``victim`` is given, it is the last of the brokers that can lead the most kinds.
@@ -169,13 +189,18 @@ def choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> t
         victim = max(reversed(stage.cluster.nodes), key=lambda node: len(_choose_targets(node, kinds, replicas)))
     targets = _choose_targets(victim, kinds, replicas)
 
-    for queue in collect_affected_queues(targets):
-        if queue.setting("expires"):
-            with contextlib.suppress(ToolFailed):
-                victim.api.counts(queue.vhost, queue.name)  # restarts the timer, which has run since the import
+    _restart_expiry_timers(victim, targets)
 
     led_elsewhere = _poll(lambda: _request_leadership(victim, targets), lambda queues: not queues, seconds(20))
     return victim, [target for target in targets if target.queue not in led_elsewhere]
+
+
+def _restart_expiry_timers(via: Node, targets: Sequence[Target]) -> None:
+    """Use each queue that expires when it is unused. Its timer has run since the definitions were imported."""
+    for queue in collect_affected_queues(targets):
+        if queue.setting("expires"):
+            with contextlib.suppress(ToolFailed):
+                via.api.counts(queue.vhost, queue.name)
 
 
 def _choose_targets(node: Node, kinds: Sequence[Kind], replicas: Mapping[Queue, Replicas]) -> list[Target]:
@@ -187,6 +212,7 @@ def _choose_targets(node: Node, kinds: Sequence[Kind], replicas: Mapping[Queue, 
         return queue.type == "quorum" or replicas[queue].leader == node.name
 
     def list_drawbacks(target: Target) -> tuple[bool, bool]:
+        """Return a sort key, with the more serious drawback first. False sorts before True."""
         uses_default_exchange = not target.route.exchange
         must_be_moved = replicas[target.queue].leader != node.name
         return uses_default_exchange, must_be_moved
@@ -216,47 +242,63 @@ def _format_bytes(name: str) -> str:
 def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     """Kill the victim under live traffic, leave a backlog while it is down, and read everything back later."""
     lasting = [target for target in targets if not target.is_short_lived]
-    # Dead-lettering is at-most-once while the receiving queue elects a leader: loading it then would fail by chance.
-    live = [target for target in lasting if not target.forwards]
-    if not live:
-        live = [declare_test_queue(stage, victim)]
-    all_targets = list(dict.fromkeys([*targets, *live]))
-    load = QueueLoad(stage, all_targets)
-    load.leave_backlog([target for target in targets if target.is_short_lived])
-    load.start(live, victim)
-    before = _require_leader(victim, [*lasting, *live])
+    live = _choose_live_targets(stage, victim, lasting)
+    load = _start_load(stage, victim, targets, live)
+    replicas_before = _require_leader(victim, [*lasting, *live])
 
     with stage.chaos.inject(killed(stage.cluster, victim)):
-        watched = {*before, *_collect_replicated_dead_letter_queues(lasting)}
+        watched = {*replicas_before, *_collect_replicated_dead_letter_queues(lasting)}
         led_after = _await_leaders(stage, list(watched), victim)
         has_leaders = all(led_after[target.queue] is not None for target in live)
-        for number in range(CROWD):
-            load.workload.idle(f"crowd.{number}")
+
+        _start_crowd(load.workload)  # it connects while the publishers recover
         served_again = has_leaders and load.is_served(live, SERVED_WITHIN, deliveries=False)
-        with stage.timeline.waiting("new clients to be served"):
-            crowd = _poll(lambda: _count_connected(load.workload), lambda count: count == CROWD, CROWD_WITHIN)
+        crowd = _await_crowd(stage, load.workload)
 
         if served_again:
-            load.is_served(live, DELIVERED_WITHIN, deliveries=True)  # the history records how long it took
-        load.stop()
-        if served_again:
+            # Only wait for the consumers. Their delay is judged from the history.
+            load.is_served(live, DELIVERED_WITHIN, deliveries=True)
+            load.stop()
             load.leave_backlog([target for target in lasting if led_after[target.queue] is not None])
-        due = clock.now() + ABSENCE
+        else:
+            load.stop()
+        consumers_return_at = clock.now() + ABSENCE
 
-    with stage.timeline.waiting("replicas to catch up"):
-        behind = _poll(lambda: _find_lagging(stage, before), lambda lagging: not lagging, SYNCED_WITHIN)
-    with stage.timeline.waiting("the period without consumers"):
-        await_match(clock.now, lambda now: now >= due, what="the consumers' return", within=seconds(ABSENCE + 10))
+    behind = _await_replicas(stage, replicas_before)
+    _await_end_of_absence(stage, consumers_return_at)
     history, outcomes = load.collect()
     return Round(
         victim=str(victim),
         history=history,
         messages=tuple(outcome for outcome in outcomes if outcome.target in targets),
-        led_after={queue: led_after[queue] for queue in before},
+        led_after={queue: led_after[queue] for queue in replicas_before},
         behind=behind,
         crowd=crowd,
         served_again=served_again,
     )
+
+
+def _choose_live_targets(stage: Stage, victim: Node, candidates: Sequence[Target]) -> list[Target]:
+    """Return the targets that get traffic during the kill. If none is suitable, declare a test queue instead."""
+    # Dead-lettering is at-most-once while the receiving queue elects a leader: loading it then would fail by chance.
+    suitable = [target for target in candidates if not target.forwards]
+    if suitable:
+        return suitable
+    return [declare_test_queue(stage, victim)]
+
+
+def _start_load(stage: Stage, victim: Node, targets: Sequence[Target], live: Sequence[Target]) -> QueueLoad:
+    """Leave a backlog in the short-lived targets, and start the traffic on the ``live`` ones."""
+    all_targets = list(dict.fromkeys([*targets, *live]))
+    load = QueueLoad(stage, all_targets)
+    load.leave_backlog([target for target in targets if target.is_short_lived])
+    load.start(live, victim)
+    return load
+
+
+def _await_end_of_absence(stage: Stage, until: float) -> None:
+    with stage.timeline.waiting("the period without consumers"):
+        await_match(clock.now, lambda now: now >= until, what="the consumers' return", within=seconds(ABSENCE + 10))
 
 
 def _require_leader(victim: Node, targets: Sequence[Target]) -> dict[Queue, Replicas]:
@@ -291,7 +333,7 @@ def _await_leaders(stage: Stage, queues: Sequence[Queue], victim: Node) -> Mappi
     injected_at = find_last_injection(stage.events).at
     led_after: dict[Queue, float] = {}
 
-    def ask() -> dict[Queue, float]:
+    def record_new_leaders() -> dict[Queue, float]:
         via = stage.cluster.any_answering(excluded=(victim,))
         alive = via.running_peers() - {victim.name}
         for queue in queues:
@@ -304,8 +346,20 @@ def _await_leaders(stage: Stage, queues: Sequence[Queue], victim: Node) -> Mappi
         return led_after
 
     with stage.timeline.waiting("new queue leaders"):
-        _poll(ask, lambda delays: len(delays) == len(queues), with_grace(LED_WITHIN), otherwise=led_after)
+        matches_in_time(
+            record_new_leaders,
+            lambda delays: len(delays) == len(queues),
+            what=EXPECTED_STATE,
+            within=with_grace(LED_WITHIN),
+            ignore=UNAVAILABLE,
+        )
     return {queue: led_after.get(queue) for queue in queues}
+
+
+def _await_replicas(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
+    """Wait for the replicas to catch up. Return the queues that still lag, each with the reason."""
+    with stage.timeline.waiting("replicas to catch up"):
+        return _poll(lambda: _find_lagging(stage, before), lambda lagging: not lagging, SYNCED_WITHIN)
 
 
 def _find_lagging(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
@@ -326,17 +380,23 @@ def _find_lagging(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue,
     return lagging
 
 
+def _start_crowd(workload: Workload) -> None:
+    for number in range(CROWD):
+        workload.idle(f"{CROWD_PREFIX}{number}")
+
+
+def _await_crowd(stage: Stage, workload: Workload) -> int:
+    """Return how many of the new clients are connected, once all are or the time is up."""
+    with stage.timeline.waiting("new clients to be served"):
+        return _poll(lambda: _count_connected(workload), lambda count: count == CROWD, CROWD_WITHIN)
+
+
 def _count_connected(workload: Workload) -> int:
     roles = workload.status()["roles"]
-    connected = [name for name, role in roles.items() if name.startswith("crowd.") and role["connected"]]
+    connected = [name for name, role in roles.items() if name.startswith(CROWD_PREFIX) and role["connected"]]
     return len(connected)
 
 
-def _poll(ask: Callable[[], T], matches: Callable[[T], bool], within: Budget, otherwise: T | None = None) -> T:
-    """Return the first matching answer. On a timeout, return ``otherwise`` or a last answer for the scenario."""
-    try:
-        return await_match(
-            ask, matches, what="the expected queue or client state", within=within, ignore=(HarnessError, KeyError)
-        )
-    except BudgetSpent:
-        return ask() if otherwise is None else otherwise
+def _poll(ask: Callable[[], T], matches: Callable[[T], bool], within: Budget) -> T:
+    """Return the first matching answer. On a timeout, ask once more and return that answer for the test to judge."""
+    return poll_until(ask, matches, what=EXPECTED_STATE, within=within, ignore=UNAVAILABLE)

@@ -53,12 +53,18 @@ MOVED_WITHIN = seconds(15)
 TAKEN_OVER_WITHIN = seconds(40)
 RECOVERED_WITHIN = seconds(75)
 NOT_RUNNING = "it is not running; check its URIs and login, and that the plugin rabbitmq_shovel is enabled"
-# Erlang that prints base64-encoded JSON, with one row per shovel: [vhost, name].
 LIST_RUNNING_SHOVELS = (
-    "base64:encode(iolist_to_binary(rabbit_json:encode([[V, N] || is_pid(whereis(rabbit_shovel_status)), "
-    "S <- rabbit_shovel_status:status(), {V, N} <- [element(1, S)], {running, _} <- [element(3, S)]])))."
+    "base64:encode(iolist_to_binary(rabbit_json:encode(["
+    "[V, N] || is_pid(whereis(rabbit_shovel_status)), "  # no rows unless the plugin runs
+    "S <- rabbit_shovel_status:status(), "  # for each shovel S
+    "{V, N} <- [element(1, S)], "  # that has a vhost and a name,
+    "{running, _} <- [element(3, S)]"  # and is running
+    "])))."
 )
-"""Lists the shovels that run on one broker. The management API has them only with a further plugin."""
+"""Erlang that lists the shovels that run on one broker. The management API has them only with a further plugin.
+
+It prints base64-encoded JSON, such as ``[["/", "orders-to-archive"]]``.
+"""
 
 
 @dataclass

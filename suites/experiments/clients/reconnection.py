@@ -16,6 +16,7 @@ from dataclasses import dataclass
 
 from experiments.events import list_client_events
 from experiments.partitions.cuts import find_injection_time
+from experiments.waits import poll_for_last_answer
 from pytest_rmqha.testing import (
     Budget,
     Cluster,
@@ -53,8 +54,8 @@ class Reconnections:
     back_after: dict[str, float]  # connection method -> first confirm on the new connection
     name_changed_after: float  # when the DNS name was repointed
     on_victim_before: dict[str, bool]  # connection method -> whether its publisher was on the killed broker
-    returned: str  # the consumer that was on the killed broker
-    wanted: int  # the true number of consumers
+    consumer_on_victim: str
+    consumers_started: int
     consumers_before: int  # as counted by the broker
     consumers_after: int
     delivered_again_after: float
@@ -95,8 +96,8 @@ def kill_broker_of_clients(stage: Stage) -> Reconnections:
         back_after={method: confirmed_at[stream] - killed_at for method, stream in streams.items()},
         name_changed_after=repointed_at - killed_at,
         on_victim_before=on_victim,
-        returned=consumer,
-        wanted=consumer_count,
+        consumer_on_victim=consumer,
+        consumers_started=consumer_count,
         consumers_before=consumers_before,
         consumers_after=consumers_after,
         delivered_again_after=delivered_at[consumer] - killed_at,
@@ -216,30 +217,39 @@ def await_more_subscriptions(cluster: Cluster, queues: Sequence[str], *, than: i
 
 def await_stable_subscriptions(cluster: Cluster, queues: Sequence[str], wanted: int) -> int:
     """Wait for the count to stay at ``wanted``: a stale and a missing consumer can briefly cancel each other out."""
+    return _poll_count(cluster, queues, _StableCount(wanted).observe, GONE_WITHIN)
+
+
+@dataclass
+class _StableCount:
+    """Tracks how long a count has had the wanted value."""
+
+    wanted: int
     correct_since: float | None = None
 
-    def has_settled(count: int) -> bool:
-        nonlocal correct_since
-        if count != wanted:
-            correct_since = None
+    def observe(self, count: int) -> bool:
+        """Record a count, and return whether it has been correct for ``STABLE_FOR`` seconds."""
+        if count != self.wanted:
+            self.correct_since = None
             return False
-        if correct_since is None:
-            correct_since = clock.now()
-        return clock.now() - correct_since >= STABLE_FOR
-
-    return _poll_count(cluster, queues, has_settled, GONE_WITHIN)
+        if self.correct_since is None:
+            self.correct_since = clock.now()
+        return clock.now() - self.correct_since >= STABLE_FOR
 
 
 def _poll_count(cluster: Cluster, queues: Sequence[str], is_expected: Callable[[int], bool], within: Budget) -> int:
     """Return the first count that ``is_expected``, the last one on a timeout, or 0 if no broker answered."""
-    last_count = 0
 
-    def poll() -> int:
-        nonlocal last_count
+    def count_subscriptions() -> int:
         api = cluster.any_answering().api
-        last_count = sum(api.consumers(cluster.vhost, queue) for queue in queues)
-        return last_count
+        return sum(api.consumers(cluster.vhost, queue) for queue in queues)
 
-    what = "the expected number of subscriptions"
-    matches_in_time(poll, is_expected, what=what, within=within, every=0.5, ignore=(ToolFailed, KeyError))
-    return last_count
+    return poll_for_last_answer(
+        count_subscriptions,
+        is_expected,
+        default=0,
+        what="the expected number of subscriptions",
+        within=within,
+        every=0.5,
+        ignore=(ToolFailed, KeyError),
+    )

@@ -1,19 +1,13 @@
 """Kills the node that leads the loaded queues, and restarts it.
 
-The scenarios N1, N5, N15, S10, V11, C9, K1 and K12 (docs/scenarios.md) share this one kill, so it has a queue for each
-question. The ``victim`` is the node that is killed, and the ``keeper`` is one that stays up.
-
-- ``ha.load`` and ``quorum.load`` are led by the victim, and must get new leaders.
-- ``ha.elsewhere`` is led by the keeper. Its clients on the victim must reconnect.
-- ``ha.flooded`` is published to at full speed through the victim, so that confirms are outstanding at the kill.
-- ``ha.two.*`` has its only mirror on the victim, and must get a new one. It exists only where mirroring does.
-- ``plain.durable`` exists only on the victim, and must return with its messages.
+Tests of queues, clients, balancers and definitions share this one kill, because a restart takes a long time.
+The *victim* is the node that is killed, and the *keeper* is one that stays up. A *server* is a broker's entry in an
+HAProxy backend.
 """
 
 from __future__ import annotations
 
 import math
-import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -23,9 +17,11 @@ from experiments.events import list_client_events, list_down_events, list_events
 from experiments.node_failure.failover import Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
+from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
 from experiments.waits import await_counter
 from pytest_rmqha.testing import (
     Cluster,
+    EventKind,
     History,
     InvariantNotUpheld,
     Node,
@@ -45,6 +41,20 @@ from pytest_rmqha.testing import (
 
 PLAIN_PERSISTENT = 200  # messages that wait in the unreplicated queue, and in the one with two replicas
 DOWN_WITHIN = seconds(15)
+FLOOD = "flood"  # the publisher that sends at full speed, and its stream of messages
+ATTEMPTS_PER_OTHER_NODE = 12  # declarations for each other node on which RabbitMQ may place a mirror
+
+
+@dataclass(frozen=True, kw_only=True)
+class Queues:
+    """The names of the experiment's queues. Each shows a different effect of the kill."""
+
+    replicated: str  # led by the victim, and must get a new leader; mirrored if the release series has mirrors
+    quorum: str  # led by the victim, and must get a new leader
+    led_elsewhere: str  # led by the keeper; its clients on the victim must reconnect
+    flooded: str  # published to at full speed through the victim, so that confirms are outstanding at the kill
+    two_replicas: str | None  # has its only mirror on the victim, and must get a new one; None without mirroring
+    unreplicated: str  # exists only on the victim, and must return with its messages
 
 
 @dataclass(frozen=True)
@@ -54,96 +64,135 @@ class LeaderKilled:
     history: History
     victim: str
     failover: Failover
-    # A queue that another node leads, and its clients
-    leaders_elsewhere: tuple[str, str]  # before and after the kill
+
+    # The queue that the keeper leads, and its clients
+    other_leader_before: str
+    other_leader_after: str
     clients_on_victim: tuple[str, ...]
-    reconnected: set[str]
+    reconnected: set[str]  # every client that connected after the kill
+
     # The unreplicated queue
-    plain_redeclared: str
-    plain_counts_after: dict[str, int]  # as each node reports it
+    unreplicated_response: str  # to a declaration while the victim was down
+    unreplicated_counts: dict[str, int]  # its messages after the restart, as each node reports them
+
     # The queue with two replicas; None without mirroring
     two_replicas_before: Replicas | None
     two_replicas_during: Replicas | None
-    # The balancers
-    backend_down_after: dict[str, float]  # empty without HAProxy
+
+    # The balancers, and the clients of the other nodes
+    backend_down_after: dict[str, float]  # by balancer; empty without HAProxy
     others_stayed_up: bool
     clients_elsewhere: int
-    broken_elsewhere: tuple[str, ...]
+    disconnected_elsewhere: tuple[str, ...]
+
     # Definitions
-    declared_during: dict[str, frozenset[str]]
-    exports_after: dict[str, dict[str, frozenset[str]]]
+    declared_during: NamesByKind  # while the victim was down
+    exports_after: dict[str, NamesByKind]  # by node
+
     # Publishers
-    unknown_after_kill: int
     flood: Stream
-    ordinary: DefaultPublisherResult
+    flood_unanswered: int  # its messages that the kill left without an answer, and that were then republished
+    default_publisher: DefaultPublisherResult
 
 
 @experiment(seconds=34, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
 def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
-    keeper, victim, *_ = stage.cluster.nodes
     cluster = stage.cluster
-    replicated = stage.replicated("ha.load", home=victim)
-    quorum = stage.quorum("quorum.load", home=victim)
-    led_elsewhere = stage.replicated("ha.elsewhere", home=keeper)
-    flooded = stage.replicated("ha.flooded", home=keeper)
-    pair_queue = _declare_with_mirror_on(victim, keeper, stage) if stage.series.has_mirrors else ""
-    plain = cluster.declare("plain.durable", home=victim)
-    workload = stage.workload(replicated, quorum, led_elsewhere)
-    servers = _servers_of(stage, victim)
-    in_sync = cluster.replicas(replicated).in_sync
-    pair_before = cluster.replicas(pair_queue) if pair_queue else None
+    keeper, victim, *_ = cluster.nodes
+    queues = _declare_queues(stage, victim=victim, keeper=keeper)
+    workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere)
+    victim_servers = _find_servers(stage, victim)
+    in_sync = cluster.replicas(queues.replicated).in_sync
+    two_replicas_before = cluster.replicas(queues.two_replicas) if queues.two_replicas else None
     workload.prepare()
-    workload.publish_some(plain, PLAIN_PERSISTENT, stream="plain")
-    if pair_queue:
-        workload.publish_some(pair_queue, PLAIN_PERSISTENT, stream="two")
+    _leave_backlogs(workload, queues)
 
     with workload.running():
-        clients = stage.place_publishers(workload, led_elsewhere, victim)
-        default_publisher.begin(workload, quorum)
-        client_nodes = dict(cluster.clients(excluded=(victim,)))
-        _flood(workload, flooded, victim)
+        clients_on_victim = stage.place_publishers(workload, queues.led_elsewhere, victim)
+        default_publisher.begin(workload, queues.quorum)
+        clients_elsewhere = _list_clients_elsewhere(cluster, victim)
+        _start_flood(workload, queues.flooded, victim)
+
         with stage.chaos.inject(killed(cluster, victim)):
             failover = await_failover(cluster, victim, in_sync)
             workload.await_progress(within=seconds(15))
-            reconnected = _await_reconnected(stage, clients)
-            _, redeclared = unreplicated_queues.try_declarations(stage, workload, plain, victim)
-            leader_elsewhere = cluster.leader_of(led_elsewhere).name
-            pair_during = _await_new_mirror(cluster, pair_queue, keeper, victim) if pair_queue else None
-            down_after = await_marked_down(stage, servers)
-            declared = declare_everything(cluster, keeper, f"rmqha-during.{stage.started:.0f}")
-        served_at_last = default_publisher.is_served(workload)
+            reconnected = _await_reconnected(stage, clients_on_victim)
+
+            responses = unreplicated_queues.try_declarations(stage, workload, queues.unreplicated, victim)
+            other_leader_after = cluster.leader_of(queues.led_elsewhere).name
+            two_replicas_during = None
+            if queues.two_replicas:
+                two_replicas_during = _await_new_mirror(cluster, queues.two_replicas, keeper, victim)
+
+            backend_down_after = await_marked_down(stage, victim_servers)
+            declared_during = declare_everything(cluster, keeper, user=f"rmqha-during.{stage.started:.0f}")
+
+        # The victim is running again.
+        is_default_publisher_served = default_publisher.is_served(workload)
         default_publisher.end(workload)
-        unanswered = _count_unanswered(workload, "flood")
-        workload.republish("flood", host=workload.access.host)
-        counts = {str(node): cluster.settled_messages(plain, node) for node in cluster.nodes}
-        workload.consume(plain)
-        workload.consume(flooded)
-        if pair_queue:
-            workload.consume(pair_queue)
+
+        flood_unanswered = _count_unanswered(workload, FLOOD)
+        workload.republish(FLOOD, host=workload.access.host)
+
+        unreplicated_counts = {str(node): cluster.settled_messages(queues.unreplicated, node) for node in cluster.nodes}
+        _consume_backlogs(workload, queues)
 
     history = workload.history
     return LeaderKilled(
-        history=history.without_waits_of(default_publisher.NAME),
+        history=history.without_waits_of(default_publisher.NAME),  # its outage is judged separately
         victim=victim.name,
         failover=failover,
-        leaders_elsewhere=(keeper.name, leader_elsewhere),
-        clients_on_victim=clients,
+        other_leader_before=keeper.name,
+        other_leader_after=other_leader_after,
+        clients_on_victim=clients_on_victim,
         reconnected=reconnected,
-        plain_redeclared=redeclared,
-        plain_counts_after=counts,
-        two_replicas_before=pair_before,
-        two_replicas_during=pair_during,
-        backend_down_after=down_after,
-        others_stayed_up=only_victim_was_down(stage, servers),
-        clients_elsewhere=len([node for node in client_nodes.values() if node != victim.name]),
-        broken_elsewhere=_find_disconnected_elsewhere(stage, client_nodes, victim),
-        declared_during=declared,
-        exports_after={str(node): exported_names(node, cluster.vhost) for node in cluster.nodes},
-        unknown_after_kill=unanswered,
-        flood=next(stream for stream in history.streams if stream.name == "flood"),
-        ordinary=default_publisher.summarise(stage, history, served_at_last),
+        unreplicated_response=responses.active,
+        unreplicated_counts=unreplicated_counts,
+        two_replicas_before=two_replicas_before,
+        two_replicas_during=two_replicas_during,
+        backend_down_after=backend_down_after,
+        others_stayed_up=only_victim_was_down(stage, victim_servers),
+        clients_elsewhere=len(clients_elsewhere),
+        disconnected_elsewhere=_find_disconnected(stage, clients_elsewhere),
+        declared_during=declared_during,
+        exports_after=read_exports(cluster),
+        flood=next(stream for stream in history.streams if stream.name == FLOOD),
+        flood_unanswered=flood_unanswered,
+        default_publisher=default_publisher.summarise(stage, history, is_default_publisher_served),
     )
+
+
+def _declare_queues(stage: Stage, *, victim: Node, keeper: Node) -> Queues:
+    return Queues(
+        replicated=stage.replicated("ha.load", home=victim),
+        quorum=stage.quorum("quorum.load", home=victim),
+        led_elsewhere=stage.replicated("ha.elsewhere", home=keeper),
+        flooded=stage.replicated("ha.flooded", home=keeper),
+        two_replicas=_declare_with_mirror_on(victim, keeper, stage) if stage.series.has_mirrors else None,
+        unreplicated=stage.cluster.declare("plain.durable", home=victim),
+    )
+
+
+def _leave_backlogs(workload: Workload, queues: Queues) -> None:
+    """Publish the messages that wait without a consumer until the victim is back."""
+    workload.publish_some(queues.unreplicated, PLAIN_PERSISTENT, stream="plain")
+    if queues.two_replicas:
+        workload.publish_some(queues.two_replicas, PLAIN_PERSISTENT, stream="two")
+
+
+def _consume_backlogs(workload: Workload, queues: Queues) -> None:
+    """Start a consumer on each queue that has had none, so that the history accounts for its messages."""
+    workload.consume(queues.unreplicated)
+    workload.consume(queues.flooded)
+    if queues.two_replicas:
+        workload.consume(queues.two_replicas)
+
+
+def _list_clients_elsewhere(cluster: Cluster, victim: Node) -> set[str]:
+    """Return the clients that are connected to a node other than the victim."""
+    nodes_by_client = cluster.clients(excluded=(victim,))
+    return {client for client, node in nodes_by_client.items() if node != victim.name}
 
 
 def _await_new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Replicas:
@@ -158,7 +207,8 @@ def _await_new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) ->
 
 def _declare_with_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
     """Declare ``exactly 2`` queues until RabbitMQ places a mirror on the victim, and return that queue."""
-    attempts = 12 * (len(stage.cluster.nodes) - 2)
+    other_nodes = len(stage.cluster.nodes) - 2  # neither the victim nor the home
+    attempts = ATTEMPTS_PER_OTHER_NODE * other_nodes
     for number in range(attempts):
         name = stage.mirrored(f"ha.two.{number}", home=home, ha_mode="exactly", ha_params=2, ha_sync_mode="manual")
         if victim.name in stage.cluster.replicas(name).members:
@@ -166,10 +216,10 @@ def _declare_with_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
     raise NoVerdict(f"none of {attempts} queues with two replicas had its mirror placed on {victim}")
 
 
-def _flood(workload: Workload, queue: str, node: Node) -> None:
+def _start_flood(workload: Workload, queue: str, node: Node) -> None:
     """Start a publisher with many unconfirmed messages, which is pinned to ``node`` and does not reconnect."""
-    workload.publish(queue, stream="flood", host=node.address, window=500, rate=0, limit=100_000, reconnect=False)
-    await_counter(workload, "flood", "confirmed", what="the flooding publisher's first confirm", within=seconds(10))
+    workload.publish(queue, stream=FLOOD, host=node.address, window=500, rate=0, limit=100_000, reconnect=False)
+    await_counter(workload, FLOOD, "confirmed", what="the flooding publisher's first confirm", within=seconds(10))
 
 
 def _count_unanswered(workload: Workload, stream: str) -> int:
@@ -190,15 +240,14 @@ def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
     )
 
 
-def _find_disconnected_elsewhere(stage: Stage, placed: Mapping[str, str], victim: Node) -> tuple[str, ...]:
-    """Return the clients of other nodes that were disconnected while the victim was down, except by own timeouts."""
+def _find_disconnected(stage: Stage, clients: set[str]) -> tuple[str, ...]:
+    """Return those of the clients that were disconnected while the victim was down, except by their own timeout."""
     injected_at = find_injection_time(stage.events)
-    healed_at = list_events(stage.events, "fault.healed")[0].at
-    during = [event for event in list_events(stage.events, "client") if injected_at < event.at < healed_at]
+    healed_at = list_events(stage.events, EventKind.FAULT_HEALED)[0].at
+    during = [event for event in list_events(stage.events, EventKind.CLIENT) if injected_at < event.at < healed_at]
     timed_out = {event.subject for event in during if event.text in ("confirm_timeout", "delivery_timeout")}
     disconnected = {event.subject for event in during if event.text == "disconnected"} - timed_out
-    on_other_nodes = {client for client, node in placed.items() if node != victim.name}
-    return tuple(sorted(disconnected & on_other_nodes))
+    return tuple(sorted(disconnected & clients))
 
 
 def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
@@ -224,7 +273,7 @@ def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> di
     )
 
 
-def _servers_of(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
+def _find_servers(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
     """Return the victim's servers on each balancer. Raise NoVerdict if a balancer has none."""
     by_balancer = {str(balancer): balancer.servers_of(victim) for balancer in stage.balancers}
     lacking = [balancer for balancer, servers in by_balancer.items() if not servers]
@@ -239,32 +288,3 @@ def only_victim_was_down(stage: Stage, servers: Mapping[str, frozenset[str]]) ->
     for balancer, names in servers.items():
         victim_servers.update(f"{balancer}/{name}" for name in names)
     return all(event.subject in victim_servers for event in list_down_events(stage.events))
-
-
-def declare_everything(cluster: Cluster, via: Node, user: str) -> dict[str, frozenset[str]]:
-    """Declare one resource of each kind. ``user`` must be unique, because users outlive the scenario's vhost."""
-    api = via.api
-    vhost = cluster.vhost
-    api.put_queue(vhost, "during.queue", {})
-    api.put_exchange(vhost, "during.exchange")
-    api.put_binding(vhost, "during.exchange", "during.queue", "during.key")
-    api.put_policy(vhost, "during.policy", "^nothing-is-called-this$", {"max-length": 10})
-    api.put_user(user, secrets.token_urlsafe())
-    return {
-        "queues": frozenset({"during.queue"}),
-        "exchanges": frozenset({"during.exchange"}),
-        "bindings": frozenset({"during.exchange→during.queue"}),
-        "policies": frozenset({"during.policy"}),
-        "users": frozenset({user}),
-    }
-
-
-def exported_names(node: Node, vhost: str) -> dict[str, frozenset[str]]:
-    """Return the names in the node's definitions export, by kind: all users, and the resources of ``vhost``."""
-    export = node.api.definitions()
-    names = {}
-    for kind in ("queues", "exchanges", "policies", "users"):
-        names[kind] = frozenset(entry["name"] for entry in export[kind] if entry.get("vhost", vhost) == vhost)
-    bindings = [binding for binding in export["bindings"] if binding["vhost"] == vhost]
-    names["bindings"] = frozenset(f"{binding['source']}→{binding['destination']}" for binding in bindings)
-    return names

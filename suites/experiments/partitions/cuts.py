@@ -14,9 +14,11 @@ from pytest_rmqha.testing import (
     Budget,
     Cluster,
     Event,
+    EventKind,
     HarnessError,
     History,
     Node,
+    PortState,
     Stage,
     await_match,
     clock,
@@ -108,7 +110,7 @@ def watch_paused(cluster: Cluster, within: Budget) -> frozenset[str]:
 
 def find_injection_time(events: Iterable[Event]) -> float:
     """Return when the scenario's first fault was injected."""
-    return next(event.at for event in events if event.kind == "fault.injected")
+    return next(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
 
 
 def detection_budget(tick_time: float) -> Budget:
@@ -131,7 +133,7 @@ def await_pause(stage: Stage, node: Node, within: Budget = PAUSED_WITHIN) -> flo
     cut_at = find_injection_time(stage.events)
 
     def has_paused() -> bool:
-        return dialling.probe(node.address, node.services.amqp.port) != "open"
+        return dialling.probe(node.address, node.services.amqp.port) != PortState.OPEN
 
     paused_at = time_match(stage, has_paused, bool, f"{node} to pause", within=with_grace(within), every=0.1)
     return paused_at - cut_at

@@ -31,6 +31,7 @@ from pytest_rmqha.testing import (
     Location,
     Note,
     Outcome,
+    PortState,
     Verdict,
     check,
     format_count,
@@ -105,7 +106,7 @@ def _read_other_proxy(stack: LeasedStack, proxy: Balancer) -> Iterator[TlsPort]:
     files = stack.config_files[proxy.service]
     endpoints = [stack.services.front, *find_forwarded(files, list_listeners(stack))]
     ports = {endpoint.port for endpoint in endpoints if endpoint.tls}
-    if not ports and dialling.probe(proxy.address, AMQPS_PORT) == "open":
+    if not ports and dialling.probe(proxy.address, AMQPS_PORT) == PortState.OPEN:
         ports = {AMQPS_PORT}
     for port in sorted(ports):
         served = _fetch_chain(proxy.address, port)

@@ -35,32 +35,41 @@ class Login:
         return math.isfinite(self.after)
 
 
+class _LoginStreak:
+    """The successful logins since the last failure."""
+
+    def __init__(self, stage: Stage) -> None:
+        self._stage = stage
+        self.times: list[float] = []
+        self.cluster_names: set[str] = set()
+        self.last_error: str | None = None
+
+    def log_in(self) -> int:
+        """Try one more login, and return the length of the streak."""
+        try:
+            cluster_name = self._stage.name_through_the_vip()
+        except (HarnessError, KeyError) as error:
+            self.times.clear()
+            self.cluster_names.clear()
+            self.last_error = f"{type(error).__name__}: {error}"
+        else:
+            self.times.append(clock.now())
+            self.cluster_names.add(cluster_name)
+        return len(self.times)
+
+
 def probe_login(stage: Stage, since: float) -> Login:
     """Log in through the entry point, on a new connection each time, until ``IN_A_ROW`` succeed or time runs out.
 
     A failure is returned, not raised, because a stack need not expose its management API there.
     """
-    streak: list[tuple[float, str]] = []  # the delay and the cluster name of each login since the last failure
-    last_error = ""
-
-    def log_in() -> int:
-        nonlocal last_error
-        try:
-            name = stage.name_through_the_vip()
-            streak.append((clock.now() - since, name))
-        except (HarnessError, KeyError) as error:
-            streak.clear()
-            last_error = f"{type(error).__name__}: {error}"
-        return len(streak)
-
+    streak = _LoginStreak(stage)
     what = f"{IN_A_ROW} logins in a row at the management API through the entry point"
-    if not matches_in_time(log_in, lambda length: length >= IN_A_ROW, what=what, within=LOGIN_WITHIN, every=0.1):
-        why = last_error or f"only {len(streak)} of {IN_A_ROW} logins completed in {LOGIN_WITHIN}"
-        return Login(math.inf, why=why)
+    if matches_in_time(streak.log_in, lambda length: length >= IN_A_ROW, what=what, within=LOGIN_WITHIN, every=0.1):
+        return Login(after=streak.times[0] - since, names=frozenset(streak.cluster_names), page=_await_page(stage))
 
-    first_delay, _ = streak[0]
-    names = frozenset(name for _, name in streak)
-    return Login(after=first_delay, names=names, page=_await_page(stage))
+    why = streak.last_error or f"only {len(streak.times)} of {IN_A_ROW} logins completed in {LOGIN_WITHIN}"
+    return Login(after=math.inf, why=why)
 
 
 def _await_page(stage: Stage) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 from pytest_rmqha.errors import QueueTimeout
 from pytest_rmqha.testing import Cluster, InvariantNotUpheld, Node, Stage, ToolFailed, Workload, await_match, seconds
@@ -45,13 +46,20 @@ class Silence(str):
     """
 
 
+class DeclarationResponses(NamedTuple):
+    """A broker's responses to two declarations of an existing queue. Each is ``ACCEPTED`` or an error message."""
+
+    passive: str
+    active: str
+
+
 class UnreplicatedQueues:
     """The queues on ``home``, and what each step observes. A release series may refuse the non-durable queue."""
 
     # Set by fill()
     nodes_before: dict[str, frozenset[str]]  # queue -> the nodes that host it
     # Set by probe_during_outage()
-    durable_responses: tuple[str, str]  # to a passive and an active declaration
+    durable_responses: DeclarationResponses
     non_durable_response: str
     non_durable_home: str | None
     # Set by probe_after_outage(), for the durable queue
@@ -152,13 +160,17 @@ def publish_unconfirmed(workload: Workload, queue: str, count: int, *, stream: s
     workload.publish(queue, stream=stream, limit=count, rate=0, window=500, persistent=persistent, confirms=False)
 
 
-def try_declarations(stage: Stage, workload: Workload, queue: str, home: Node) -> tuple[str, str]:
+def try_declarations(stage: Stage, workload: Workload, queue: str, home: Node) -> DeclarationResponses:
     """Return the responses to a passive and an active declaration of a queue whose node is down.
 
     If the release series may not answer, use the API, which times out. The load client would block.
     """
     if stage.series.answers_for_dead_homes:
-        return try_declare(workload, queue, passive=True), try_declare(workload, queue)
+        return DeclarationResponses(
+            passive=try_declare(workload, queue, passive=True),
+            active=try_declare(workload, queue),
+        )
+
     api = stage.cluster.any_answering(excluded=(home,)).api
     vhost = stage.cluster.vhost
     # From 4.0 on, a redeclaration must repeat every original argument, including the leader locator.
@@ -166,7 +178,7 @@ def try_declarations(stage: Stage, workload: Workload, queue: str, home: Node) -
     with ThreadPoolExecutor(1) as pool:  # each request may take 5 s to time out
         passive_response = pool.submit(_capture_response, lambda: api.counts(vhost, queue))
         redeclared = _capture_response(lambda: api.ask("PUT", f"queues/{vhost}/{queue}", body, timeout=API_TIMEOUT))
-        return passive_response.result(), redeclared
+        return DeclarationResponses(passive=passive_response.result(), active=redeclared)
 
 
 def _capture_response(ask: Callable[[], object]) -> str:

@@ -114,57 +114,61 @@ def extend_by_watch_time(budget: Budget, *waits: PeerWait) -> Budget:
 
 def watch_waiting(node: Node, since: float, series: Series | None = None) -> PeerWait:
     """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves, or 90 s have passed."""
-    return _watch(node, since, series, lambda wait: wait.waited, what=f"{node} to wait for its peers", within=MAX_WATCH)
+    observer = _BootObserver(node, since, series)
+    return observer.watch(lambda wait: wait.waited, what=f"{node} to wait for its peers", within=MAX_WATCH)
 
 
 def watch_excluded(node: Node, since: float, series: Series | None = None) -> PeerWait:
     """Watch a refused broker, started at ``since``, until it serves, has waited for 5 s, or 35 s have passed."""
     what = f"{node} to stay out of the cluster"
-    return _watch(node, since, series, lambda wait: wait.proves_exclusion, what=what, within=seconds(EXCLUDED_FOR + 20))
+    observer = _BootObserver(node, since, series)
+    return observer.watch(lambda wait: wait.proves_exclusion, what=what, within=seconds(EXCLUDED_FOR + 20))
 
 
-def _watch(
-    node: Node, since: float, series: Series | None, is_enough: Callable[[PeerWait], bool], what: str, within: Budget
-) -> PeerWait:
-    """Poll a broker until it serves clients, the evidence ``is_enough``, or the time is up.
+class _BootObserver:
+    """Accumulates the evidence on a booting broker over several polls."""
 
-    Failed polls are ignored. If the distribution port closes, the broker has restarted and its silence begins anew.
-    """
-    evidence = PeerWait(reported=False, served=frozenset(), silent_for=0.0, lasted=0.0)
-    silent_since: float | None = None
-    reported_since: float | None = None
+    def __init__(self, node: Node, started_at: float, series: Series | None) -> None:
+        self._node = node
+        self._started_at = started_at
+        self._series = series
+        self._silent_since: float | None = None
+        self._reported_since: float | None = None
+        self.evidence = PeerWait(reported=False, served=frozenset(), silent_for=0.0, lasted=0.0)
 
-    def poll() -> PeerWait:
-        nonlocal evidence, silent_since, reported_since
-        ports = listening_ports(node)
+    def poll(self) -> PeerWait:
+        """Look at the broker once, and return the updated evidence."""
+        ports = listening_ports(self._node)
         now = clock.now()
-        if node.distribution_port not in ports:
-            silent_since = None
-        elif silent_since is None:
-            silent_since = now
+        if self._node.distribution_port not in ports:
+            self._silent_since = None  # if the broker has restarted, its silence begins anew
+        elif self._silent_since is None:
+            self._silent_since = now
 
-        if reported_since is None and reports_waiting(node, since, series):
-            reported_since = now
+        if self._reported_since is None and reports_waiting(self._node, self._started_at, self._series):
+            self._reported_since = now
 
-        evidence = PeerWait(
-            reported=reported_since is not None,
-            served=evidence.served | client_ports(ports, node),
-            silent_for=0.0 if silent_since is None else now - silent_since,
-            lasted=now - since,
-            reported_for=0.0 if reported_since is None else now - reported_since,
-            polls=evidence.polls + 1,
+        self.evidence = PeerWait(
+            reported=self._reported_since is not None,
+            served=self.evidence.served | client_ports(ports, self._node),
+            silent_for=0.0 if self._silent_since is None else now - self._silent_since,
+            lasted=now - self._started_at,
+            reported_for=0.0 if self._reported_since is None else now - self._reported_since,
+            polls=self.evidence.polls + 1,
         )
-        return evidence
+        return self.evidence
 
-    matches_in_time(
-        poll,
-        lambda wait: is_enough(wait) or bool(wait.served),
-        what=what,
-        within=within,
-        every=0.5,
-        ignore=(ToolFailed,),
-    )
-    return evidence
+    def watch(self, is_enough: Callable[[PeerWait], bool], *, what: str, within: Budget) -> PeerWait:
+        """Poll until the broker serves clients, the evidence ``is_enough``, or the time is up. Ignore failed polls."""
+        matches_in_time(
+            self.poll,
+            lambda wait: is_enough(wait) or bool(wait.served),
+            what=what,
+            within=within,
+            every=0.5,
+            ignore=(ToolFailed,),
+        )
+        return self.evidence
 
 
 def reports_waiting(node: Node, since: float, series: Series | None = None) -> bool:

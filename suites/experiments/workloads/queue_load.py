@@ -1,10 +1,6 @@
 """Loads the user's own queues: live traffic, unacknowledged messages and a backlog, all accounted for.
 
-A *target* is a queue and the route to it. Each client is named after its role and a number, as in ``live.0``:
-
-- ``live`` publishes continuously, ``backlog`` a fixed number of messages, and ``end`` one last message.
-- ``consumer`` receives the live traffic, and ``reader`` drains a queue at the end.
-- ``held`` and ``stalled`` receive messages without acknowledging them, from the live traffic and from the backlog.
+A *target* is a queue and the route to it. Each client is named after its role and a number, as in ``live.0``.
 
 A ``Stream`` is the numbered messages of one publisher. It is unrelated to RabbitMQ's queue type "stream", which
 ``_omit_streams`` and ``read_back`` treat specially because consuming does not empty such a queue.
@@ -40,6 +36,17 @@ from pytest_rmqha.testing import (
     seconds,
 )
 from pytest_rmqha.workload.workload import HOLDS, Counters
+
+# The roles of publishers.
+LIVE = "live"  # publishes continuously
+BACKLOG = "backlog"  # publishes a fixed number of messages
+END_MARKER = "end"  # publishes one last message
+
+# The roles of consumers. A holder receives messages and never acknowledges them.
+CONSUMER = "consumer"  # receives the live traffic
+LIVE_HOLDER = "held"
+BACKLOG_HOLDER = "stalled"
+READER = "reader"  # drains a queue at the end
 
 # Messages per second.
 RATE = 60  # to a queue with a consumer
@@ -98,69 +105,86 @@ def list_coverage(queues: Sequence[Queue], targets: Sequence[Target], during: st
     return [note for note in notes if note.names]
 
 
+def _list_readable(targets: Sequence[Target]) -> list[Queue]:
+    """Return the queues in which the messages may end up: the targets and their dead-letter queues."""
+    queues: set[Queue] = set()
+    for target in targets:
+        queues.add(target.queue)
+        queues.update(target.dead_letter_queues)
+    return sorted(queues, key=str)
+
+
 def _omit_streams(targets: Sequence[Target]) -> list[Target]:
     """Omit streams, which do not redeliver what a consumer has left unacknowledged."""
     return [target for target in targets if target.queue.type != "stream"]
 
 
 class QueueLoad:
-    """A load on a set of queues. Clients are numbered, so that message sizes do not depend on queue names."""
+    """A load on a set of queues. An experiment publishes in one of these ways:
+
+    - ``start``, ``stop`` and then ``leave_backlog``, for traffic during a fault and a backlog after it.
+    - ``fill``, for a backlog that keeps growing.
+    - ``publish_steadily``, for traffic without a consumer.
+    - ``overfill``, to exceed a length limit.
+
+    ``collect`` then drains the queues, and accounts for every message.
+    """
 
     def __init__(self, stage: Stage, targets: Sequence[Target], standard: Sequence[str] = ()) -> None:
-        """``standard`` names the test queues among the targets that ``workload.running`` loads."""
+        """Prepare a workload, without starting a client.
+
+        ``standard`` names those of the targets that get the workload's own publisher and consumer.
+        """
         self.stage = stage
         self.targets = targets
-        readable: set[Queue] = set()
-        for target in targets:
-            readable.add(target.queue)
-            readable.update(target.dead_letter_queues)
-        self.readable = sorted(readable, key=str)  # the queues that collect() drains
+        self.readable = _list_readable(targets)  # the queues that collect() drains
 
-        self.workload = stage.workload(*standard, holds=lambda names: bool(self._not_empty(names)), broker=None)
+        self.workload = stage.workload(*standard, holds=lambda names: bool(self._find_nonempty(names)), broker=None)
         self.workload.prepare()
         self.workload.check_loss = self._check_loss
         self._live: Sequence[Target] = ()
-        self._published: dict[str, Target] = {}  # by the name of the stream of messages
+        self._targets_by_stream: dict[str, Target] = {}
         self._deleted: set[Queue] = set()
-        self._uses_statistics = True
+        self._uses_statistics = True  # whether a queue's statistics count as evidence that it has messages
 
     def start(self, targets: Sequence[Target], victim: Node) -> None:
         """Start live traffic. A consumer on the victim holds the first messages of each queue unacknowledged."""
         self._live = targets
-        self._subscribe(_omit_streams(targets), "held", hold=True, prefetch=HOLDS, reconnect=False, host=victim.address)
+        redelivering = _omit_streams(targets)
+        self._start_holders(redelivering, LIVE_HOLDER, host=victim.address)
         for target in targets:
-            self._publish(target, "live", rate=min(RATE, TOTAL_RATE // len(targets)))
-        self._await_roles(
-            _omit_streams(targets), role="held", state="held", what="a consumer that holds unacknowledged messages"
-        )
-        self._subscribe(targets, "consumer")
+            self._publish(target, LIVE, rate=min(RATE, TOTAL_RATE // len(targets)))
+        self._await_roles(redelivering, LIVE_HOLDER, state="held", what="a consumer that holds unacknowledged messages")
+        self._subscribe(targets, CONSUMER)
 
     def is_served(self, targets: Collection[Target], within: Budget, *, deliveries: bool) -> bool:
         """Return whether the live traffic of these queues gets new confirms and, if required, ``deliveries``."""
-        streams = [self._name(target, "live") for target in self._live if target in targets]
+        streams = [self._name_client(target, LIVE) for target in self._live if target in targets]
         return makes_progress(self.workload, within, deliveries=deliveries, streams=streams)
 
     def stop(self) -> None:
         """Stop every client. The broker must redeliver the messages that consumers were holding."""
-        for target in _omit_streams(self._live):
-            self.workload.stop(role=self._name(target, "held"))
+        self._stop_clients(_omit_streams(self._live), LIVE_HOLDER)
         self.workload.stop(role="*")
 
     def leave_backlog(self, targets: Sequence[Target]) -> None:
         """Fill the queues while a consumer acknowledges nothing, then disconnect it, as a failover would."""
-        self._subscribe(_omit_streams(targets), "stalled", hold=True, prefetch=HOLDS, reconnect=False)
+        redelivering = _omit_streams(targets)
+        self._start_holders(redelivering, BACKLOG_HOLDER)
         for target in targets:
-            self._publish(target, "backlog", limit=target.backlog, window=50)
+            self._publish(target, BACKLOG, limit=target.backlog, window=50)
         self._await_backlog(targets)
-        for target in _omit_streams(targets):
-            self.workload.stop(role=self._name(target, "stalled"))
+        self._stop_clients(redelivering, BACKLOG_HOLDER)
+
         # One failover can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
-        twice = [target for target in targets if target.queue.limit("delivery-limit") == 1]
-        self._subscribe(twice, "stalled", hold=True, prefetch=HOLDS, reconnect=False)
+        self._requeue_again([target for target in targets if target.queue.limit("delivery-limit") == 1])
+
+    def _requeue_again(self, targets: Sequence[Target]) -> None:
+        """Take the first messages of each queue, and disconnect without acknowledging them."""
+        self._start_holders(targets, BACKLOG_HOLDER)
         with contextlib.suppress(NoVerdict):  # the backlog may have expired already
-            self._await_roles(twice, role="stalled", state="held", what="a second delivery")
-        for target in twice:
-            self.workload.stop(role=self._name(target, "stalled"))
+            self._await_roles(targets, BACKLOG_HOLDER, state="held", what="a second delivery")
+        self._stop_clients(targets, BACKLOG_HOLDER)
 
     def collect(self) -> tuple[History, tuple[Messages, ...]]:
         """Drain each queue and its dead-letter queues. Return the live traffic's history, and all messages."""
@@ -174,29 +198,29 @@ class QueueLoad:
         for target in self.targets:
             messages = Messages(
                 target=target,
-                live=streams.get(self._name(target, "live")),
-                backlog=streams.get(self._name(target, "backlog")),
+                live=streams.get(self._name_client(target, LIVE)),
+                backlog=streams.get(self._name_client(target, BACKLOG)),
                 was_deleted=(target.queue.vhost, target.queue.name) not in existing,
             )
             outcomes.append(messages)
-        live_history = history.only(lambda name: not name.startswith(("backlog.", "end.")))
+        live_history = history.only(lambda name: not name.startswith((f"{BACKLOG}.", f"{END_MARKER}.")))
         return live_history, tuple(outcomes)
 
     def fill(self, targets: Sequence[Target], through: Sequence[Node] = ()) -> None:
         """Publish a backlog to each queue and keep adding to it slowly, also directly ``through`` these brokers."""
         for target in targets:
-            self._publish(target, "backlog", limit=FILLING, window=100)
-            self._publish(target, "live", rate=TRICKLE)
+            self._publish(target, BACKLOG, limit=FILLING, window=100)
+            self._publish(target, LIVE, rate=TRICKLE)
             for number, node in enumerate(through):
-                self._publish(target, f"live.{number}", rate=TRICKLE, host=node.address)
+                self._publish(target, f"{LIVE}.{number}", rate=TRICKLE, host=node.address)
         self._await_backlog(targets)
 
     def publish_steadily(self, limit: int) -> dict[str, Target]:
         """Publish up to ``limit`` messages to each queue, without a consumer. Return the queues by stream name."""
         for target in self.targets:
             rate = min(STEADY_RATE, TOTAL_RATE // len(self.targets))
-            self._publish(target, "live", rate=rate, limit=limit, patience=4)
-        return {self._name(target, "live"): target for target in self.targets}
+            self._publish(target, LIVE, rate=rate, limit=limit, patience=4)
+        return {self._name_client(target, LIVE): target for target in self.targets}
 
     def overfill(self, target: Target, role: str, count: int, size: int) -> None:
         """Publish ``count`` messages of ``size`` bytes without a consumer, as a stream named after ``role``."""
@@ -212,7 +236,7 @@ class QueueLoad:
 
         def has_advanced(now: Counters) -> bool:
             for name, (confirmed, delivered) in now.items():
-                if name.startswith("backlog."):
+                if name.startswith(f"{BACKLOG}."):
                     continue
                 confirmed_before, delivered_before = before[name]
                 if confirmed <= confirmed_before:
@@ -227,62 +251,76 @@ class QueueLoad:
         """Start a reader on each of the queues that still exists. Return the vhost and name of all that exist."""
         existing = {(entry["vhost"], entry["name"]) for entry in self.stage.cluster.any_answering().api.queues()}
         self._deleted |= {queue for queue in queues if (queue.vhost, queue.name) not in existing}
-        remaining = set(queues) - self._deleted
-
-        # A stream never becomes empty. It has been read to its end once a last message has arrived.
-        streams = [target for target in self.targets if target.queue.type == "stream" and target.queue in remaining]
-        for target in streams:
-            self._publish(target, "end", limit=1)
-        self._await_backlog(streams, "end")
+        self._publish_end_markers(set(queues) - self._deleted)
         for number, queue in enumerate(queues):
             if (queue.vhost, queue.name) in existing:
-                self._consume(queue, f"reader.{number}", timed=False)
+                self._consume(queue, f"{READER}.{number}", timed=False)
         return existing
+
+    def _publish_end_markers(self, queues: Collection[Queue]) -> None:
+        """Publish a last message to each queue of the type "stream".
+
+        Such a queue never becomes empty. It has been read to its end once that message has arrived.
+        """
+        targets = [target for target in self.targets if target.queue.type == "stream" and target.queue in queues]
+        for target in targets:
+            self._publish(target, END_MARKER, limit=1)
+        self._await_backlog(targets, END_MARKER)
 
     def mark_unread(self) -> None:
         """Keep missing messages from counting as lost where their queue may still hold them."""
         incomplete = [stream.queue for stream in self.workload.history.streams if stream.lost.count()]
-        self.workload.mark_unread(self._not_empty(incomplete))
+        self.workload.mark_unread(self._find_nonempty(incomplete))
 
     def list_streams(self, targets: Sequence[Target]) -> set[str]:
         """Return the stream names of the live traffic and the backlog of these queues."""
         names = set()
         for target in targets:
-            names.add(self._name(target, "live"))
-            names.add(self._name(target, "backlog"))
+            names.add(self._name_client(target, LIVE))
+            names.add(self._name_client(target, BACKLOG))
         return names
 
     def _check_loss(self, history: History) -> Verdict:
-        """Make the lease's check for loss, so that its failure names the queues and their lines."""
-        published = [stream for stream in history.streams if stream.name in self._published]
-        streams = [(self._published[stream.name], stream) for stream in published]
+        """Check for lost messages. Unlike the default check, name the queues and the lines that define them."""
+        published = [stream for stream in history.streams if stream.name in self._targets_by_stream]
+        streams = [(self._targets_by_stream[stream.name], stream) for stream in published]
         return QueueLoss(self.stage.stack).check(history, streams, "during the experiment", self._deleted)
 
-    def _await_backlog(self, targets: Sequence[Target], role: str = "backlog") -> None:
+    def _await_backlog(self, targets: Sequence[Target], role: str = BACKLOG) -> None:
+        """Wait until each publisher with this role has finished. Raise NoVerdict on a timeout."""
         await_match(
             lambda: self.workload.status()["streams"],
-            lambda streams: not any(streams[self._name(target, role)]["alive"] for target in targets),
+            lambda streams: not any(streams[self._name_client(target, role)]["alive"] for target in targets),
             what="the broker to answer every message of the backlog",
             within=seconds(60),
             every=0.05,
             error=NoVerdict,
         )
 
-    def _name(self, target: Target, role: str) -> str:
+    def _name_client(self, target: Target, role: str) -> str:
+        """Return a name such as ``live.0``. It has a number, so that message sizes do not depend on queue names."""
         return f"{role}.{self.targets.index(target)}"
 
     def _publish(self, target: Target, role: str, **options: Any) -> None:
         route = target.route
         options |= {"exchange": route.exchange, "routing_key": route.key, "headers": dict(route.headers)}
-        stream = self._name(target, role)
-        self._published[stream] = target
+        stream = self._name_client(target, role)
+        self._targets_by_stream[stream] = target
         options.setdefault("body", MESSAGE_BYTES)
         self.workload.publish(target.queue.name, stream=stream, vhost=target.queue.vhost, **options)
 
     def _subscribe(self, targets: Sequence[Target], role: str, **options: Any) -> None:
         for target in targets:
-            self._consume(target.queue, self._name(target, role), **options)
+            self._consume(target.queue, self._name_client(target, role), **options)
         self._await_roles(targets, role, state="connected", what="a consumer")
+
+    def _start_holders(self, targets: Sequence[Target], role: str, **options: Any) -> None:
+        """Connect a consumer to each queue that acknowledges nothing, and does not reconnect."""
+        self._subscribe(targets, role, hold=True, prefetch=HOLDS, reconnect=False, **options)
+
+    def _stop_clients(self, targets: Sequence[Target], role: str) -> None:
+        for target in targets:
+            self.workload.stop(role=self._name_client(target, role))
 
     def _consume(self, queue: Queue, role: str, **options: Any) -> None:
         if queue.type == "stream":
@@ -292,14 +330,18 @@ class QueueLoad:
     def _await_roles(self, targets: Sequence[Target], role: str, state: str, what: str) -> None:
         """Wait until each queue's client with this role reports ``state``. Raise NoVerdict on a timeout."""
 
-        def lacking() -> str:
+        def describe_pending() -> str:
             roles = self.workload.status()["roles"]
-            return ", ".join(str(target.queue) for target in targets if not roles[self._name(target, role)][state])
+            return ", ".join(
+                str(target.queue) for target in targets if not roles[self._name_client(target, role)][state]
+            )
 
         what = f"{what} on each queue"
-        await_match(lacking, lambda names: not names, what=what, within=READY_WITHIN, every=0.05, error=NoVerdict)
+        await_match(
+            describe_pending, lambda names: not names, what=what, within=READY_WITHIN, every=0.05, error=NoVerdict
+        )
 
-    def _not_empty(self, names: Collection[str]) -> set[str]:
+    def _find_nonempty(self, names: Collection[str]) -> set[str]:
         """Return those of the named queues whose messages may still be with the broker."""
         not_empty = set()
         for target in self.targets:
@@ -309,11 +351,12 @@ class QueueLoad:
         return not_empty
 
     def _may_hold(self, queue: Queue) -> bool:
+        """Return whether the queue may have unread messages. That is assumed if the broker does not answer."""
         if queue.type == "stream":
             return queue not in self._deleted and not self._is_read_to_end(queue)
         try:
             return self._reports_messages(queue)
-        except KeyError:
+        except KeyError:  # the queue has been deleted
             return False
         except HarnessError as error:
             # A count of 0 is confirmed with basic.get, which a quorum queue with a single active consumer refuses.
@@ -323,7 +366,7 @@ class QueueLoad:
         """Return whether the last message that ``read_back`` published to a stream has arrived."""
         for target in self.targets:
             if target.queue == queue:
-                _, delivered = self.workload.progress().get(self._name(target, "end"), (0, 0))
+                _, delivered = self.workload.progress().get(self._name_client(target, END_MARKER), (0, 0))
                 if delivered:
                     return True
         return False
@@ -338,7 +381,7 @@ class QueueLoad:
         not_ready = (statistics.get("messages") or 0) - (statistics.get("messages_ready") or 0)
         unacknowledged = statistics.get("messages_unacknowledged")
         if unacknowledged and not count_unacknowledged(self.stage.cluster.any_answering().evaluate, queue.vhost):
-            not_ready -= unacknowledged
+            not_ready -= unacknowledged  # no channel holds them, so the statistics are stale
         if not_ready and self._uses_statistics:
             return True
         ready = api.counts(queue.vhost, queue.name)[0]

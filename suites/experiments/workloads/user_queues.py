@@ -21,6 +21,7 @@ from urllib.parse import quote
 
 from experiments.baseline.declared_resources import list_section, self_deleting_queues
 from experiments.workloads.look_alikes import declare_look_alikes
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
@@ -34,17 +35,22 @@ from pytest_rmqha.testing import ASSUMPTION, Cluster, HarnessError, Node, Note, 
 REPORTED_WITHIN = seconds(10)
 TIMEOUT = 30
 Entry = Mapping[str, Any]  # an object of the management API or of a definitions file
+Definitions = Mapping[str, Sequence[Entry]]  # the entries of each section, such as "queues"
 
 EFFECTIVE_POLICY = "effective_policy_definition"
-# Erlang that prints base64-encoded JSON, with one row per quorum queue: [vhost, name, policy name, policy definition].
 POLICIES = (
-    "base64:encode(iolist_to_binary(rabbit_json:encode([[V, N, "
-    "case rabbit_policy:name(Q) of P when is_binary(P) -> P; _ -> null end, "
+    "base64:encode(iolist_to_binary(rabbit_json:encode(["
+    "[V, N, "  # a row has the vhost, the queue's name,
+    "case rabbit_policy:name(Q) of P when is_binary(P) -> P; _ -> null end, "  # its policy's name, and the definition
     "case rabbit_policy:effective_definition(Q) of undefined -> #{}; D -> rabbit_data_coercion:to_map(D) end] "
-    "|| Q <- rabbit_amqqueue:list(), amqqueue:get_type(Q) =:= rabbit_quorum_queue, "
-    "{resource, V, queue, N} <- [amqqueue:get_name(Q)]])))."
+    "|| Q <- rabbit_amqqueue:list(), amqqueue:get_type(Q) =:= rabbit_quorum_queue, "  # for each quorum queue Q
+    "{resource, V, queue, N} <- [amqqueue:get_name(Q)]"  # binds V and N
+    "])))."
 )
-"""Reads the policies of quorum queues, which the management API reports only about 5 s after a declaration."""
+"""Erlang that reads the policies of quorum queues, which the management API reports about 5 s after a declaration.
+
+It prints base64-encoded JSON, such as ``[["/", "orders", "limits", {"max-length": 10}], ["/", "mail", null, {}]]``.
+"""
 
 
 @dataclass(frozen=True)
@@ -62,28 +68,32 @@ def user_queues(stage: Stage, *, only_to_read: bool = False) -> Iterator[UserQue
 
     On servers it yields look-alikes, unless the caller wants the queues ``only_to_read``.
     """
-    notes: tuple[Note, ...] = ()
+    look_alike_notes: tuple[Note, ...] = ()
     if not stage.is_disposable:
         real_queues = _parse_queues(with_policies(stage.cluster, _belongs_to_user))
         if only_to_read and any(is_judged(stage, queue) for queue in real_queues):
             yield UserQueues(real_queues, unread=(), notes=())
             return
-        notes = _imitate(stage, real_queues)
+        look_alike_notes = _imitate(stage, real_queues)
 
-    temporary = restore_deleted(stage)
+    with _provide_loadable_queues(stage, look_alike_notes) as queues:
+        yield queues
+
+
+@contextlib.contextmanager
+def _provide_loadable_queues(stage: Stage, notes: tuple[Note, ...]) -> Iterator[UserQueues]:
+    """Yield the queues that may be loaded, with these notes. Any assumed queues exist only within the block."""
+    self_deleting = restore_deleted(stage)
     is_loadable = _get_loadable_filter(stage)
     entries = with_policies(stage.cluster, is_loadable)
     assumed = _declare_assumed(stage, _parse_queues(entries))
     try:
         if assumed:
-            entries = with_policies(stage.cluster, is_loadable)
-            names = tuple(describe("queue", entry["vhost"], entry["name"]) for entry in assumed["queues"])
-            notes = (*notes, Note(ASSUMPTION, EXPLANATION, names))
-        yield UserQueues(_parse_queues(entries), unread=_list_unread(stage, entries, temporary), notes=notes)
+            entries = with_policies(stage.cluster, is_loadable)  # now including the assumed queues
+            notes = (*notes, _describe_assumed(assumed))
+        yield UserQueues(_parse_queues(entries), unread=_list_unread(stage, entries, self_deleting), notes=notes)
     finally:
-        for section in ("queues", "exchanges"):
-            for entry in assumed.get(section, ()):
-                delete(stage, section, entry["vhost"], entry["name"])
+        _delete_assumed(stage, assumed)
 
 
 def _parse_queues(entries: Sequence[Entry]) -> tuple[Queue, ...]:
@@ -91,7 +101,7 @@ def _parse_queues(entries: Sequence[Entry]) -> tuple[Queue, ...]:
     return tuple(sorted(queues, key=str))
 
 
-def _get_key(entry: Entry) -> tuple[str, str]:
+def _get_vhost_and_name(entry: Entry) -> tuple[str, str]:
     return entry["vhost"], entry["name"]
 
 
@@ -106,11 +116,11 @@ def _imitate(stage: Stage, queues: Sequence[Queue]) -> tuple[Note, ...]:
     return tuple(declare_look_alikes(stage, inventory))
 
 
-def _list_unread(stage: Stage, entries: Sequence[Entry], temporary: set[tuple[str, str]]) -> tuple[str, ...]:
+def _list_unread(stage: Stage, entries: Sequence[Entry], self_deleting: set[tuple[str, str]]) -> tuple[str, ...]:
     """Describe the queues that should be judged, but whose settings the broker did not report."""
-    reported = {_get_key(entry) for entry in entries if EFFECTIVE_POLICY in entry}
-    durable = {_get_key(entry) for entry in entries if entry.get("durable")}
-    unread = sorted((temporary | durable) - reported)
+    reported = {_get_vhost_and_name(entry) for entry in entries if EFFECTIVE_POLICY in entry}
+    durable = {_get_vhost_and_name(entry) for entry in entries if entry.get("durable")}
+    unread = sorted((self_deleting | durable) - reported)
     return tuple(describe("queue", vhost, name) for vhost, name in unread if not _is_lossy(stage, vhost, name))
 
 
@@ -184,24 +194,31 @@ def restore_deleted(stage: Stage) -> set[tuple[str, str]]:
     Return the vhost and name of every such queue, whether or not it had been deleted.
     """
     files = stage.stack.configuration.definitions
-    temporary = self_deleting_queues(files)
-    if not temporary or not stage.is_disposable:
+    self_deleting = self_deleting_queues(files)
+    if not self_deleting or not stage.is_disposable:
         return set()
 
     queues = list_section(files, "queues")
-    durable = temporary & {(queue.get("vhost"), queue.get("name")) for queue in queues if queue.get("durable", True)}
+    durable = {(queue.get("vhost"), queue.get("name")) for queue in queues if queue.get("durable", True)}
+    restorable = self_deleting & durable
+
     api = stage.cluster.any_answering().api
-    missing = durable - {_get_key(queue) for queue in api.queues()}
+    missing = restorable - {_get_vhost_and_name(queue) for queue in api.queues()}
     if missing:
-        exchanges = list_section(files, "exchanges")
-        bindings = list_section(files, "bindings")
-        body = {
-            "queues": [queue for queue in queues if _get_key(queue) in missing],
-            "exchanges": [exchange for exchange in exchanges if exchange.get("auto_delete")],
-            "bindings": [binding for binding in bindings if (binding["vhost"], binding["destination"]) in missing],
-        }
-        api.ask("POST", "definitions", body, timeout=TIMEOUT + len(missing))
-    return durable
+        api.ask("POST", "definitions", _define_deleted(files, missing), timeout=TIMEOUT + len(missing))
+    return restorable
+
+
+def _define_deleted(files: Sequence[ConfigFile], deleted: set[tuple[str, str]]) -> Definitions:
+    """Return the definitions of deleted queues and their bindings, and of exchanges that may have gone with them."""
+    queues = list_section(files, "queues")
+    exchanges = list_section(files, "exchanges")
+    bindings = list_section(files, "bindings")
+    return {
+        "queues": [queue for queue in queues if _get_vhost_and_name(queue) in deleted],
+        "exchanges": [exchange for exchange in exchanges if exchange.get("auto_delete")],
+        "bindings": [binding for binding in bindings if (binding["vhost"], binding["destination"]) in deleted],
+    }
 
 
 def collect_affected_queues(targets: Iterable[Target | Passage]) -> set[Queue]:
@@ -236,7 +253,7 @@ def delete(stage: Stage, *path: str) -> None:
         stage.cluster.any_answering().api.ask("DELETE", "/".join(quote(part, safe="") for part in path), timeout=15)
 
 
-def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequence[Entry]]:
+def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Definitions:
     """Declare assumed queues where the user has no testable ones. Return their definitions, or {} if none is needed."""
     api = stage.cluster.any_answering().api
     is_loadable = _get_loadable_filter(stage)
@@ -248,30 +265,52 @@ def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequ
     if not vhosts:
         api.put_vhost("/")
     for vhost in {queue["vhost"] for queue in definitions["queues"]}:
-        body = {}
-        for section, entries in definitions.items():
-            body[section] = [entry for entry in entries if entry["vhost"] == vhost]
         path = "definitions" if stage.is_disposable else f"definitions/{quote(vhost, safe='')}"
-        api.ask("POST", path, body, TIMEOUT)
+        api.ask("POST", path, _select_vhost(definitions, vhost), TIMEOUT)
     return definitions
 
 
-def _define_assumed(stage: Stage, queues: Sequence[Queue], vhosts: Sequence[str]) -> Mapping[str, Sequence[Entry]]:
-    """Return the definitions of the assumed queues that are needed beside ``queues``, or {}."""
-    covered_vhosts = {queue.vhost for queue in queues if is_judged(stage, queue) and queue.type != "stream"}
-    policies = [policy for policy in _read_section(stage, "policies") if policy["vhost"] not in covered_vhosts]
-    if covered_vhosts:
+def _select_vhost(definitions: Definitions, vhost: str) -> Definitions:
+    selected = {}
+    for section, entries in definitions.items():
+        selected[section] = [entry for entry in entries if entry["vhost"] == vhost]
+    return selected
+
+
+def _describe_assumed(assumed: Definitions) -> Note:
+    names = tuple(describe("queue", entry["vhost"], entry["name"]) for entry in assumed["queues"])
+    return Note(ASSUMPTION, EXPLANATION, names)
+
+
+def _delete_assumed(stage: Stage, assumed: Definitions) -> None:
+    for section in ("queues", "exchanges"):
+        for entry in assumed.get(section, ()):
+            delete(stage, section, entry["vhost"], entry["name"])
+
+
+def _define_assumed(stage: Stage, queues: Sequence[Queue], vhosts: Sequence[str]) -> Definitions:
+    """Return the definitions of the assumed queues that are needed beside ``queues``, or {}.
+
+    A policy in a vhost without a testable queue suggests that an application declares a matching queue at run time.
+    """
+    testable_vhosts = {queue.vhost for queue in queues if is_judged(stage, queue) and queue.type != "stream"}
+    policies = [policy for policy in _read_section(stage, "policies") if policy["vhost"] not in testable_vhosts]
+    if testable_vhosts:
+        # The user has queues to test, so only a policy that applies to no queue needs an assumed one.
         applied = {(queue.vhost, queue.policy) for queue in queues}
-        policies = [policy for policy in policies if _get_key(policy) not in applied]
+        policies = [policy for policy in policies if _get_vhost_and_name(policy) not in applied]
         if not policies:
             return {}
+        fallback_vhost = None
+    else:
+        # One vhost must get a queue even without a policy, or there would be nothing to test.
+        fallback_vhost = max(vhosts, default="/")
 
-    default_vhost = None if covered_vhosts else max(vhosts, default="/")
-    definitions = assumed_definitions(
-        default_vhost, policies, _read_section(stage, "exchanges"), _read_section(stage, "bindings")
-    )
+    exchanges = _read_section(stage, "exchanges")
+    bindings = _read_section(stage, "bindings")
+    definitions = assumed_definitions(fallback_vhost, policies, exchanges, bindings)
     existing = {(queue.vhost, queue.name) for queue in queues}
-    definitions["queues"] = [entry for entry in definitions["queues"] if _get_key(entry) not in existing]
+    definitions["queues"] = [entry for entry in definitions["queues"] if _get_vhost_and_name(entry) not in existing]
     return definitions if definitions["queues"] else {}
 
 
@@ -295,8 +334,8 @@ def _belongs_to_user(entry: Entry) -> bool:
 
 def fill_in_policies(queues: Sequence[Entry], node: Node) -> Sequence[Entry]:
     """Return the API's queues, with missing quorum queue policies read from the broker if it answers."""
-    quorum_queues = [queue for queue in queues if "online" in queue]
-    lacking = {_get_key(queue) for queue in quorum_queues if EFFECTIVE_POLICY not in queue}
+    quorum_queues = [queue for queue in queues if "online" in queue]  # a classic queue has no list of online members
+    lacking = {_get_vhost_and_name(queue) for queue in quorum_queues if EFFECTIVE_POLICY not in queue}
     if not lacking:
         return queues
     try:
@@ -309,7 +348,7 @@ def fill_in_policies(queues: Sequence[Entry], node: Node) -> Sequence[Entry]:
     for vhost, name, policy, definition in rows:
         if (vhost, name) in lacking:
             additions[vhost, name] = {"policy": policy, EFFECTIVE_POLICY: definition}
-    return tuple({**queue, **additions.get(_get_key(queue), {})} for queue in queues)
+    return tuple({**queue, **additions.get(_get_vhost_and_name(queue), {})} for queue in queues)
 
 
 def unwrap_binary(output: str) -> str:

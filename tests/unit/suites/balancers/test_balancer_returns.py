@@ -66,7 +66,10 @@ def stage_of(experiment: Any, folder: Path, timeline: Timeline) -> Any:
 def test_the_files_of_every_balancer_count(experiment: Any, change: str | None, due: float, tmp_path: Path) -> None:
     folder = BY_ID[change].write(tmp_path / "config") if change else REFERENCE
 
-    assert experiment("baseline.balancer_failover")._preemption_window(stage_of(experiment, folder, Timeline())) == due
+    assert (
+        experiment("baseline.balancer_failover")._read_preemption_window(stage_of(experiment, folder, Timeline()))
+        == due
+    )
 
 
 @pytest.fixture
@@ -102,23 +105,23 @@ def test_management_only_vip_is_probed_with_management_requests(
     assert experiment("baseline.balancer_failover")._is_served(stage, None) is bool(name)
 
 
-Counted = Callable[..., tuple[int, str]]
+Counted = Callable[..., tuple[int, str | None]]
 
 
 @pytest.fixture
 def counted(experiment: Any, fake_clock: FakeClock, timeline: Timeline) -> Counted:
-    def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str]:
+    def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str | None]:
         turn = SimpleNamespace(failed="lb1", successor="lb2", taken_after=taken_after)
         stage = stage_of(experiment, REFERENCE, timeline)
         stage.timeline = SimpleNamespace(events=timeline.events, waiting=Timeline().waiting)
-        found: tuple[int, str] = experiment("baseline.balancer_failover")._interrupted_by_return(stage, turn, watched)
+        found: tuple[int, str | None] = experiment("baseline.balancer_failover")._watch_return(stage, turn, watched)
         return found
 
     return count
 
 
 def test_return_without_preemption_causes_no_interruption(counted: Counted, fake_clock: FakeClock) -> None:
-    assert counted() == (0, "")
+    assert counted() == (0, None)
     assert fake_clock.at == pytest.approx(132.0)
 
 
@@ -126,8 +129,8 @@ def test_preemption_at_the_end_of_the_observation_counts(counted: Counted, timel
     timeline.add("vip", VIP, at=123.0, member="lb2", held=False)
     timeline.add("vip", VIP, at=123.2, member="lb1", held=True)
 
-    assert counted() == (1, "")
-    assert counted(watched=12.0) == (1, "")
+    assert counted() == (1, None)
+    assert counted(watched=12.0) == (1, None)
 
 
 def test_unobserved_return_does_not_count_as_uninterrupted(counted: Counted, timeline: Timeline) -> None:

@@ -60,7 +60,7 @@ def test_stream_has_been_read_only_once_its_last_message_has_arrived(load, progr
     load.read_back(load.readable)
 
     assert [call.kwargs["stream"] for call in load.workload.publish.call_args_list] == ["end.0"]
-    assert load._not_empty(["log"]) == (set() if is_read else {"log"})
+    assert load._find_nonempty(["log"]) == (set() if is_read else {"log"})
 
 
 def test_deleted_stream_holds_nothing(load):
@@ -68,7 +68,7 @@ def test_deleted_stream_holds_nothing(load):
 
     load.read_back(load.readable)
 
-    assert (load.workload.publish.called, load._not_empty(["log"])) == (False, set())
+    assert (load.workload.publish.called, load._find_nonempty(["log"])) == (False, set())
 
 
 def test_consumer_skips_earlier_workloads_and_the_next_resumes_after_it():

@@ -21,9 +21,10 @@ def fake_clock() -> FakeClock:
 @pytest.fixture
 def experiment(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    experiment = importlib.import_module("experiments.restart.whole_cluster")
+    experiment = importlib.import_module("experiments.restart.durability")
     monkeypatch.setattr(
-        experiment, "matches_in_time", functools.partial(matches_in_time, clock=fake_clock.now, sleep=fake_clock.sleep)
+        "experiments.waits.matches_in_time",
+        functools.partial(matches_in_time, clock=fake_clock.now, sleep=fake_clock.sleep),
     )
     return experiment
 

@@ -31,7 +31,7 @@ class ScriptedNode:
 
 def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
     world = World()
-    suite("experiments.restart.whole_cluster").declare_both_kinds(world.cluster)
+    suite("experiments.restart.durability").declare_both_kinds(world.cluster)
 
     wrote = [what for what in world.apis[0].wrote if what[0] == "binding"]
     assert [(source, queue) for _, _, source, queue, _ in wrote] == [
@@ -48,13 +48,13 @@ def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
 
 def test_transient_queue_is_not_declared_if_the_series_refuses_it(suite: Any) -> None:
     world = World()
-    suite("experiments.restart.whole_cluster").declare_both_kinds(world.cluster, non_durable_queue=False)
+    suite("experiments.restart.durability").declare_both_kinds(world.cluster, non_durable_queue=False)
 
     assert [q["name"] for q in world.apis[0].queues("/")] == ["durable.queue"]
 
 
 def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
-    kinds = suite("experiments.restart.whole_cluster")
+    kinds = suite("experiments.restart.durability")
     node = ScriptedNode(
         {
             "queues/v": [{"name": "durable.queue"}, {"name": "loaded"}],
@@ -77,7 +77,7 @@ def test_transient_queues_are_refused_from_4_3_on(suite: Any, version: str, take
 
 
 def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:
-    kept = suite("experiments.restart.whole_cluster").KEPT
+    kept = suite("experiments.restart.durability").KEPT
     arrived = {
         "persistent.durable": (100, 100),
         "transient.durable": (40, 0),
@@ -90,7 +90,7 @@ def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:
     before = kept | {f"fleeting.{n}" for n in range(5)}
     durable = frozenset({"durable.queue", "quorum.parked", "loaded"})
     states = dict.fromkeys(durable, "running")
-    observation = suite("experiments.restart.whole_cluster").Durability(
+    observation = suite("experiments.restart.durability").Durability(
         history=None,
         healthy_after=1.0,
         durable=durable,
@@ -116,7 +116,7 @@ def test_expected_survivors_of_a_restart_pass(suite: Any) -> None:
 
 
 def test_expected_survivors_pass_without_transient_queues(suite: Any) -> None:
-    kept = suite("experiments.restart.whole_cluster").KEPT
+    kept = suite("experiments.restart.durability").KEPT
     before = {"rmq1": kept | {"nondurable.exchange", "nondurable.exchange→durable.queue"}}
     observation = make_observation(
         suite, {"persistent.nondurable": None}, objects_before=before, non_durable_queue=False
@@ -126,7 +126,7 @@ def test_expected_survivors_pass_without_transient_queues(suite: Any) -> None:
 
 
 def test_missing_or_surplus_object_fails(suite: Any) -> None:
-    kept = suite("experiments.restart.whole_cluster").KEPT
+    kept = suite("experiments.restart.durability").KEPT
 
     assert outcomes(suite, make_observation(suite, objects_after={"rmq1": kept - {"durable.queue"}})) == [
         BROKEN,

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from statistics import mode
+from typing import NamedTuple
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.binds import (
@@ -70,7 +71,8 @@ def find_services(
     if amqp_at_vip is None:
         entry_point.reject_amqp_on_other_vip(listeners.amqp)
         if management_at_vip is None:
-            amqp_at_vip = AMQP  # an entry point that leads to no broker is a mistake that the scenarios must expose
+            # A proxy that leads to no broker is a mistake. Without an endpoint, the clients would bypass it and pass.
+            amqp_at_vip = AMQP
 
     tested_ports = {endpoint.port for endpoint in (amqp_at_vip, management_at_vip) if endpoint}
     return Services(
@@ -100,6 +102,16 @@ def _find_opaque_entry(amqp: Sequence[ServiceEndpoint], entry_port: int | None) 
         if listener.port == entry_port:
             return ServiceEndpoint(entry_port, listener.tls)
     return ServiceEndpoint(entry_port, amqp[0].tls)
+
+
+class _Drawbacks(NamedTuple):
+    """The reasons to prefer another endpoint. The worst comes first, so the best endpoint compares as the smallest."""
+
+    expects_proxy_header: bool
+    requires_certificate: bool
+    is_unreachable: bool
+    uses_tls: bool
+    has_unusual_port: bool
 
 
 class _EntryBinds:
@@ -146,11 +158,14 @@ class _EntryBinds:
                 candidates = [bind for bind in candidates if not bind.host.startswith(LOOPBACK)]
             yield candidates
 
-    def _list_drawbacks(self, endpoint: ServiceEndpoint, bind: Bind, default_ports: Sequence[int]) -> list[bool]:
-        """Return a sort key with the worst drawback first."""
-        is_unreachable = not self._is_reachable(bind)
-        has_unusual_port = endpoint.port not in default_ports
-        return [bind.expects_proxy, bind.requires_certificate, is_unreachable, endpoint.tls, has_unusual_port]
+    def _list_drawbacks(self, endpoint: ServiceEndpoint, bind: Bind, default_ports: Sequence[int]) -> _Drawbacks:
+        return _Drawbacks(
+            expects_proxy_header=bind.expects_proxy,
+            requires_certificate=bind.requires_certificate,
+            is_unreachable=not self._is_reachable(bind),
+            uses_tls=endpoint.tls,
+            has_unusual_port=endpoint.port not in default_ports,
+        )
 
     def _is_reachable(self, bind: Bind) -> bool:
         if self.vip:
@@ -175,7 +190,7 @@ class _EntryBinds:
                 continue
             is_entry_address = not self.vip or bind.host in (*WILDCARD_HOSTS, self.vip, *self.other_vips)
             if is_entry_address and bind.find_route(amqp, DEFAULT_AMQP_PORTS):
-                continue  # scenario G16 tests every AMQP port on these addresses
+                continue  # a scenario of its own (G16) tests every AMQP port on these addresses
             descriptions.append(bind.describe(with_host=is_on_other_vip))
         return tuple(dict.fromkeys(descriptions))
 
@@ -232,16 +247,18 @@ def find_unrelated_servers(
 ) -> frozenset[str]:
     """Return "backend/server" for servers that need not be up during a run.
 
-    These are servers of unused backends, servers of other services, and unchecked links of a proxy chain. A foreign
-    address in a backend of brokers is a mistake and is not returned, unless it is a ``backup``. ``hosts`` holds the
-    brokers' names and addresses, ``ports`` their AMQP and management ports, and ``of_plugins`` their other ports.
+    These are servers of unused backends, servers of other services such as a database, and unchecked links of a proxy
+    chain. Another service's address in a backend of brokers is a mistake and is not returned, unless it is a backup.
+
+    ``hosts`` holds the brokers' names and addresses, ``ports`` their AMQP and management ports, and ``of_plugins``
+    the ports of their other plugins.
     """
     haproxy = find_haproxy_config(files)
     if haproxy is None:
         return frozenset()
     sections = read_sections(haproxy, environment)
     broker_ports = {*ports, *DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS}
-    serving = find_amqp_sections(sections, broker_ports)
+    rabbitmq_sections = find_amqp_sections(sections, broker_ports)
     unused = find_unused_backends(sections)
 
     brokers = _KnownBrokers(hosts, broker_ports, plugin_ports=of_plugins)
@@ -251,7 +268,7 @@ def find_unrelated_servers(
         if section in unused:
             unrelated = section.servers
         else:
-            unrelated = _find_foreign_servers(section, brokers, serves_rabbitmq=section in serving)
+            unrelated = _find_foreign_servers(section, brokers, serves_rabbitmq=section in rabbitmq_sections)
         for server in unrelated:
             names.update(section.qualify_names(server))
     return frozenset(names)
@@ -273,27 +290,27 @@ class _KnownBrokers:
     plugin_ports: Collection[int]
     """Further ports, which count only on a broker's host."""
 
-    def identify(self, address: str, host_suffices: bool) -> _ServerOwner:
-        """Return whose address this is. With ``host_suffices``, any port on a broker's host counts."""
+    def identify(self, address: str, *, serves_rabbitmq: bool) -> _ServerOwner:
+        """Return whose address this is. If its backend serves RabbitMQ, any port on a broker's host is the broker's."""
         host, _, port = FAMILY.sub("", address).rpartition(":")
         is_broker_host = host in self.hosts or host.partition(".")[0] in self.hosts
         if not port.isdecimal():
             return _ServerOwner.BROKER if is_broker_host else _ServerOwner.UNKNOWN
         if int(port) in self.ports:
             return _ServerOwner.BROKER
-        if is_broker_host and (host_suffices or int(port) in self.plugin_ports):
+        if is_broker_host and (serves_rabbitmq or int(port) in self.plugin_ports):
             return _ServerOwner.BROKER
         if "$" in host:  # an unexpanded variable
             return _ServerOwner.UNKNOWN
         return _ServerOwner.OTHER_SERVICE
 
 
-def _find_foreign_servers(section: Section, brokers: _KnownBrokers, serves_rabbitmq: bool) -> list[BackendServer]:
+def _find_foreign_servers(section: Section, brokers: _KnownBrokers, *, serves_rabbitmq: bool) -> list[BackendServer]:
     """Return the servers of other services. In a backend of brokers, only backups are returned."""
     has_brokers = False
     foreign = []
     for server in section.servers:
-        owner = brokers.identify(server.address, host_suffices=serves_rabbitmq)
+        owner = brokers.identify(server.address, serves_rabbitmq=serves_rabbitmq)
         if owner is _ServerOwner.BROKER:
             has_brokers = True
         elif owner is _ServerOwner.OTHER_SERVICE:

@@ -50,86 +50,141 @@ class HaproxyPaths:
     trusted: tuple[TrustedPath, ...] = ()
 
 
+@dataclass(frozen=True)
+class _GlobalSettings:
+    """The settings of the ``global`` section that decide which files a name stands for."""
+
+    workdir: str = "/"
+    crt_base: str = "/"
+    ca_base: str = "/"
+    drops_crt: bool = False
+
+
+@dataclass(frozen=True)
+class _PathArgument:
+    """A name that follows a keyword, as in ``crt site.pem``, and the folder against which it is resolved."""
+
+    line: SectionLine
+    keyword: str
+    name: str
+    base: str
+
+    @property
+    def path(self) -> str:
+        return _resolve(self.base, self.name)
+
+
 def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> HaproxyPaths:
     """Resolve the paths in haproxy.cfg. ``environment`` holds the variables that HAProxy is started with."""
-    collector = _HaproxyPathCollector()
+    named = []
+    crt_lists = set()
+    certificates = []
+    trusted = []
+    settings = _GlobalSettings()
     for config in join_haproxy_configs(files):
-        collector.read(config, read_sections(config, environment))
+        sections = read_sections(config, environment)
+        settings = _read_global_settings(config, sections)
+        for argument in _find_path_arguments(sections, settings):
+            named += _list_opened_paths(argument, settings)
+            if certificate := _find_certificate_path(argument):
+                certificates.append(PathReference(config, argument.line.number, certificate))
+            if argument.keyword in _TRUST_KEYS:
+                trusted.append(TrustedPath(argument.line.number, argument.keyword, argument.path))
+            if argument.keyword == "crt-list":
+                crt_lists.add(argument.path)
+
     return HaproxyPaths(
-        named=tuple(dict.fromkeys(collector.named)),
-        lists=frozenset(collector.lists),
-        crt_base=collector.crt_base,
-        drops_crt=collector.drops_crt,
-        certificates=tuple(collector.certificates),
-        trusted=tuple(collector.trusted),
+        named=tuple(dict.fromkeys(named)),
+        lists=frozenset(crt_lists),
+        crt_base=settings.crt_base,
+        drops_crt=settings.drops_crt,
+        certificates=tuple(certificates),
+        trusted=tuple(trusted),
     )
 
 
-class _HaproxyPathCollector:
-    """Accumulates the fields of ``HaproxyPaths``."""
+def _read_global_settings(config: ConfigFile, sections: Sequence[Section]) -> _GlobalSettings:
+    global_sections = [section for section in sections if section.kind == "global"]
+    workdir = _find_workdir(config, global_sections)
+    return _GlobalSettings(
+        workdir=workdir,
+        crt_base=_find_base(global_sections, "crt-base", workdir) or workdir,
+        ca_base=_find_base(global_sections, "ca-base", workdir) or workdir,
+        drops_crt=any(section.find_last("ssl-load-extra-del-ext") for section in global_sections),
+    )
 
-    def __init__(self) -> None:
-        self.named: list[str] = []
-        self.lists: set[str] = set()
-        self.certificates: list[PathReference] = []
-        self.trusted: list[TrustedPath] = []
-        self.workdir = "/"
-        self.crt_base = "/"
-        self.ca_base = "/"
-        self.drops_crt = False
 
-    def read(self, config: ConfigFile, sections: Sequence[Section]) -> None:
-        global_sections = [section for section in sections if section.kind == "global"]
-        self.workdir = _find_workdir(config, global_sections)
-        self.crt_base = self._find_base(global_sections, "crt-base", default=self.workdir)
-        self.ca_base = self._find_base(global_sections, "ca-base", default=self.workdir)
-        self.drops_crt = any(section.find_last("ssl-load-extra-del-ext") for section in global_sections)
+def _find_workdir(config: ConfigFile, global_sections: Sequence[Section]) -> str:
+    """Return the base of relative paths: ``default-path``, or else /, the working directory of a service."""
+    directives = []
+    for section in global_sections:
+        directives += section.find_all("default-path")
+    if not directives:
+        return "/"
 
-        for section in sections:
-            bases = self._map_keywords_to_bases(section)
-            for line in section.lines:
-                for keyword, name in itertools.pairwise(line.words):
-                    if keyword in bases:
-                        self._add_path(config, line, keyword, name, base=bases[keyword])
-                if line.starts_with("errorfile") and len(line.words) > 2:  # errorfile STATUS PATH
-                    self.named.append(_resolve(self.workdir, line.words[2]))
+    number, words = directives[-1]
+    file, _ = config.place(number)
+    folder = PurePosixPath(file.target).parent
+    match words[1:]:
+        case ["config", *_]:
+            return str(folder)
+        case ["parent", *_]:
+            return str(folder.parent)
+        case ["origin", path, *_]:
+            return path
+    return "/"
 
-    def _find_base(self, sections: Sequence[Section], keyword: str, default: str) -> str:
-        for section in reversed(sections):
-            directive = section.find_last(keyword)
-            if directive and len(directive.words) > 1:
-                return _resolve(self.workdir, directive.words[1])
-        return default
 
-    def _map_keywords_to_bases(self, section: Section) -> dict[str, str]:
-        crt_base = self.crt_base
-        key_base = self.crt_base
-        if section.kind == "crt-store":
-            crt_base = self._find_base([section], "crt-base", default=crt_base)
-            key_base = self._find_base([section], "key-base", default=crt_base)
-        return {
-            "key": key_base,
-            **dict.fromkeys(_CRT_BASE_KEYS, crt_base),
-            **dict.fromkeys(_CA_BASE_KEYS, self.ca_base),
-            **dict.fromkeys(_WORKDIR_KEYS, self.workdir),
-        }
+def _find_base(sections: Sequence[Section], keyword: str, workdir: str) -> str | None:
+    """Return the folder in the last directive with this keyword, such as ``crt-base /etc/ssl``, if there is one."""
+    for section in reversed(sections):
+        directive = section.find_last(keyword)
+        if directive and len(directive.words) > 1:
+            return _resolve(workdir, directive.words[1])
+    return None
 
-    def _add_path(self, config: ConfigFile, line: SectionLine, keyword: str, name: str, base: str) -> None:
-        path = _resolve(base, name)
-        if keyword == "key" or keyword in _CRT_BASE_KEYS:
-            self.named += _expand_certificate(base, name, self.drops_crt)
-        else:
-            self.named.append(path)
 
-        if keyword in _CERTIFICATE_KEYS and not name.startswith("@"):
-            final_slash = "/" if name.endswith("/") else ""
-            self.certificates.append(PathReference(config, line.number, path + final_slash))
-        if keyword == "key" and "crt" in line.words:
-            self.certificates.append(PathReference(config, line.number, path))
-        if keyword in _TRUST_KEYS:
-            self.trusted.append(TrustedPath(line.number, keyword, path))
-        if keyword == "crt-list":
-            self.lists.add(path)
+def _find_path_arguments(sections: Sequence[Section], settings: _GlobalSettings) -> Iterator[_PathArgument]:
+    for section in sections:
+        bases = _map_keywords_to_bases(section, settings)
+        for line in section.lines:
+            for keyword, name in itertools.pairwise(line.words):
+                if keyword in bases:
+                    yield _PathArgument(line=line, keyword=keyword, name=name, base=bases[keyword])
+            match line.words:
+                case ["errorfile", _status, name, *_]:
+                    yield _PathArgument(line=line, keyword="errorfile", name=name, base=settings.workdir)
+
+
+def _map_keywords_to_bases(section: Section, settings: _GlobalSettings) -> dict[str, str]:
+    """Return the folder for the name after each keyword. A ``crt-store`` section may state folders of its own."""
+    crt_base = settings.crt_base
+    key_base = settings.crt_base
+    if section.kind == "crt-store":
+        crt_base = _find_base([section], "crt-base", settings.workdir) or crt_base
+        key_base = _find_base([section], "key-base", settings.workdir) or crt_base
+    return {
+        "key": key_base,
+        **dict.fromkeys(_CRT_BASE_KEYS, crt_base),
+        **dict.fromkeys(_CA_BASE_KEYS, settings.ca_base),
+        **dict.fromkeys(_WORKDIR_KEYS, settings.workdir),
+    }
+
+
+def _list_opened_paths(argument: _PathArgument, settings: _GlobalSettings) -> list[str]:
+    if argument.keyword == "key" or argument.keyword in _CRT_BASE_KEYS:
+        return _expand_certificate(argument.base, argument.name, settings.drops_crt)
+    return [argument.path]
+
+
+def _find_certificate_path(argument: _PathArgument) -> str | None:
+    """Return the path if it is that of a certificate or of its key. A folder keeps its final slash."""
+    if argument.keyword == "key" and "crt" in argument.line.words:  # load crt site.crt key site.key
+        return argument.path
+    is_file_name = not argument.name.startswith("@")  # unlike @system-ca, or @store/site from a crt-store
+    if argument.keyword in _CERTIFICATE_KEYS and is_file_name:
+        return f"{argument.path}/" if argument.name.endswith("/") else argument.path
+    return None
 
 
 def read_crt_list(file: ConfigFile, haproxy: HaproxyPaths) -> Iterator[tuple[int, str]]:
@@ -153,27 +208,6 @@ def _expand_certificate(base: str, name: str, drops_crt: bool) -> list[str]:
     path = _resolve(base, name)
     stem = path.removesuffix(".crt") if drops_crt else path
     return [path] + [stem + suffix for suffix in _EXTRA_SUFFIXES]
-
-
-def _find_workdir(config: ConfigFile, global_sections: Sequence[Section]) -> str:
-    """Return the base of relative paths: ``default-path``, or else /, the working directory of a service."""
-    directives = []
-    for section in global_sections:
-        directives += section.find_all("default-path")
-    if not directives:
-        return "/"
-
-    number, words = directives[-1]
-    file, _ = config.place(number)
-    folder = PurePosixPath(file.target).parent
-    match words[1:]:
-        case ["config", *_]:
-            return str(folder)
-        case ["parent", *_]:
-            return str(folder.parent)
-        case ["origin", path, *_]:
-            return path
-    return "/"
 
 
 def _resolve(base: str, name: str) -> str:

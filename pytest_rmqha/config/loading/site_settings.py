@@ -119,44 +119,54 @@ def read_site_settings(
     topology: Topology, members: Mapping[str, Files], other_vips: Sequence[str] = ()
 ) -> SiteSettings:
     """Read the settings that a run must adapt to from the files of each service."""
-    site = SiteSettings()
     brokers = {broker.service: members[broker.service] for broker in topology.brokers}
     balancers = [balancer for balancer in topology.balancers if balancer.program == HAPROXY]
-    binds = {
-        balancer.service: list(read_binds(members[balancer.service], dict(balancer.environment)))
-        for balancer in balancers
-    }
+    binds = {balancer.service: _list_binds(balancer, members) for balancer in balancers}
     all_binds = list(itertools.chain.from_iterable(binds.values()))
-
-    _read_cluster_defaults(site, brokers)
-    needs_certificate = any(bind.requires_certificate for bind in all_binds)
-    for broker in topology.brokers:
-        _read_broker(site, broker, brokers[broker.service])
-        for tls in _find_verifying_listeners(brokers[broker.service]):
-            _read_broker_tls(site, broker, tls, all_binds)
-            if tls.requires_certificate:
-                needs_certificate = True
-
     vips = [topology.vip, *other_vips] if topology.vip else other_vips
+
+    site = SiteSettings()
+    _add_cluster_defaults(site, brokers)
+    verifying_listeners = []
+    for broker in topology.brokers:
+        files = brokers[broker.service]
+        _add_broker_settings(site, broker, files)
+        for listener in _find_verifying_listeners(files):
+            _add_broker_tls(site, broker, listener, all_binds)
+            verifying_listeners.append(listener)
+
     for balancer in balancers:
-        _read_proxy_protocol(site, binds[balancer.service], addresses=[balancer.address, *vips])
+        _add_proxy_protocol(site, binds[balancer.service], addresses=[balancer.address, *vips])
         files = members[balancer.service]
         if config := find_haproxy_config(files):
             reader = _HaproxySiteReader(site, balancer, config, amqp_ports(brokers.values()))
-            reader.read_trust_files(files)
-            reader.read_certificate_rules()
-            reader.read_resolvers()
-            reader.read_server_names(topology)
+            reader.add_settings(files, topology)
 
-    if not needs_certificate:  # the clients then present none, so nothing has to trust one
+    if _is_client_certificate_required(all_binds, verifying_listeners):
+        _note_trust_files(site)
+    else:  # the test clients then present no certificate, so nothing has to trust one
         site.trust_files.clear()
-    for file in itertools.chain.from_iterable(site.trust_files.values()):
-        site.add_note(_TRUST_NOTE, file.location.position)
-    site.obstacles = list(dict.fromkeys(site.obstacles))
+    site.obstacles = list(dict.fromkeys(site.obstacles))  # members that share a file have each reported its lines
     return site
 
 
-def _read_cluster_defaults(site: SiteSettings, brokers: Mapping[str, Files]) -> None:
+def _list_binds(balancer: BalancerSpec, members: Mapping[str, Files]) -> list[Bind]:
+    return list(read_binds(members[balancer.service], dict(balancer.environment)))
+
+
+def _is_client_certificate_required(binds: Sequence[Bind], listeners: Sequence[_ListenerTls]) -> bool:
+    by_haproxy = any(bind.requires_certificate for bind in binds)
+    by_broker = any(listener.requires_certificate for listener in listeners)
+    return by_haproxy or by_broker
+
+
+def _note_trust_files(site: SiteSettings) -> None:
+    for trust_files in site.trust_files.values():
+        for file in trust_files:
+            site.add_note(_TRUST_NOTE, file.location.position)
+
+
+def _add_cluster_defaults(site: SiteSettings, brokers: Mapping[str, Files]) -> None:
     for pattern, text in _NOTE_BY_KEY_PATTERN.items():
         for setting in find_settings(brokers, pattern):
             site.add_note(text, _format_position(setting.file, setting.line))
@@ -172,7 +182,7 @@ def _parse_replicated_type(value: str) -> str:
     return ""
 
 
-def _read_broker(site: SiteSettings, broker: BrokerSpec, files: Files) -> None:
+def _add_broker_settings(site: SiteSettings, broker: BrokerSpec, files: Files) -> None:
     """Add a broker's use of the PROXY protocol, and its limits."""
     values = read_settings(files).values
     proxy = values.get("proxy_protocol")
@@ -221,7 +231,7 @@ def _find_verifying_listeners(files: Files) -> Iterator[_ListenerTls]:
             yield tls
 
 
-def _read_broker_tls(site: SiteSettings, broker: BrokerSpec, tls: _ListenerTls, binds: Sequence[Bind]) -> None:
+def _add_broker_tls(site: SiteSettings, broker: BrokerSpec, tls: _ListenerTls, binds: Sequence[Bind]) -> None:
     """Add the CAs that a listener trusts, and an obstacle if its revocation check would refuse the test clients."""
     if ca_file := tls.get_setting("cacertfile"):
         location = locate_line(ca_file.file, ca_file.line, fix=_PROVIDE_FILE)
@@ -236,7 +246,7 @@ def _read_broker_tls(site: SiteSettings, broker: BrokerSpec, tls: _ListenerTls, 
         site.obstacles.append(locate_line(crl_check.file, crl_check.line, why, fix=fix))
 
 
-def _read_proxy_protocol(site: SiteSettings, binds: Sequence[Bind], addresses: Sequence[str]) -> None:
+def _add_proxy_protocol(site: SiteSettings, binds: Sequence[Bind], addresses: Sequence[str]) -> None:
     """Add the ports on a balancer's ``addresses`` that require the PROXY protocol."""
     for bind in binds:
         if bind.port is None or not bind.expects_proxy or not bind.is_open:
@@ -259,7 +269,16 @@ class _HaproxySiteReader:
         self.sections = read_sections(config, dict(balancer.environment))
         self.amqp_sections = find_amqp_sections(self.sections, broker_ports)
 
-    def read_trust_files(self, files: Files) -> None:
+    def add_settings(self, files: Files, topology: Topology) -> None:
+        """Add what HAProxy demands of client certificates, and what it asks name servers."""
+        self._add_trust_files(files)
+        self._add_certificate_rules()
+        self._add_resolvers()
+        copy_answers_dns = self.balancer.service in self.site.nameservers
+        if copy_answers_dns:
+            self._add_server_names(topology)
+
+    def _add_trust_files(self, files: Files) -> None:
         """Add the files against which HAProxy verifies clients."""
         verifying_lines: set[int] = set()
         for section in self.sections:
@@ -271,7 +290,7 @@ class _HaproxySiteReader:
                 trust_file = TrustFile(path, location, is_crl=keyword == "crl-file")
                 self.site.trust_files.setdefault(self.balancer.service, []).append(trust_file)
 
-    def read_certificate_rules(self) -> None:
+    def _add_certificate_rules(self) -> None:
         """Add an obstacle for each rule that admits only certain certificates."""
         for section in self.amqp_sections:
             if any(_verifies_clients(line) for line in section.lines):
@@ -279,24 +298,24 @@ class _HaproxySiteReader:
                     why = "the rule asks for a particular certificate, which only your CA can issue"
                     self._add_obstacle(line.number, why, fix="Remove the rule for this run.")
 
-    def read_resolvers(self) -> None:
+    def _add_resolvers(self) -> None:
         """Add the name servers that the copy can stand in for: those with an IPv4 address that are asked over UDP."""
         used_names: set[str] = set()
         for section in self.sections:
             used_names.update(server.value_of("resolvers") for server in section.servers)
         for section in self.sections:
             if section.kind == "resolvers" and section.name in used_names:
-                self._read_nameservers(section)
+                self._add_nameservers(section)
 
-    def _read_nameservers(self, resolvers: Section) -> None:
+    def _add_nameservers(self, resolvers: Section) -> None:
         directives = resolvers.find_all("nameserver")
         has_usable_server = False
         for number, words in directives:
-            match = _NAMESERVER.fullmatch(get_word(words, 2))
+            match = _NAMESERVER.fullmatch(get_word(words, 2))  # nameserver NAME ADDRESS
             if match is None:
                 continue
             has_usable_server = True
-            if match["host"] != RESOLVER:
+            if match["host"] != RESOLVER:  # the copy's own name server needs no stand-in
                 address = (match["host"], int(match["port"] or DNS_PORT))
                 self.site.nameservers.setdefault(self.balancer.service, []).append(address)
                 self.site.add_note(_DNS_NOTE, _format_position(self.config, number))
@@ -305,14 +324,12 @@ class _HaproxySiteReader:
             why = "the copy can stand in only for a name server with an IPv4 address that is asked over UDP"
             self._add_obstacle(directives[0].number, why, fix="Add such a nameserver line for this run.")
 
-    def read_server_names(self, topology: Topology) -> None:
+    def _add_server_names(self, topology: Topology) -> None:
         """Match the names that only the site's name servers know to brokers, by their first label.
 
         For example, ``mq1.prod.example.org`` is taken to mean the broker ``mq1``. One unknown name among known ones is
         a mistake for the scenarios to find. If all are unknown, nothing can be tested.
         """
-        if self.balancer.service not in self.site.nameservers:
-            return
         addresses_by_label = _map_labels_to_addresses(topology)
         known_names = {*addresses_by_label, *self._list_stack_names(topology)}
 

@@ -3,19 +3,32 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import PurePosixPath
 
-# Each pattern consumes quoted and escaped text first, so its only group matches the start of a comment.
-# In each example, the comment is "note".
-_DOUBLE_QUOTED = r"\"(?:\\.|[^\"\\])*(?:\"|$)"
-_SINGLE_QUOTED = r"'[^']*(?:'|$)"
-_HAPROXY = re.compile(rf"{_DOUBLE_QUOTED}|{_SINGLE_QUOTED}|\\.|(#)")  # stats realm "a#b"# note
-_CUTTLEFISH = re.compile(r"^[^=#]*=[ \t]*'[^']*'|(#)")  # cluster_name = 'a#b' # note
-_ERLANG = re.compile(rf"{_DOUBLE_QUOTED}|'(?:\\.|[^'\\])*(?:'|$)|\$\\?.|(%)")  # {"50%", $%} % note
-_SHELL = re.compile(rf"{_DOUBLE_QUOTED}|{_SINGLE_QUOTED}|\\.|(?:^|(?<=[\s;]))(#)")  # NAME=a#b # note
-_KEEPALIVED = re.compile(rf"{_DOUBLE_QUOTED}|\\.|([#!])")  # script "test ! -f down" ! note
+# Text in which a comment sign has no effect. An unterminated string extends to the end of the line.
+_DOUBLE_QUOTED = r"\"(?:\\.|[^\"\\])*(?:\"|$)"  # "a \" b"
+_SINGLE_QUOTED = r"'[^']*(?:'|$)"  # 'a b', without escapes
+_ESCAPED_CHARACTER = r"\\."  # \#
+_ERLANG_ATOM = r"'(?:\\.|[^'\\])*(?:'|$)"  # 'a \' b'
+_ERLANG_CHARACTER = r"\$\\?."  # $%
+_QUOTED_SETTING = r"^[^=#]*=[ \t]*'[^']*'"  # cluster_name = 'a#b'
+
+_HASH_AT_START_OF_WORD = r"(?:^|(?<=[\s;]))#"  # the second sign in: NAME=a#b # note
+
+
+def _compile_syntax(comment_sign: str, *, except_in: Sequence[str]) -> re.Pattern[str]:
+    """Return a pattern that matches either a piece of text to skip, or a comment sign as the group ``comment``."""
+    alternatives = [*except_in, f"(?P<comment>{comment_sign})"]
+    return re.compile("|".join(alternatives))
+
+
+_HAPROXY = _compile_syntax("#", except_in=[_DOUBLE_QUOTED, _SINGLE_QUOTED, _ESCAPED_CHARACTER])
+_CUTTLEFISH = _compile_syntax("#", except_in=[_QUOTED_SETTING])  # cuttlefish is the parser of rabbitmq.conf
+_ERLANG = _compile_syntax("%", except_in=[_DOUBLE_QUOTED, _ERLANG_ATOM, _ERLANG_CHARACTER])
+_SHELL = _compile_syntax(_HASH_AT_START_OF_WORD, except_in=[_DOUBLE_QUOTED, _SINGLE_QUOTED, _ESCAPED_CHARACTER])
+_KEEPALIVED = _compile_syntax("[#!]", except_in=[_DOUBLE_QUOTED, _ESCAPED_CHARACTER])
 
 
 def is_cuttlefish(name: str) -> bool:
@@ -62,6 +75,6 @@ def strip_keepalived_comment(line: str) -> str:
 
 def _cut(syntax: re.Pattern[str], line: str) -> str:
     for match in syntax.finditer(line):
-        if match[1]:
-            return line[: match.start(1)]
+        if match["comment"]:
+            return line[: match.start("comment")]
     return line

@@ -5,9 +5,11 @@ Units have any letter case, and the decimal separator is a point.
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Mapping
 from fractions import Fraction
+from typing import NamedTuple
 
 SECONDS: Mapping[str, Fraction | int] = {
     **dict.fromkeys(("ms", "msec", "millisecond", "milliseconds"), Fraction(1, 1000)),
@@ -23,10 +25,27 @@ BYTES: Mapping[str, int] = {
     "mb": 1000**2,
 }
 """As in RabbitMQ's own settings, kB and MB are decimal, and the other multiples are binary."""
-_TERM = re.compile(r"(\d{1,3}(?:[ _]\d{3}){1,3}|\d{1,12}(?:\.\d{1,20})?|\.\d{1,20}) ?([a-z]*) ?")
+_TERM = re.compile(
+    r"(?P<number>"
+    r"\d{1,3}(?:[ _]\d{3}){1,3}"  # 10 000 or 10_000
+    r"|\d{1,12}(?:\.\d{1,20})?"  # 90 or 1.5
+    r"|\.\d{1,20}"  # .5
+    r") ?(?P<unit>[a-z]*) ?"
+)
 """Matches a number and its optional unit: ``10 000 kb``, ``1.5m``, ``.5 s``."""
 _WITH_COMMA = re.compile(r"(\d{1,6}),(\d{1,6})( ?[A-Za-z]*)")
 """Matches ``1,5 s`` and ``4,000``."""
+
+
+class _QuantityTerm(NamedTuple):
+    """A number, and the size of its unit in seconds or bytes. ``1m30s`` has two terms."""
+
+    number: Fraction
+    unit_size: Fraction | int
+
+    @property
+    def value(self) -> Fraction:
+        return self.number * self.unit_size
 
 
 def parse_seconds(text: str) -> float | None:
@@ -34,10 +53,10 @@ def parse_seconds(text: str) -> float | None:
     terms = _split_terms(text, SECONDS)
     if not terms:
         return None
-    factors = [factor for _, factor in terms]
-    if factors != sorted(set(factors), reverse=True):  # each unit must be smaller than the one before
-        return None
-    return float(sum(number * factor for number, factor in terms))
+    for previous, term in itertools.pairwise(terms):
+        if term.unit_size >= previous.unit_size:  # as in 30s1m or 1m1m
+            return None
+    return float(sum(term.value for term in terms))
 
 
 def parse_bytes(text: str) -> int | None:
@@ -45,8 +64,7 @@ def parse_bytes(text: str) -> int | None:
     terms = _split_terms(text, BYTES)
     if len(terms) != 1:
         return None
-    number, factor = terms[0]
-    size = number * factor
+    size = terms[0].value
     return int(size) if size.denominator == 1 else None
 
 
@@ -63,10 +81,11 @@ def advise_on_comma(text: str) -> str:
     return f"write {decimal}"
 
 
-def _split_terms(text: str, units: Mapping[str, Fraction | int]) -> list[tuple[Fraction, Fraction | int]]:
-    """Return each number with the factor of its unit, or nothing if the text has anything else."""
+def _split_terms(text: str, units: Mapping[str, Fraction | int]) -> list[_QuantityTerm]:
+    """Return the terms, or nothing if the text has anything else. Only a lone number may omit its unit."""
     text = text.casefold()
-    if _TERM.sub("", text):
+    other_text = _TERM.sub("", text)
+    if other_text:
         return []
 
     written_terms = _TERM.findall(text)
@@ -76,5 +95,5 @@ def _split_terms(text: str, units: Mapping[str, Fraction | int]) -> list[tuple[F
         if unit not in units and not is_bare_number:
             return []
         digits = number.replace(" ", "").replace("_", "")
-        terms.append((Fraction(digits), units.get(unit, 1)))
+        terms.append(_QuantityTerm(Fraction(digits), unit_size=units.get(unit, 1)))
     return terms

@@ -8,8 +8,10 @@ from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment import collected
+from pytest_rmqha.config.deployment.compose.choices import format_command
 from pytest_rmqha.config.deployment.compose.project import import_compose
-from pytest_rmqha.config.deployment.compose.search import add_related_files, find_compose_files, format_command
+from pytest_rmqha.config.deployment.compose.related_files import add_related_files
+from pytest_rmqha.config.deployment.compose.search import find_compose_files
 from pytest_rmqha.config.deployment.listing import search_folder
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles, read_overrides

@@ -79,8 +79,8 @@ def _find_unrendered_templates(layout: Layout) -> list[str]:
         if match and match["stem"] not in rendered_stems:
             templates.append(name)
 
-    for place in layout.places:
-        for path in place.main.values():
+    for group in layout.groups:
+        for path in group.main.values():
             if _PLACEHOLDER.search(read_head(path)):
                 templates.append(str(path.relative_to(layout.listing.folder)))
     return templates

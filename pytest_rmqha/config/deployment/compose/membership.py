@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from pytest_rmqha.config.deployment.compose.candidate import Candidate, join_names, join_text
 from pytest_rmqha.config.deployment.compose.peers import is_called, list_peers
 from pytest_rmqha.config.deployment.compose.roles import read_stated_role
-from pytest_rmqha.config.deployment.discovery import HOST_NAME
+from pytest_rmqha.config.deployment.discovery import HOST_NAME, HostReference
 from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles
-from pytest_rmqha.config.deployment.servers.layout import is_backup
+from pytest_rmqha.config.deployment.servers.main_files import is_backup
 from pytest_rmqha.errors import UserInputError
+
+_LINKED_TRAIT = "a place among the peers or a proxy's servers"
 
 _PEER_LIST = re.compile(r"^[^#%\n]*(?:classic_config\.nodes\.\w+\s*=.*|cluster_nodes[^\]]*)", re.MULTILINE)
 """Matches ``cluster_formation.classic_config.nodes.1 = rabbit@mq1``, or ``cluster_nodes`` up to the end of its list."""
@@ -25,66 +27,93 @@ _JOINS = re.compile(r"join_cluster|cluster_nodes|cluster_formation\.(?:dns|class
 
 
 def describe_unread_peers(brokers: Sequence[Candidate], paths: Iterable[Path], folder: Path) -> Iterator[str]:
-    """Yield a sentence for each settings file that lists these brokers, none of which finds its peers by itself."""
-    names = [name for broker in brokers for name in broker.names]
-    mounted = {file.origin for broker in brokers for file in broker.files}
+    """Yield a sentence for each settings file among the ``paths`` that lists any of the brokers as a peer.
+
+    The caller has found that no broker discovers its peers, so such a file is evidently not read.
+    """
+    broker_names = []
+    mounted_paths: set[Path] = set()
+    for broker in brokers:
+        broker_names += broker.names
+        mounted_paths.update(file.origin for file in broker.files)
+
     for path in paths:
         name = os.path.relpath(path, folder)
-        is_old_copy = is_backup(name.replace(".d/", "/"))  # a folder such as conf.d is not a backup here
+        is_old_copy = is_backup(name.replace(".d/", "/"))  # is_backup would reject every folder named *.d
         if path.suffix not in (".conf", ".config") or is_old_copy:
             continue
-        peer_lists = "\n".join(_PEER_LIST.findall(read_head(path)))
-        if any(is_called(host, names) for host in _NODE_HOST.findall(peer_lists)):
-            reason = "no broker reads it where it is mounted" if path in mounted else "no service mounts it"
+        if any(is_called(host, broker_names) for host in _read_peer_hosts(path)):
+            reason = "no broker reads it where it is mounted" if path in mounted_paths else "no service mounts it"
             yield (
                 f"{name} lists the peers, but {reason}, so no cluster forms as written, and none of its settings "
                 f"apply. To test it, mount it in each broker's /etc/rabbitmq as rabbitmq{path.suffix}."
             )
 
 
-def reject_spares(
-    brokers: Sequence[Candidate], named_hosts: Collection[str], overrides: Overrides, *, is_joined_by_run: bool
-) -> None:
-    """Raise UserInputError for a service that may only lend its tools. As a broker, it could make up a majority.
+def _read_peer_hosts(path: Path) -> list[str]:
+    peer_lists = "\n".join(_PEER_LIST.findall(read_head(path)))
+    return _NODE_HOST.findall(peer_lists)
 
-    A service is suspect if nothing links it to the cluster, and it lacks a trait that several others have.
-    ``named_hosts`` are the peers and the proxies' servers.
+
+def reject_doubtful_brokers(
+    brokers: Sequence[Candidate], references: Sequence[HostReference], overrides: Overrides, *, is_joined_by_run: bool
+) -> None:
+    """Raise UserInputError for a service that has RabbitMQ's image, but may not be part of the cluster.
+
+    A project may have such a service only to run rabbitmqctl in it. Taken for a broker, it would turn a cluster of two
+    into one of three, which keeps its majority after a failure. The user must therefore state the role of a service
+    that no file links to the cluster, and that lacks something that several other brokers have.
+
+    ``references`` are the brokers' peers and the proxies' servers. ``is_joined_by_run`` means that no broker joins the
+    others by itself.
     """
     if not is_joined_by_run and any(_joins_unknown_peers(broker) for broker in brokers):
         return
 
-    linked = [broker for broker in brokers if _is_linked(broker, named_hosts, overrides)]
-    if is_joined_by_run:  # a service that is defined exactly like a member is one too
-        definitions = [broker.body for broker in linked]
-        linked = [broker for broker in brokers if broker.body in definitions]
+    linked = [broker for broker in brokers if _is_linked(broker, references, overrides)]
+    if is_joined_by_run:  # no file needs to name the brokers then, so their definitions are compared too
+        linked = _select_identical(brokers, models=linked)
+        brokers_by_trait = {_LINKED_TRAIT: linked, **_group_by_compose_traits(brokers)}
+    else:
+        brokers_by_trait = {_LINKED_TRAIT: linked}
 
-    holders_by_trait = {"a place among the peers or a proxy's servers": linked}
-    if is_joined_by_run:
-        holders_by_trait["a published port"] = [broker for broker in brokers if broker.body.get("ports")]
-        holders_by_trait["a mount"] = [broker for broker in brokers if broker.targets]
-        holders_by_trait["the management image"] = [broker for broker in brokers if "management" in broker.image]
-
-    unproven = [broker for broker in brokers if broker not in linked and not read_stated_role(broker, overrides.roles)]
-    for trait, holders in holders_by_trait.items():
-        spares = [broker.name for broker in unproven if broker not in holders]
-        if spares and len(holders) > 1:
-            raise _explain_spares(spares, trait, holders)
+    unlinked = [broker for broker in brokers if broker not in linked]
+    doubtful = [broker for broker in unlinked if not read_stated_role(broker, overrides.roles)]
+    for trait, with_trait in brokers_by_trait.items():
+        without_trait = [broker.name for broker in doubtful if broker not in with_trait]
+        if without_trait and len(with_trait) > 1:
+            raise _explain_missing_trait(without_trait, trait, with_trait)
 
 
-def _explain_spares(spares: Sequence[str], trait: str, holders: Sequence[Candidate]) -> UserInputError:
-    got = f"RabbitMQ that nothing joins to the cluster, and that lacks {trait}, unlike {join_names(holders)}"
-    roles = format_roles(spares, StatedRole.IGNORE)
+def _select_identical(brokers: Sequence[Candidate], models: Sequence[Candidate]) -> list[Candidate]:
+    """Return the brokers that are defined exactly like one of the models, including the models."""
+    definitions = [model.body for model in models]
+    return [broker for broker in brokers if broker.body in definitions]
+
+
+def _group_by_compose_traits(brokers: Sequence[Candidate]) -> dict[str, list[Candidate]]:
+    """Return the brokers that have each trait of a typical broker, by the trait's description in an error."""
+    return {
+        "a published port": [broker for broker in brokers if broker.body.get("ports")],
+        "a mount": [broker for broker in brokers if broker.targets],
+        "the management image": [broker for broker in brokers if "management" in broker.image],
+    }
+
+
+def _explain_missing_trait(names: Sequence[str], trait: str, with_trait: Sequence[Candidate]) -> UserInputError:
+    got = f"RabbitMQ that nothing joins to the cluster, and that lacks {trait}, unlike {join_names(with_trait)}"
+    roles = format_roles(names, StatedRole.IGNORE)
     remedy = f"state '{roles}' in {FILE_NAME}, or the role broker for a member of the cluster"
-    return UserInputError(f"role of {', '.join(spares)}", got, "a stated role", remedy)
+    return UserInputError(f"role of {', '.join(names)}", got, "a stated role", remedy)
 
 
-def _is_linked(broker: Candidate, named_hosts: Collection[str], overrides: Overrides) -> bool:
+def _is_linked(broker: Candidate, references: Sequence[HostReference], overrides: Overrides) -> bool:
     """Return whether the broker names a peer, or is named by a peer or a proxy."""
     if list_peers(broker):
         return True
     addresses = [host.address for name, host in overrides.hosts.items() if host.address and name in broker.names]
     names = broker.names + addresses
-    return any(is_called(host, names) for host in named_hosts)
+    return any(is_called(reference.host, names) for reference in references)
 
 
 def _joins_unknown_peers(broker: Candidate) -> bool:

@@ -1,6 +1,7 @@
 """Checks that every broker that the files of a Compose project name is one of its members.
 
-A host that is named as a peer or as a proxy's server, but is not a member, is called a stranger.
+Brokers are named as the peers of another broker, and as the servers of a proxy. The members are the services that a run
+starts: the brokers and the proxies.
 """
 
 from __future__ import annotations
@@ -117,16 +118,16 @@ def is_called(host: str, names: Iterable[str]) -> bool:
     return strip_domain(host.lower()) in short_names
 
 
-def find_strangers(
+def find_unknown_hosts(
     references: Iterable[HostReference], members: Sequence[Candidate], known_addresses: Iterable[str] = ()
 ) -> dict[str, str]:
-    """Return each stranger, with the first place that names it."""
+    """Return each host that is not a member, with the first place that names it."""
     known_names = _list_known_names(members, known_addresses)
-    strangers: dict[str, str] = {}
+    unknown_hosts: dict[str, str] = {}
     for host, place in references:
         if not host.startswith(LOOPBACK) and not is_called(host, known_names):
-            strangers.setdefault(host, place)
-    return strangers
+            unknown_hosts.setdefault(host, place)
+    return unknown_hosts
 
 
 def _list_known_names(members: Sequence[Candidate], known_addresses: Iterable[str]) -> list[str]:
@@ -140,20 +141,22 @@ def _list_known_names(members: Sequence[Candidate], known_addresses: Iterable[st
     return own_names + extra_names
 
 
-def explain_strangers(
-    strangers: Mapping[str, str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]
+def explain_unknown_hosts(
+    unknown_hosts: Mapping[str, str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]
 ) -> UserInputError:
-    """Return the error for the strangers, some of which may be among the project's other services."""
-    remedy = _format_remedy(strangers, brokers, other_services)
-    got = ", ".join(f"{host} ({place})" for host, place in strangers.items())
+    """Return the error for hosts that are not members. Some of them may be among the project's other services."""
+    remedy = _format_remedy(unknown_hosts, brokers, other_services)
+    got = ", ".join(f"{host} ({place})" for host, place in unknown_hosts.items())
     hostnames = ", ".join(broker.hostname for broker in brokers)
     return UserInputError("peers and proxy servers", got, f"only the project's brokers ({hostnames})", remedy)
 
 
-def _format_remedy(strangers: Iterable[str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]) -> str:
+def _format_remedy(
+    unknown_hosts: Iterable[str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]
+) -> str:
     named_services = []
     absent_hosts = []
-    for host in strangers:
+    for host in unknown_hosts:
         services = [service for service in other_services if is_called(host, service.names)]
         if services:
             named_services.append(services[0])

@@ -1,4 +1,7 @@
-"""Names the archives that hold a host's files and have not been unpacked. It reads only their tables of contents."""
+"""Finds archives with a host's files that the user has not unpacked, and that a run would therefore overlook.
+
+Only their tables of contents are read. An archive matters if it holds a program's *main file*, such as haproxy.cfg.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +10,14 @@ import re
 import shlex
 import tarfile
 import zipfile
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.config.deployment.listing import MAX_ENTRIES
+from pytest_rmqha.config.deployment.listing import MAX_ENTRIES, Listing
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.servers.layout import PROGRAMS, Layout, is_backup, is_main_name
+from pytest_rmqha.config.deployment.servers.layout import Layout
+from pytest_rmqha.config.deployment.servers.main_files import PROGRAMS, is_backup, is_main_name
 from pytest_rmqha.errors import UserInputError
 
 MAX_BYTES = 100_000_000
@@ -30,32 +35,55 @@ _LEADING_SLASH = re.compile(r"^\.?/")
 """Matches the start of ``./etc`` or ``/etc``, which unpacking drops."""
 
 
-def reject_archives(layout: Layout, ignored: Collection[str], notes: Notes) -> None:
-    """Raise UserInputError for archives with main files.
+@dataclass(frozen=True)
+class _Archive:
+    """An archive in the user's folder. Its paths are relative to that folder."""
 
-    Beside other files, one that is a backup, unreadable or partly unpacked only gets a note.
+    path: PurePosixPath
+    stem: str
+    """Its name without the suffixes: ``mq1-etc`` for ``mq1-etc.tar.gz``."""
+    main_files: Sequence[str] | None
+    """The main files in it, or None if it cannot be read."""
+
+    @property
+    def target(self) -> PurePosixPath:
+        """Return the folder into which it should be unpacked."""
+        return _choose_target(self.path.parent, self.stem, self.main_files or ())
+
+    def needs_unpacking(self, listing: Listing) -> bool:
+        """Return whether it may hold a main file that the folder lacks."""
+        host_has_folder = self.target != self.path.parent and bool(listing.select_below(str(self.target)))
+        if host_has_folder:
+            return False
+        if self.main_files is None:
+            return True
+        return not all(self._is_unpacked(name, listing) for name in self.main_files)
+
+    def may_be_irrelevant(self, listing: Listing) -> bool:
+        """Return whether it is unreadable, partly unpacked, or named like a backup."""
+        if self.main_files is None:
+            return True
+        is_partly_unpacked = any(self._is_unpacked(name, listing) for name in self.main_files)
+        return is_partly_unpacked or is_backup(f"{self.path.parent}/{self.stem}")
+
+    def _is_unpacked(self, name: str, listing: Listing) -> bool:
+        return str(self.target / name) in listing.files
+
+
+def reject_archives(layout: Layout, ignored: Collection[str], notes: Notes) -> None:
+    """Raise UserInputError for the archives that need unpacking, except those of the ``ignored`` hosts.
+
+    If the folder has other main files to test, an archive that may be irrelevant only gets a note.
     """
     listing = layout.listing
+    has_main_files = bool(layout.kinds)
     command_by_archive = {}
-    for name, path in layout.list_loose_files().items():
-        archive = PurePosixPath(name)
-        match = _ARCHIVE_NAME.fullmatch(archive.name)
-        if match is None:
+    for archive in _find_archives(layout, ignored):
+        if not archive.needs_unpacking(listing):
             continue
-        stem = match["stem"]
-        if stem in ignored or any(part in ignored for part in archive.parts):
-            continue
-
-        entries = _list_main_files(path)
-        target = _choose_target(archive.parent, stem, entries or ())
-        unpacked_entries = [entry for entry in entries or () if str(target / entry) in listing.files]
-        host_has_folder = target != archive.parent and bool(listing.select_below(str(target)))
-        if host_has_folder or unpacked_entries == entries:
-            continue
-
-        command = format_unpack_command(listing.folder / name, listing.folder / target)
-        may_be_irrelevant = entries is None or bool(unpacked_entries) or is_backup(f"{archive.parent}/{stem}")
-        if layout.kinds and may_be_irrelevant:
+        name = str(archive.path)
+        command = format_unpack_command(listing.folder / name, listing.folder / archive.target)
+        if has_main_files and archive.may_be_irrelevant(listing):
             notes.assume(f"The archive {name} is not read. If it holds a host's current files, unpack it ({command}).")
         else:
             command_by_archive[name] = command
@@ -64,6 +92,17 @@ def reject_archives(layout: Layout, ignored: Collection[str], notes: Notes) -> N
         got = f"archives ({', '.join(command_by_archive)})"
         commands = " && ".join(command_by_archive.values())
         raise UserInputError(f"deployment {listing.folder}", got, "unpacked files", f"unpack them ({commands})")
+
+
+def _find_archives(layout: Layout, ignored: Collection[str]) -> Iterator[_Archive]:
+    for name, real_path in layout.list_loose_files().items():
+        path = PurePosixPath(name)
+        match = _ARCHIVE_NAME.fullmatch(path.name)
+        if match is None:
+            continue
+        is_ignored = match["stem"] in ignored or any(part in ignored for part in path.parts)
+        if not is_ignored:
+            yield _Archive(path, match["stem"], _list_main_files(real_path))
 
 
 def _choose_target(parent: PurePosixPath, stem: str, entries: Sequence[str]) -> PurePosixPath:

@@ -91,21 +91,40 @@ def _explain_unknown_hosts(place_by_host: Mapping[str, str], brokers: Sequence[D
     return UserInputError("the proxy's servers", got, f"the brokers {known}", remedy)
 
 
-def check_ports(members: Members, servers: Sequence[UpstreamServer], *, is_amqp: bool) -> None:
-    """Report ports that imply several brokers on one host, or settings that the folder lacks."""
-    for broker in members.brokers:
-        own_servers = [server for server in servers if members.find_broker(server.host) is broker]
-        if not own_servers:
-            continue
-        ports = sorted({server.port for server in own_servers})
-        port_list = " and ".join(str(port) for port in ports)
-        got = f"{broker.name} on port {port_list}"
+def check_amqp_ports(members: Members, servers: Sequence[UpstreamServer]) -> None:
+    """Report AMQP ports that imply several brokers on one host, or settings that the folder lacks."""
+    for broker, own_servers in _group_by_broker(members, servers).items():
+        got = _describe_ports(broker, own_servers)
+        uses_default_port = any(server.port == AMQP.port for server in own_servers)
         if _has_backend_with_several_ports(own_servers):
-            what = "AMQP servers" if is_amqp else "servers"
-            members.problems.add(_explain_shared_host(what, got), decisive=True)
-        elif is_amqp and AMQP.port not in ports and not broker.has_settings:
+            members.problems.add(_explain_shared_host("AMQP servers", got), decisive=True)
+        elif not uses_default_port and not broker.has_settings:
             expected = "port 5672, because the folder has no RabbitMQ settings for this broker"
             members.problems.add(UserInputError("AMQP server", got, expected, "add the broker's rabbitmq.conf"))
+
+
+def check_other_ports(members: Members, servers: Sequence[UpstreamServer]) -> None:
+    """Report ports of the management API or of another plugin that imply several brokers on one host."""
+    for broker, own_servers in _group_by_broker(members, servers).items():
+        if _has_backend_with_several_ports(own_servers):
+            got = _describe_ports(broker, own_servers)
+            members.problems.add(_explain_shared_host("servers", got), decisive=True)
+
+
+def _group_by_broker(members: Members, servers: Sequence[UpstreamServer]) -> dict[DraftMember, list[UpstreamServer]]:
+    """Return the servers of each broker that has any."""
+    servers_by_broker = {}
+    for broker in members.brokers:
+        own_servers = [server for server in servers if members.find_broker(server.host) is broker]
+        if own_servers:
+            servers_by_broker[broker] = own_servers
+    return servers_by_broker
+
+
+def _describe_ports(broker: DraftMember, servers: Sequence[UpstreamServer]) -> str:
+    ports = sorted({server.port for server in servers})
+    port_list = " and ".join(str(port) for port in ports)
+    return f"{broker.name} on port {port_list}"
 
 
 def _has_backend_with_several_ports(servers: Sequence[UpstreamServer]) -> bool:

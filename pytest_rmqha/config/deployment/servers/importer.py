@@ -12,17 +12,18 @@ from pytest_rmqha.config.deployment.manual_setup import find_setup_files
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import DEBIAN, FILE_NAME, Overrides, StatedRole
 from pytest_rmqha.config.deployment.problems import Problems
-from pytest_rmqha.config.deployment.servers.archives import reject_archives
-from pytest_rmqha.config.deployment.servers.brokers import add_brokers
-from pytest_rmqha.config.deployment.servers.files import (
+from pytest_rmqha.config.deployment.servers.additions import (
     add_management_plugin,
-    find_export,
     list_broker_folders,
     list_haproxy_folders,
 )
+from pytest_rmqha.config.deployment.servers.archives import reject_archives
+from pytest_rmqha.config.deployment.servers.brokers import add_brokers
+from pytest_rmqha.config.deployment.servers.exports import find_export
+from pytest_rmqha.config.deployment.servers.hosts import build_hosts
 from pytest_rmqha.config.deployment.servers.layout import Layout, read_layout
 from pytest_rmqha.config.deployment.servers.members import DraftMember, Members
-from pytest_rmqha.config.deployment.servers.network import ServerNetwork
+from pytest_rmqha.config.deployment.servers.network import ServerNetwork, assign_addresses
 from pytest_rmqha.config.deployment.servers.nginx import adapt_nginx_files, blank_default_site
 from pytest_rmqha.config.deployment.servers.overrides import find_ineffective_keys
 from pytest_rmqha.config.deployment.servers.proxies import add_proxies
@@ -69,22 +70,31 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
     with problems.collecting():
         reject_archives(layout, ignored, notes)
         members = _find_members(layout, overrides, problems, notes)
-        if not members.brokers:
-            problems.add(explain_missing_brokers(layout))
-            if layout.shared.main:  # go on as if the advice had been followed, to find the other problems
-                advised = replace(overrides, roles={**overrides.roles, **ADVISED_ROLES})
-                members = _find_members(layout, advised, problems, notes)
         if members.brokers:
             draft = _build_deployment(members)
             for error in find_ineffective_keys(members, draft):
                 problems.add(error)
 
     _raise_problems(problems, draft)
-    assert draft is not None
+    assert draft is not None  # otherwise there was a problem
     return draft
 
 
 def _find_members(layout: Layout, overrides: Overrides, problems: Problems, notes: Notes) -> Members:
+    """Return the brokers and the proxies. Record a problem if there is no broker."""
+    members = _read_members(layout, overrides, problems, notes)
+    if members.brokers:
+        return members
+    problems.add(explain_missing_brokers(layout))
+    if not layout.shared.main:
+        return members
+
+    # The error advises naming the brokers in rmqha.yaml. Go on as if that had been done, to find the other problems.
+    advised = replace(overrides, roles={**overrides.roles, **ADVISED_ROLES})
+    return _read_members(layout, advised, problems, notes)
+
+
+def _read_members(layout: Layout, overrides: Overrides, problems: Problems, notes: Notes) -> Members:
     members = Members(layout, overrides, problems, notes)
     add_proxies(members)  # first, because their servers are a source of brokers
     add_brokers(members)
@@ -107,8 +117,8 @@ def _raise_problems(problems: Problems, draft: Deployment | None) -> None:
 def _build_deployment(members: Members) -> Deployment:
     overrides = members.overrides
     listing = members.layout.listing
-    network = ServerNetwork(members)
-    hosts = network.build_hosts()
+    network = assign_addresses(members)
+    hosts = build_hosts(members, network)
 
     export = None
     exported_version = ""
@@ -153,6 +163,7 @@ def _name_services(members: Members) -> dict[DraftMember, str]:
 
 
 def _build_services(members: Members, names: Mapping[DraftMember, str], export: Export | None) -> dict[str, Service]:
+    """Return the service of each member. A broker that is given the management plugin may also get variables."""
     services = {}
     given_management = []
     for broker in members.brokers:
@@ -219,12 +230,12 @@ def _build_topology(
         brokers=brokers,
         balancers=balancers,
         vip=network.vip,
-        subnet=str(network.pool.subnet),
+        subnet=network.subnet,
         gateway=network.gateway,
         network="stack",
         images=(("balancer", NGINX_IMAGE),) if uses_nginx else (),
         declared_hosts=hosts,
-        other_subnets=network.pool.other_subnets,
+        other_subnets=network.other_subnets,
         joined_by=BY_DISCOVERY if _has_discovery(members.brokers) else BY_OPERATOR,
         entry_port=_choose_nginx_port(members) if uses_nginx else None,
         is_sealed=True,

@@ -23,7 +23,8 @@ from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import MemberFiles, find_haproxy_config
 from pytest_rmqha.topology import ServiceEndpoint
 
-_SHARED_FILES_ONLY = ""  # in place of a host's name
+SHARED_FILES_ONLY = ""
+"""Stands in for a host's name, to select only the files that all hosts share."""
 _INVALID_IN_HOSTNAME = re.compile(r"[^A-Za-z0-9_.-]+")
 """Matches the space in ``node 1``. The name of a folder need not be a valid host name."""
 
@@ -39,8 +40,11 @@ class DraftMember:
     files: MemberFiles
     hostname: str
     aliases: list[str] = field(default_factory=list)
+    """The further names and addresses by which files refer to it."""
     address: str = ""
+    """Its address, which is empty until a file reveals it or one is chosen."""
     variables: dict[str, str] = field(default_factory=dict)
+    """The environment variables to set in its container."""
 
     @property
     def names(self) -> list[str]:
@@ -72,7 +76,10 @@ class DraftMember:
         return any(_is_same_host(own_name.lower(), name.lower()) for own_name in self.names)
 
     def claim_address(self, candidates: Iterable[str], others: Sequence[DraftMember]) -> None:
-        """Take the first usable address, if it has none. One that a copied file repeats stays with its first owner."""
+        """Take the first candidate that none of the others has, unless the member already has an address.
+
+        A file that was copied from one host to another may still state the first host's address.
+        """
         if not self.address:
             self.address = choose_address(candidates, taken={other.address for other in others})
 
@@ -92,9 +99,10 @@ class Members:
         self.ignorable_names = set(layout.hosts)
 
         ignored = overrides.list_names(StatedRole.IGNORE)
-        self.places = {name: place for name, place in layout.hosts.items() if name not in ignored}
+        # The hosts that have files of their own, usually in a sub-folder.
+        self.host_folders = {name: group for name, group in layout.hosts.items() if name not in ignored}
         self.addresses: dict[str, str] = {}  # by name, from all hosts files
-        for host in (_SHARED_FILES_ONLY, *self.places):
+        for host in (SHARED_FILES_ONLY, *self.host_folders):
             self._read_hosts_file(host)
 
     @property
@@ -102,12 +110,12 @@ class Members:
         return self.brokers + self.proxies
 
     def open_tree(self, host: str) -> HostFiles:
-        """Return the files that are available to a host, or only the shared ones for an empty name."""
+        """Return the files that are available to a host: its own and the shared ones."""
         return HostFiles(self.layout, host, self.used)
 
     def list_hosts_with(self, kinds: frozenset[str]) -> list[str]:
         """Return the hosts that have a main file of their own of any of these kinds."""
-        return [name for name, place in self.places.items() if kinds.intersection(place.main)]
+        return [name for name, group in self.host_folders.items() if kinds.intersection(group.main)]
 
     def list_amqp_listeners(self) -> list[ServiceEndpoint]:
         ports = amqp_ports(broker.files for broker in self.brokers)
@@ -128,7 +136,7 @@ class Members:
     def create(self, name: str, role: str) -> DraftMember:
         """Return a new "broker" or "balancer" with its files, and with its address if its name reveals that."""
         tree = self.open_tree(name)
-        stated_hostname = _read_hostname_file(tree) if name in self.places else ""
+        stated_hostname = _read_hostname_file(tree) if name in self.host_folders else ""
         hostname = _make_valid_hostname(stated_hostname or name)
         variables = tree.read_haproxy_variables() if role == "balancer" else {}
         files = tree.select(role, hostname, variables)

@@ -12,8 +12,14 @@ from pytest_rmqha.config.deployment.generated import make_file
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import ConfigFile
 
-_DIRECTIVE = re.compile(rb"#.*|(?<![^\s;])(?:load_module[ \t]+[^\s;]+|user[ \t]+[\w\"' \t-]+)[ \t]*;")
-"""Matches ``load_module PATH;`` or ``user http;``, which depend on the distribution, or a comment, to skip it."""
+_DIRECTIVE = re.compile(
+    rb"#.*"  # a comment, which is consumed so that nothing in it matches
+    rb"|(?<![^\s;])"  # or, at the start of a word:
+    rb"(?:load_module[ \t]+[^\s;]+"  # load_module PATH
+    rb"|user[ \t]+[\w\"' \t-]+)"  # user NAME [GROUP]
+    rb"[ \t]*;"
+)
+"""Matches ``load_module modules/ngx_stream_module.so;`` or ``user http;``, which depend on the distribution."""
 _USER_OF_IMAGE = re.compile(r"user\s+(?:nginx|www-data|root)\b")
 """Matches ``user www-data``. These users also exist in the image."""
 _DYNAMIC_MODULE = re.compile(r"ngx_(?:http|stream)_(?P<prefix>js|geoip|xslt|image_filter)(?:_filter)?_module\.so")

@@ -10,14 +10,14 @@ from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment.listing import Listing, read_head
 from pytest_rmqha.config.deployment.network import list_source_addresses
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, StatedRole, format_roles
-from pytest_rmqha.config.deployment.servers.layout import (
+from pytest_rmqha.config.deployment.servers.main_files import (
     HAPROXY_CFG,
     KEEPALIVED_CONF,
     MAIN_FILES,
     PROXY_KINDS,
     is_backup,
 )
-from pytest_rmqha.config.deployment.servers.members import DraftMember, Members
+from pytest_rmqha.config.deployment.servers.members import SHARED_FILES_ONLY, DraftMember, Members
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.errors import UserInputError
 
@@ -55,7 +55,7 @@ def _list_possible_hosts(members: Members) -> list[str]:
     names = members.list_hosts_with(PROXY_KINDS) + members.overrides.list_names(StatedRole.PROXY)
     shared_files = members.layout.shared.main
     if KEEPALIVED_CONF in shared_files:
-        keepalived_conf = members.open_tree("").read_system_file(MAIN_FILES[KEEPALIVED_CONF])
+        keepalived_conf = members.open_tree(SHARED_FILES_ONLY).read_system_file(MAIN_FILES[KEEPALIVED_CONF])
         if keepalived_conf:
             names += _CONDITIONAL_HOST.findall(keepalived_conf.text)
     if not names and PROXY_KINDS.intersection(shared_files):

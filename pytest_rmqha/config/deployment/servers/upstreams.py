@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from pytest_rmqha.config.deployment.discovery import HOST_NAME
 from pytest_rmqha.config.deployment.servers.members import DraftMember
@@ -14,6 +15,7 @@ from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS
 from pytest_rmqha.config.source.config_file import find_haproxy_config
 
 _UNKNOWN_PORT = 0
+"""The port of a server that states none. It equals no port that is searched for."""
 _NGINX_SERVER = re.compile(r"#.*|\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)")
 """Captures the host and the port in ``server mq1:5672``. A comment matches with empty groups, so that it is skipped."""
 
@@ -29,6 +31,7 @@ class UpstreamServer:
     backend: str
     """The name of HAProxy's section. It is empty for nginx."""
     where: str
+    """The file that declares the server, and for HAProxy also the line."""
     is_disabled: bool = False
 
     @property
@@ -36,12 +39,21 @@ class UpstreamServer:
         return self.host.startswith(LOOPBACK)
 
 
-def split_address(address: str) -> tuple[str, str]:
-    """Return the host and the port of an HAProxy address. The host is empty unless it is a name or an IPv4 address."""
-    host, _, port = FAMILY.sub("", address).partition(":")
+class AddressParts(NamedTuple):
+    """The parts of an address in haproxy.cfg."""
+
+    host: str
+    """A name or an IPv4 address. It is empty for anything else, such as a socket or an unset variable."""
+    rest: str
+    """The text after the first colon, which is normally the port."""
+
+
+def split_address(address: str) -> AddressParts:
+    """Split an address such as ``ipv4@mq1:5672``."""
+    host, _, rest = FAMILY.sub("", address).partition(":")
     if NO_TCP_PORT.match(address) or not HOST_NAME.fullmatch(host):
-        return "", port
-    return host, port
+        return AddressParts(host="", rest=rest)
+    return AddressParts(host, rest)
 
 
 def list_amqp_servers(proxy: DraftMember, listener_ports: Sequence[int]) -> list[UpstreamServer]:
@@ -84,6 +96,7 @@ def _list_haproxy_amqp_servers(
         if section.is_disabled:
             continue
         servers = _read_servers(proxy, section, default_port)
+        # A lone server on the loopback interface usually passes connections on to another section of this HAProxy.
         leads_to_own_section = len(servers) == 1 and servers[0].is_local
         for server in servers:
             has_other_purpose = section.is_http or leads_to_own_section or server.port in other_protocol_ports
@@ -98,18 +111,18 @@ def _read_servers(proxy: DraftMember, section: Section, default_port: int) -> li
         return []
     servers = []
     for server in section.servers:
+        keyword, label, *_ = server.words
         names_no_host = server.address.startswith((":", "[::1]"))
-        if server.words[0] != "server" or names_no_host or NO_TCP_PORT.match(server.address):
+        if keyword != "server" or names_no_host or NO_TCP_PORT.match(server.address):
             continue
         host, port = _parse_server_address(server.address, default_port)
-        line_number = next(number for number, _, words in section.lines if words is server.words)
         servers.append(
             UpstreamServer(
-                label=server.words[1],
+                label=label,
                 host=host,
                 port=port,
                 backend=section.name,
-                where=config.where(line_number),
+                where=config.where(server.line),
                 is_disabled="disabled" in server.options,
             )
         )

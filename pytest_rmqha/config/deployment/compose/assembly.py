@@ -1,0 +1,179 @@
+"""Builds the ``Deployment`` of a Compose project whose import has found no problem."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+
+from pytest_rmqha.config.compose.reader import read_nofile
+from pytest_rmqha.config.deployment.compose.candidate import Candidate
+from pytest_rmqha.config.deployment.compose.clustering import needs_cookie
+from pytest_rmqha.config.deployment.compose.context import ImportContext
+from pytest_rmqha.config.deployment.compose.members import (
+    ImportedBrokers,
+    ImportedProxies,
+    ProxyCopy,
+)
+from pytest_rmqha.config.deployment.compose.network import (
+    ComposeNetwork,
+)
+from pytest_rmqha.config.deployment.compose.omissions import list_skipped_setup, note_omissions
+from pytest_rmqha.config.deployment.compose.proxies import (
+    guess_entry_port,
+)
+from pytest_rmqha.config.deployment.compose.stand_ins import ProjectServices
+from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.source.config_file import Export
+from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Pairs, Topology
+
+_FILES_SUPPLIED_BY_RUN = ("/etc/hosts", "/etc/resolv.conf")
+
+
+@dataclass(frozen=True)
+class ImportedStack:
+    """The results of the steps of an import."""
+
+    brokers: ImportedBrokers
+    proxies: ImportedProxies
+    network: ComposeNetwork
+    joined_by: str
+    """How the cluster forms: by peer discovery, by a script or by an operator."""
+    definitions: Export | None
+    """The definitions that rmqha.yaml names."""
+
+
+def build_deployment(context: ImportContext, services: ProjectServices, stack: ImportedStack) -> Deployment:
+    """Return the deployment, with notes on the parts of the project that it leaves out."""
+    brokers = stack.brokers
+    topology = _build_topology(context, stack)
+    generates_cookie = needs_cookie(brokers.candidates, brokers.copies, stack.joined_by, context.notes)
+
+    ignored = _list_ignored_services(services, stack)
+    _note_stand_ins(services, ignored, context.notes)
+    note_omissions(context.project, context.project_files, ignored, context.overrides, context.notes)
+
+    skipped_setup = []
+    if stack.definitions is None:
+        not_run = ignored + services.inactive
+        skipped_setup = list_skipped_setup(brokers.candidates, brokers.copies, not_run, context.project_files)
+
+    image_notes = brokers.image_notes
+    return Deployment(
+        folder=context.folder,
+        topology=topology,
+        services=_build_services(stack, generates_cookie=generates_cookie),
+        imported=stack.definitions,
+        version=brokers.image_choice.version,
+        needs_cookie=generates_cookie,
+        assumptions=image_notes.assumptions + context.notes.assumptions,
+        substitutions=image_notes.substitutions + context.notes.substitutions,
+        image_notes={"broker": image_notes.assumptions + image_notes.substitutions},
+        ignored=tuple(f"service {service.name}" for service in ignored),
+        skipped_setup=tuple(skipped_setup),
+    )
+
+
+def _list_ignored_services(services: ProjectServices, stack: ImportedStack) -> list[Candidate]:
+    """Return the services that Compose would start, but a run does not."""
+    copied_names = {*stack.brokers.copies, *stack.proxies.copies}
+    for proxy in stack.proxies.copies.values():
+        copied_names.update(sidecar.name for sidecar in proxy.sidecars)
+    return [service for service in services.active if service.name not in copied_names]
+
+
+def _note_stand_ins(services: ProjectServices, ignored: Sequence[Candidate], notes: Notes) -> None:
+    for service in services.active:
+        if service not in ignored:
+            for sentence in services.stand_in_notes[service.name]:
+                notes.assume(sentence, service.name)
+
+
+def _build_topology(context: ImportContext, stack: ImportedStack) -> Topology:
+    network = stack.network
+    images = {"broker": stack.brokers.image_choice.image, "balancer": stack.proxies.image}
+    return Topology(
+        name=context.folder.resolve().name,
+        brokers=tuple(_build_broker_spec(broker, stack) for broker in stack.brokers.candidates),
+        balancers=tuple(_build_balancer_spec(proxy, stack) for proxy in stack.proxies.copies.values()),
+        vip=network.vip,
+        subnet=network.subnet,
+        gateway=network.gateway,
+        network="stack",
+        images=tuple((role, image) for role, image in images.items() if image),
+        declared_hosts=tuple(network.hosts.values()),
+        other_subnets=network.other_subnets,
+        joined_by=stack.joined_by,
+        entry_port=_choose_entry_port(context, stack.proxies),
+        is_sealed=True,
+    )
+
+
+def _build_broker_spec(broker: Candidate, stack: ImportedStack) -> BrokerSpec:
+    host = stack.network.hosts[broker.name]
+    environment = _list_variables(broker, stack.brokers.copies[broker.name])
+    return BrokerSpec(service=broker.name, hostname=host.name, address=host.address, environment=environment)
+
+
+def _build_balancer_spec(proxy: ProxyCopy, stack: ImportedStack) -> BalancerSpec:
+    host = stack.network.hosts[proxy.candidate.name]
+    return BalancerSpec(
+        service=proxy.candidate.name,
+        hostname=host.name,
+        address=host.address,
+        nofile=_read_open_files_limit(proxy.candidate),
+        environment=_list_variables(proxy.candidate, proxy.service),
+        program=proxy.program,
+    )
+
+
+def _read_open_files_limit(proxy: Candidate) -> tuple[int, int] | None:
+    try:
+        return read_nofile(proxy.body)
+    except (KeyError, TypeError, ValueError):
+        what = f"ulimits.nofile of service {proxy.name}"
+        raise UserInputError(what, "a malformed value", "a number, or 'soft' and 'hard'", "correct it") from None
+
+
+def _list_variables(original: Candidate, copy: Service) -> Pairs:
+    """Return all variables of a container. Those that its Dockerfile sets are known only to the original."""
+    variables = {**original.environment, **copy.settings.get("environment", {})}
+    return tuple(variables.items())
+
+
+def _choose_entry_port(context: ImportContext, proxies: ImportedProxies) -> int | None:
+    """Return the AMQP port of a proxy other than HAProxy. That of HAProxy is read from its files later."""
+    if context.overrides.entry_port:
+        return context.overrides.entry_port
+    for proxy in proxies.copies.values():
+        if proxy.program != HAPROXY:
+            return guess_entry_port(proxy.candidate, context.notes)
+    return None
+
+
+def _build_services(stack: ImportedStack, *, generates_cookie: bool) -> dict[str, Service]:
+    copies = dict(stack.brokers.copies)
+    for name, proxy in stack.proxies.copies.items():
+        copies[name] = proxy.service
+    return {
+        name: _adapt_to_run(copy, members=copies.keys(), generates_cookie=generates_cookie)
+        for name, copy in copies.items()
+    }
+
+
+def _adapt_to_run(service: Service, members: Collection[str], *, generates_cookie: bool) -> Service:
+    """Remove dependencies on services that do not start, and what the run supplies itself."""
+    settings = dict(service.settings)
+    declared_dependencies = settings.pop("depends_on", {})
+    dependencies = {name: condition for name, condition in declared_dependencies.items() if name in members}
+    if dependencies:
+        settings["depends_on"] = dependencies
+
+    if generates_cookie:
+        environment = dict(settings.get("environment", {}))
+        environment.pop("RABBITMQ_ERLANG_COOKIE", None)
+        settings["environment"] = environment
+
+    files = tuple(file for file in service.files if file.target not in _FILES_SUPPLIED_BY_RUN)
+    return replace(service, settings=settings, files=files)

@@ -1,0 +1,119 @@
+"""Infers how the brokers of a Compose project form a cluster, and where they get their Erlang cookie.
+
+Both are often arranged by shell scripts, which are searched for typical words rather than interpreted. Each guess is
+recorded as a note for the user.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pytest_rmqha.config.deployment.compose.broker_image import (
+    is_official,
+)
+from pytest_rmqha.config.deployment.compose.candidate import Candidate, join_text
+from pytest_rmqha.config.deployment.compose.files import UNSET
+from pytest_rmqha.config.deployment.compose.mounts import COOKIE_FILE
+from pytest_rmqha.config.deployment.discovery import reject_external_discovery
+from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.source.config_file import MemberFiles, find_file
+from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
+
+BROKER_HOME = "/var/lib/rabbitmq"
+
+_DISCOVERY_KEY = re.compile(r"classic_config\.nodes|cluster_nodes|cluster_formation\.dns")
+"""Matches ``cluster_formation.classic_config.nodes.1`` and the other settings by which a broker finds its peers."""
+_DISCOVERY_IN_SCRIPT = re.compile("classic_config|cluster_nodes")
+"""Matches ``classic_config`` in a script or a build step, which then presumably writes such settings."""
+_COOKIE_MENTION = re.compile(r"erlang[._-]cookie", re.IGNORECASE)
+"""Matches ``RABBITMQ_ERLANG_COOKIE`` or ``.erlang.cookie``, a sign that the project expects to be given a cookie."""
+_COOKIE_VALUE = re.compile(r"-setcookie\s+[^\s-]|\.erlang\.cookie|COOKIE=\S")
+"""Matches ``-setcookie abc``, ``> .erlang.cookie`` or ``COOKIE=abc``, by which a broker gets its cookie."""
+
+
+def find_join_method(brokers: Sequence[Candidate], services: Mapping[str, Service], notes: Notes) -> str:
+    """Return how the cluster forms. Raise UserInputError if that takes a service that the run does not have."""
+    setting_keys: list[str] = []
+    for broker in brokers:
+        files = MemberFiles(services[broker.name].files, environment=broker.environment)
+        reject_external_discovery(files)
+        setting_keys.extend(read_settings(files).values)
+
+    if any(_DISCOVERY_KEY.search(key) for key in setting_keys):
+        return BY_DISCOVERY
+    if any("join_cluster" in broker.start_script for broker in brokers):
+        return BY_SCRIPT
+    if len(brokers) == 1:  # there is nothing to join
+        return BY_DISCOVERY
+    if any(_DISCOVERY_IN_SCRIPT.search(broker.scripts) for broker in brokers):
+        return BY_DISCOVERY
+    if any(_joins_by_variables(broker) for broker in brokers):
+        notes.assume("The brokers' image forms the cluster from its variables.")
+        return BY_SCRIPT
+    notes.assume("No broker joins the others by itself, so the run joins them as disc nodes, with join_cluster.")
+    return BY_OPERATOR
+
+
+def _joins_by_variables(broker: Candidate) -> bool:
+    """Return whether a third-party image, whose start script cannot be read, gets a variable such as CLUSTER_WITH."""
+    if is_official(broker.image) or broker.stage:
+        return False
+    return any("CLUSTER" in variable or "JOIN" in variable for variable in broker.environment)
+
+
+def needs_cookie(brokers: Sequence[Candidate], services: Mapping[str, Service], joined_by: str, notes: Notes) -> bool:
+    """Return whether the brokers state no cookie, but evidently get a common one from outside the project."""
+    if len(brokers) == 1 or any(_states_cookie(broker, services[broker.name]) for broker in brokers):
+        return False
+
+    project = brokers[0].project
+    expects_external_cookie = _mentions_cookie(project) or _have_external_home(brokers)
+    if expects_external_cookie or joined_by == BY_OPERATOR:  # an operator who joins brokers also copies the cookie
+        notes.assume("The Erlang cookie is supplied from outside the project, so the run generates one.")
+        return True
+    if all(is_official(broker.image) for broker in brokers):
+        notes.assume(
+            "No service states an Erlang cookie, so each broker makes its own, and they may not form a cluster."
+        )
+    return False
+
+
+def _states_cookie(broker: Candidate, service: Service) -> bool:
+    """Return whether a variable, a file, a script or a build step gives the broker its Erlang cookie."""
+    variable_values = [value for variable, value in broker.environment.items() if "COOKIE" in variable]
+    if any(variable_values):
+        return True
+    if any("cookie" in file.name and file.content.strip() for file in service.files):
+        return True
+    # A script such as "echo $COOKIE > .erlang.cookie" supplies nothing if its variable is empty.
+    has_empty_variable = bool(variable_values)
+    if COOKIE_FILE in broker.start_script and not has_empty_variable:
+        return True
+
+    texts = [*broker.environment.values(), broker.build_steps]
+    if env_conf := find_file(service.files, "rabbitmq-env.conf"):
+        texts.append(join_text([env_conf]))
+    return _COOKIE_VALUE.search("\n".join(texts)) is not None
+
+
+def _mentions_cookie(project: Mapping[str, Any]) -> bool:
+    """Return whether an unset variable, or any part of these keys of any service, refers to the Erlang cookie."""
+    texts = list(project[UNSET])
+    for body in project["services"].values():
+        for key in ("environment", "volumes", "configs", "secrets", "command", "entrypoint"):
+            texts.append(str(body.get(key)))
+    return any(_COOKIE_MENTION.search(text) for text in texts)
+
+
+def _have_external_home(brokers: Sequence[Candidate]) -> bool:
+    """Return whether the folder that holds the cookie is on the host, or is a volume that brokers share."""
+    homes = []
+    for broker in brokers:
+        homes += [mount for mount in broker.mounts if mount["target"] == BROKER_HOME]
+    sources = [mount["source"] for mount in homes if mount.get("source")]
+    is_shared = len(set(sources)) < len(sources)
+    return is_shared or any(mount.get("type") == "bind" for mount in homes)

@@ -1,0 +1,33 @@
+"""Defines what all steps of importing a Compose project share."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from pytest_rmqha.config.deployment.compose.files import FOLDER
+from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.config.deployment.problems import Problems
+
+
+@dataclass(frozen=True)
+class ImportContext:
+    """The input of one import, and the two collectors to which its steps report."""
+
+    folder: Path
+    """The project's folder as the caller named it."""
+    project: Mapping[str, Any]
+    """The merged Compose files."""
+    project_files: Sequence[Path]
+    """The files near the top of the folder, whether or not a service uses them."""
+    overrides: Overrides
+    """The content of rmqha.yaml."""
+    notes: Notes
+    problems: Problems
+
+    @property
+    def absolute_folder(self) -> Path:
+        return Path(self.project[FOLDER])

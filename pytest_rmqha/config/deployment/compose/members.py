@@ -1,0 +1,213 @@
+"""Makes the private copies of a Compose project's brokers and proxies.
+
+A ``Candidate`` is a service as the project defines it, and a ``Service`` is the copy that a run starts. If a copy
+cannot be made, the problem is recorded and the result lacks that copy, so that later steps can still find theirs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from pytest_rmqha.config.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image
+from pytest_rmqha.config.deployment.compose.brokers import enable_management, list_amqp_ports, name_broker_files
+from pytest_rmqha.config.deployment.compose.candidate import Candidate
+from pytest_rmqha.config.deployment.compose.context import ImportContext
+from pytest_rmqha.config.deployment.compose.dockerfile import replace_base
+from pytest_rmqha.config.deployment.compose.files import UNSET
+from pytest_rmqha.config.deployment.compose.network import (
+    reject_replicas,
+)
+from pytest_rmqha.config.deployment.compose.peers import (
+    list_servers,
+)
+from pytest_rmqha.config.deployment.compose.proxies import (
+    choose_proxy_image,
+    combine_with_keepalived,
+    find_sidecars,
+    inherit_networking,
+    note_missing_capability,
+    prepare_proxy,
+    reject_engine_discovery,
+    require_named_broker,
+)
+from pytest_rmqha.config.deployment.compose.roles import (
+    is_keepalived,
+    is_proxy,
+    read_stated_role,
+)
+from pytest_rmqha.config.deployment.compose.service import copy_service
+from pytest_rmqha.config.deployment.discovery import HostReference
+from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.config.deployment.overrides import StatedRole
+from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import HAPROXY
+
+
+@dataclass(frozen=True)
+class ImportedBrokers:
+    """The brokers of a project."""
+
+    candidates: list[Candidate]
+    copies: Mapping[str, Service]
+    """The copies by service name."""
+    image_choice: BrokerImageChoice
+    image_notes: Notes
+    """The notes about the image. They are kept apart, because they lapse if an option replaces it."""
+
+    def list_copied(self) -> list[Candidate]:
+        """Return the brokers that have a copy."""
+        return [broker for broker in self.candidates if broker.name in self.copies]
+
+
+@dataclass(frozen=True)
+class ProxyCopy:
+    """A proxy's definition, its copy, and the name of the program that it runs."""
+
+    candidate: Candidate
+    service: Service
+    program: str
+    sidecars: Sequence[Candidate] = ()
+    """The keepalived services that share its network, and that became part of the copy."""
+
+
+@dataclass(frozen=True)
+class ImportedProxies:
+    """The proxies of a project."""
+
+    candidates: list[Candidate] = field(default_factory=list)
+    copies: Mapping[str, ProxyCopy] = field(default_factory=dict)
+    """The copies by service name."""
+    servers: list[HostReference] = field(default_factory=list)
+    """The hosts to which the proxies forward the brokers' ports."""
+    image: str = ""
+    """The image of all proxies, unless they use the one that this package ships."""
+
+    def list_copied(self) -> list[Candidate]:
+        """Return the proxies that have a copy, each with the network settings of its sidecars."""
+        return [copy.candidate for copy in self.copies.values()]
+
+    @property
+    def are_all_haproxy(self) -> bool:
+        """Return whether each proxy is known to be an HAProxy whose configuration can be read."""
+        haproxy_names = [name for name, copy in self.copies.items() if copy.program == HAPROXY]
+        return all(proxy.name in haproxy_names for proxy in self.candidates)
+
+
+def import_brokers(context: ImportContext, brokers: list[Candidate]) -> ImportedBrokers:
+    """Choose the brokers' common image, and copy each of them."""
+    image_notes = Notes()
+    try:
+        image_choice = choose_broker_image(brokers, context.overrides.version, image_notes)
+    except UserInputError as error:
+        context.problems.add(error)
+        image_choice = BrokerImageChoice(image="", version="")  # go on with the shipped image
+
+    copies = {}
+    for broker in brokers:
+        with context.problems.collecting():
+            if len(brokers) > 1:
+                _require_own_network(broker)
+            copies[broker.name] = _copy_broker(context, broker, image_choice.image)
+    return ImportedBrokers(candidates=brokers, copies=copies, image_choice=image_choice, image_notes=image_notes)
+
+
+def _require_own_network(broker: Candidate) -> None:
+    network_mode = broker.body.get("network_mode", "bridge")
+    if network_mode not in ("bridge", "default"):
+        expected = "a network of its own for each broker, so that it can be cut off from the others"
+        raise UserInputError(f"network_mode of service {broker.name}", network_mode, expected, "remove it")
+
+
+def _copy_broker(context: ImportContext, broker: Candidate, image: str) -> Service:
+    service = _copy(context, broker)
+    service = name_broker_files(broker, service, context.notes)
+    service = _apply_broker_image(service, image)
+    service = enable_management(broker, service, context.notes)
+    if "hostname" not in broker.body:
+        context.notes.assume("the host name is the service name; Docker would use the container's id.", broker.name)
+    return service
+
+
+def _apply_broker_image(service: Service, image: str) -> Service:
+    """Return the service with the brokers' common image, which it either runs or builds upon."""
+    if service.build is None:
+        return replace(service, image=image)
+    if image and service.build.base != image:
+        return replace(service, build=replace_base(service.build, image))
+    return service
+
+
+def import_proxies(context: ImportContext, services: Sequence[Candidate], brokers: ImportedBrokers) -> ImportedProxies:
+    """Find the proxies among the services, copy each of them, and choose their common image."""
+    amqp_ports = list_amqp_ports(brokers.list_copied(), brokers.copies)
+    eligible = [service for service in services if _may_be_proxy(context, service, brokers.candidates)]
+
+    proxies = []
+    all_servers = []
+    copies = {}
+    for service in eligible:
+        is_stated = read_stated_role(service, context.overrides.roles) == StatedRole.PROXY
+        with context.problems.collecting():
+            if not is_stated and not is_proxy(service, brokers.candidates, amqp_ports):
+                continue
+            servers = list_servers(service, amqp_ports)
+            all_servers += servers
+            proxies.append(service)
+
+            sidecars = find_sidecars(service, eligible)
+            copy = _copy_proxy(context, service, sidecars, brokers.candidates)
+            is_only_guessed = not is_stated and not servers
+            if is_only_guessed and not service.missing_mounts:  # a missing file may be the one that names the brokers
+                require_named_broker(service, brokers.candidates)
+            copies[service.name] = copy
+
+    image = _choose_common_image(context, copies)
+    return ImportedProxies(candidates=proxies, copies=copies, servers=all_servers, image=image)
+
+
+def _may_be_proxy(context: ImportContext, service: Candidate, brokers: Sequence[Candidate]) -> bool:
+    stated_role = read_stated_role(service, context.overrides.roles)
+    if stated_role:
+        return stated_role == StatedRole.PROXY
+    return service not in brokers
+
+
+def _copy_proxy(
+    context: ImportContext, proxy: Candidate, sidecars: Sequence[Candidate], brokers: Sequence[Candidate]
+) -> ProxyCopy:
+    """Return the copy of a proxy, which also runs its keepalived if it has one."""
+    reject_replicas(proxy)
+    reject_engine_discovery(proxy, brokers)
+    service = _copy(context, proxy)
+    if proxy.missing_mounts:  # already reported, and the cause of whatever else is missing
+        return ProxyCopy(proxy, service, HAPROXY)
+
+    if not sidecars and not is_keepalived(proxy):
+        service, program = prepare_proxy(proxy, service, context.notes)
+        return ProxyCopy(proxy, service, program)
+
+    sidecar_copies = [_copy(context, sidecar) for sidecar in sidecars]
+    service = combine_with_keepalived(proxy, service, sidecar_copies, context.notes)
+    note_missing_capability(proxy, sidecars, context.notes)
+    return ProxyCopy(candidate=inherit_networking(proxy, sidecars), service=service, program=HAPROXY, sidecars=sidecars)
+
+
+def _choose_common_image(context: ImportContext, copies: Mapping[str, ProxyCopy]) -> str:
+    try:
+        return choose_proxy_image({name: copy.service for name, copy in copies.items()})
+    except UserInputError as error:
+        context.problems.add(error)
+        return ""  # go on with the shipped image
+
+
+def _copy(context: ImportContext, service: Candidate) -> Service:
+    """Return the private copy of a service, and report the mounted files that are missing."""
+    remedy = "create it, or remove the mount"
+    if unset_variables := ", ".join(context.project[UNSET]):
+        remedy += f"; these variables are not set: {unset_variables}"
+    for mount in service.missing_mounts:
+        what = f"mount at {mount['target']} of service {service.name}"
+        context.problems.add(UserInputError(what, f"no file {mount['source']}", "a file", remedy))
+    return copy_service(service.name, service.body, context.project, context.notes)

@@ -1,0 +1,95 @@
+"""Generates what a container needs besides a server's files: the management plugin, and folders.
+
+The checks read the management API. The folders are those that the configuration names, and that a package or an
+operator has created on the server.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from pytest_rmqha.config.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
+from pytest_rmqha.config.deployment.servers.main_files import MAIN_FILES
+from pytest_rmqha.config.haproxy.parser import Section
+from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file
+
+_EXISTING_FOLDERS = ("/", "/run", "/tmp", "/var", "/var/lib", "/var/log", "/var/tmp", "/etc", "/dev")  # noqa: S108
+_BROKER_FOLDERS = ("/var/lib/rabbitmq", "/var/log/rabbitmq")
+_WORLD_READABLE = 0o755
+_WORLD_WRITABLE = 0o777
+
+_VAR_RUN = re.compile(r"^/var/run\b")
+"""Matches the start of ``/var/run/haproxy``. In the images, /var/run is a link to /run."""
+
+
+class ManagementSetup(NamedTuple):
+    """All files of a broker with the management plugin, and the variables that make it read them."""
+
+    files: list[ConfigFile]
+    variables: dict[str, str]
+
+
+def add_management_plugin(files: Sequence[ConfigFile]) -> ManagementSetup | None:
+    """Return the files and the variables that enable the management plugin, or None if it is enabled."""
+    plugin_list, _ = get_variable("ENABLED_PLUGINS", files, {})
+    if plugin_list:  # this overrides any file
+        require_management_plugin(files)
+        return None
+
+    original = find_file(files, PLUGINS_FILE)
+    stated_target, _ = get_variable("ENABLED_PLUGINS_FILE", files, {})
+    variables = {}
+    if stated_target:
+        target = stated_target
+    elif original:
+        target = f"/run/rmqha/{PLUGINS_FILE}"
+        variables["RABBITMQ_ENABLED_PLUGINS_FILE"] = target
+    else:
+        target = MAIN_FILES[PLUGINS_FILE]
+
+    generated = make_plugins_file(target, original)
+    if generated is None:
+        return None
+    other_files = [file for file in files if file.name != PLUGINS_FILE]
+    return ManagementSetup([*other_files, generated], variables)
+
+
+def list_haproxy_folders(sections: Sequence[Section]) -> Iterator[ConfigFile]:
+    """Return the folders that HAProxy needs to start."""
+    folders = []
+    for section in sections:
+        for line in section.lines:
+            match line.words:
+                case ["chroot", path, *_]:
+                    folders.append(PurePosixPath(path))
+                case ["pidfile" | "bind", path, *_] | ["stats", "socket", path, *_]:
+                    folders.append(PurePosixPath(path.removeprefix("unix@")).parent)
+    return _make_folders(folders, _WORLD_READABLE)
+
+
+def list_broker_folders(files: MemberFiles) -> Iterator[ConfigFile]:
+    """Return the folders for data and logs that the settings name. The broker's user must be able to write to them."""
+    values = {key: setting.value for key, setting in read_settings(files).values.items()}
+    for variable in ("MNESIA_BASE", "MNESIA_DIR", "LOG_BASE", "PID_FILE"):
+        values[variable], _ = get_variable(variable, files, files.environment)
+
+    folders = [PurePosixPath(values.get(key, "")) for key in ("MNESIA_BASE", "LOG_BASE", "log.dir")]
+    folders += [PurePosixPath(values.get(key, "")).parent for key in ("MNESIA_DIR", "PID_FILE", "log.file")]
+    return _make_folders([folder for folder in folders if not _is_owned_by_broker(folder)], _WORLD_WRITABLE)
+
+
+def _is_owned_by_broker(folder: PurePosixPath) -> bool:
+    return any(folder.is_relative_to(broker_folder) for broker_folder in _BROKER_FOLDERS)
+
+
+def _make_folders(folders: Sequence[PurePosixPath], mode: int) -> Iterator[ConfigFile]:
+    targets = [_VAR_RUN.sub("/run", str(folder)) for folder in folders if folder.is_absolute()]
+    for target in dict.fromkeys(targets):
+        if target not in _EXISTING_FOLDERS and "$" not in target:
+            yield make_file(f"{target}/", "", mode)

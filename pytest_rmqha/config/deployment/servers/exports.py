@@ -1,0 +1,88 @@
+"""Finds the export in a folder of server files: the output of ``rabbitmqctl export_definitions``.
+
+A run imports it once the cluster has formed. Definitions that a broker loads at boot do not count as an export, but
+they also reveal the servers' version of RabbitMQ.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from pytest_rmqha.config.deployment.manual_setup import is_export
+from pytest_rmqha.config.deployment.servers.layout import Layout
+from pytest_rmqha.config.loading.origin import find_boot_definitions
+from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
+from pytest_rmqha.config.source.config_file import ConfigFile, Export, read_file
+from pytest_rmqha.errors import UserInputError
+
+_VERSION_NUMBER = re.compile(r"\d+\.\d+(?:\.\d+)?")
+"""Matches the start of ``4.1.0-rc.1``, without the suffix of a pre-release or a custom build."""
+
+
+class ExportSearch(NamedTuple):
+    """The export, if there is one, and the RabbitMQ version, if any definitions state it."""
+
+    export: Export | None = None
+    version: str = ""
+
+
+def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFile]]) -> ExportSearch:
+    """Return the export and the version. Raise UserInputError if there are several exports, or it is not JSON.
+
+    ``stated`` is the path under ``definitions`` in rmqha.yaml, if any. ``brokers`` holds the files of each broker.
+    """
+    loaded_files = []
+    for files in brokers:
+        loaded_files += find_boot_definitions(files)
+    loaded_contents = {file.content for file in loaded_files}
+    exports = [file for file in _read_exports(layout, stated) if file.content not in loaded_contents]
+    if len(exports) > 1:
+        names = sorted(str(file.origin.relative_to(layout.listing.folder)) for file in exports)
+        remedy = "name it in rmqha.yaml, as definitions: FILE"
+        raise UserInputError("definitions exports", ", ".join(names), "one", remedy)
+    if not exports:
+        return ExportSearch(version=_find_first_version(loaded_files))
+
+    [file] = exports
+    export = Export(name=file.name, origin=file.origin, target="", content=file.content, mode=file.mode)
+    try:
+        exported_version = _read_version(file)
+    except (ValueError, RecursionError):
+        raise UserInputError(str(file.origin), "invalid JSON", "a definitions export", "export it again") from None
+    loaded_version = _find_first_version(loaded_files)
+    return ExportSearch(export, exported_version or loaded_version)
+
+
+def _read_exports(layout: Layout, stated: str) -> list[ConfigFile]:
+    """Return the stated export, or else all in the folder. Of identical ones, only the first is returned."""
+    if stated:
+        return [read_file(layout.listing.folder / stated, target="")]
+    files_by_content = {}
+    for path in reversed(layout.list_loose_files().values()):  # so that an earlier file overwrites a later one
+        if path.suffix not in (".pem", ".key") and is_export(path):
+            file = read_file(path, target="")
+            files_by_content[file.content] = file
+    return list(files_by_content.values())
+
+
+def _find_first_version(files: Sequence[ConfigFile]) -> str:
+    """Return the first version that any of the definitions state, or ""."""
+    versions = []
+    for file in files:
+        with contextlib.suppress(ValueError, RecursionError):  # the lints report these files
+            if version := _read_version(file):
+                versions.append(version)
+    return versions[0] if versions else ""
+
+
+def _read_version(file: ConfigFile) -> str:
+    """Return the version of the broker that exported the definitions, or ""."""
+    definitions = parse_definitions(file)
+    if not isinstance(definitions, dict):
+        return ""
+    version = definitions.get("rabbitmq_version") or definitions.get("rabbit_version")
+    number = _VERSION_NUMBER.match(str(version))
+    return number[0] if number else ""

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
-from pytest_rmqha.config.haproxy.parser import split_words
+from pytest_rmqha.config.haproxy.parser import expand_words
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.expectations.series import Series
 from tests.mutation.blame import THE_LINE, classify_first_suspect
@@ -785,12 +785,12 @@ def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pyt
     """Twice as many lines cost twice as much."""
     read = 0
 
-    def counted(line: str) -> list[str]:
+    def counted(line: str, environment: dict[str, str]) -> list[str]:
         nonlocal read
         read += 1
-        return split_words(line)
+        return expand_words(line, environment)
 
-    monkeypatch.setattr("pytest_rmqha.config.haproxy.parser.split_words", counted)
+    monkeypatch.setattr("pytest_rmqha.config.haproxy.parser.expand_words", counted)
 
     def cost(sections: int) -> int:
         nonlocal read
@@ -806,4 +806,4 @@ def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pyt
             describe_suspects(measure, tmp_path)
         return read
 
-    assert cost(40) <= 2.1 * cost(20)
+    assert 0 < cost(40) <= 2.1 * cost(20)

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from difflib import SequenceMatcher, get_close_matches
-from typing import NamedTuple
 
+from pytest_rmqha.config.diagnosis.line_diff import MissingLine, NumberedLine, diff_lines
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.loading.passwords import extract_secrets
@@ -21,29 +20,11 @@ Members = Mapping[str, Sequence[ConfigFile]]
 MAX_QUOTE = 100
 MIN_BROKERS_FOR_OUTLIER = 3
 
-# Searching for the most similar line is slow, so it is limited to this many lines of this length.
-MAX_CANDIDATES = 50
-MAX_COMPARED_LENGTH = 1000
-
 _MAIN_FILES = ("rabbitmq.conf", "haproxy.cfg", "keepalived.conf")
 _COMPARED_SUFFIXES = (".conf", ".cfg", ".config", ".json", "enabled_plugins")
 """Scripts are compared too. Keys, certificates and password files are never quoted."""
 _EXPECTED_TO_DIFFER = re.compile(r"(router_id|priority|state) \S+|[{}]")
 """Matches the lines that are not compared, such as ``priority 150`` and a lone brace."""
-_KEYWORD_END = re.compile(r"[\s=,:]")
-"""Matches what follows the keyword in ``maxconn 100``, ``heartbeat=10``, ``{heartbeat, 10}`` and ``"name": "a"``."""
-
-
-class _ComparedLine(NamedTuple):
-    number: int
-    text: str
-
-
-class _MissingLine(NamedTuple):
-    """A line that only the partner has."""
-
-    after: int  # the number of the host's line that it would follow
-    text: str
 
 
 @dataclass(frozen=True)
@@ -105,7 +86,7 @@ class _Comparison:
             yield from self._compare_file(file, other_files.get(target))
         for target in sorted(other_files.keys() - own_files.keys()):
             if main := _find_main_file(own_files.values(), target):
-                yield self._report_missing(main, 1, target)
+                yield self._report_missing(main, number=1, what=target)
 
     def _compare_file(self, file: ConfigFile, partner_file: ConfigFile | None) -> Iterator[FileDifference]:
         """Compare a file with the partner's file at the same path, if there is one."""
@@ -120,23 +101,12 @@ class _Comparison:
         may_depend_on_host = "/keepalived/" in file.target  # even one shared file can have @host conditions
         if partner_file != file or may_depend_on_host:
             partner_lines = _read_lines(partner_file, self.other) if partner_file else []
-            yield from self._compare_lines(file, _read_lines(file, self.own), partner_lines)
+            diff = diff_lines(_read_lines(file, self.own), partner_lines, self._swap_hosts)
+            for extra in diff.extra:
+                yield self._report_extra(file, extra.line, extra.counterpart)
+            yield from self._report_gaps(file, diff.missing)
 
-    def _compare_lines(
-        self, file: ConfigFile, own: Sequence[_ComparedLine], other: Sequence[_ComparedLine]
-    ) -> Iterator[FileDifference]:
-        """Yield each extra line, with the missing line that it replaces if there is one, and then the other gaps."""
-        extra, missing = self._diff(own, other)
-        previous_numbers = {line.number: _get_previous_number(own, index) for index, line in enumerate(own)}
-        extra_keywords = {_get_keyword(line.text) for line in extra}
-        for line in extra:
-            counterpart = _find_counterpart(line.text, missing, previous_numbers[line.number], extra_keywords)
-            if counterpart is not None:
-                _remove_first(missing, counterpart)
-            yield self._report_extra(file, line, counterpart)
-        yield from self._report_gaps(file, missing)
-
-    def _report_gaps(self, file: ConfigFile, missing: Sequence[_MissingLine]) -> Iterator[FileDifference]:
+    def _report_gaps(self, file: ConfigFile, missing: Sequence[MissingLine]) -> Iterator[FileDifference]:
         """Yield one difference for each group of consecutive missing lines."""
         texts_by_place: dict[int, list[str]] = {}
         for line in missing:
@@ -145,29 +115,7 @@ class _Comparison:
             quoted = self._quote(*texts)
             yield self._report_missing(file, number, f'"{quoted}"')
 
-    def _diff(
-        self, own: Sequence[_ComparedLine], other: Sequence[_ComparedLine]
-    ) -> tuple[list[_ComparedLine], list[_MissingLine]]:
-        """Return the lines that only the host has, and those that only its partner has."""
-        unmatched: list[_ComparedLine] = []
-        missing: list[_MissingLine] = []
-        matcher = SequenceMatcher(None, [line.text for line in own], [line.text for line in other])
-        for kind, start, end, other_start, other_end in matcher.get_opcodes():
-            if kind != "equal":
-                unmatched += own[start:end]
-                after = _get_previous_number(own, start)
-                missing += [_MissingLine(after, line.text) for line in other[other_start:other_end]]
-
-        extra = []
-        for line in unmatched:
-            if _remove_first(missing, line.text):
-                continue  # the line was only moved
-            if _remove_first(missing, self._swap_hosts(line.text)):
-                continue  # the line differs only in the host that it names
-            extra.append(line)
-        return extra, missing
-
-    def _report_extra(self, file: ConfigFile, line: _ComparedLine, counterpart: str | None) -> FileDifference:
+    def _report_extra(self, file: ConfigFile, line: NumberedLine, counterpart: str | None) -> FileDifference:
         quoted = self._quote(line.text)
         if counterpart is None:
             why = f"not on {self.partner}"
@@ -212,50 +160,15 @@ def _find_main_file(files: Iterable[ConfigFile], target: str) -> ConfigFile | No
     return None
 
 
-def _read_lines(file: ConfigFile, files: Sequence[ConfigFile]) -> list[_ComparedLine]:
+def _read_lines(file: ConfigFile, files: Sequence[ConfigFile]) -> list[NumberedLine]:
     """Return the numbered lines that are in force on the host that has ``files``."""
     keepalived = read(files, get_member(files).host)
     lines = file.bare_lines
     if file in keepalived.files:
-        lines = [(line.number, line.text) for line in (*keepalived.lines, *keepalived.elsewhere) if line.file == file]
-    normalised = [_ComparedLine(number, " ".join(text.split())) for number, text in sorted(lines)]
+        lines = [
+            (line.number, line.text)
+            for line in (*keepalived.lines, *keepalived.unavailable_includes)
+            if line.file == file
+        ]
+    normalised = [NumberedLine(number, " ".join(text.split())) for number, text in sorted(lines)]
     return [line for line in normalised if line.text and not _EXPECTED_TO_DIFFER.fullmatch(line.text)]
-
-
-def _get_previous_number(lines: Sequence[_ComparedLine], index: int) -> int:
-    """Return the number of the line before ``lines[index]``, or 1 at the top of the file."""
-    return lines[index - 1].number if index > 0 else 1
-
-
-def _find_counterpart(
-    text: str, missing: Sequence[_MissingLine], after: int, extra_keywords: Collection[str]
-) -> str | None:
-    """Return the partner's line that an extra line most likely replaces.
-
-    That is a line with the same keyword, as ``maxconn 100`` is for ``maxconn 5``. Failing that, it is one at the same
-    place, after line number ``after``, unless its keyword makes it the counterpart of another extra line.
-    """
-    considered = missing[:MAX_CANDIDATES]
-    candidates = [line.text for line in considered if _get_keyword(line.text) == _get_keyword(text)]
-    if not candidates:
-        at_same_place = [line.text for line in considered if line.after == after]
-        candidates = [candidate for candidate in at_same_place if _get_keyword(candidate) not in extra_keywords]
-    if not candidates:
-        return None
-    if len(text) >= MAX_COMPARED_LENGTH:
-        return candidates[0]
-    return get_close_matches(text, candidates, n=1, cutoff=0)[0]
-
-
-def _get_keyword(line: str) -> str:
-    """Return the setting that a line sets. It is empty for a bare address."""
-    return _KEYWORD_END.split(line, maxsplit=1)[0].lstrip("0123456789./")
-
-
-def _remove_first(lines: list[_MissingLine], text: str) -> bool:
-    """Remove the first line with that text, and return whether there was one."""
-    for line in lines:
-        if line.text == text:
-            lines.remove(line)
-            return True
-    return False

@@ -10,7 +10,8 @@ from pathlib import Path
 from pytest_rmqha.config.diagnosis.differences import Members, compare, find_outlier
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
-from pytest_rmqha.config.diagnosis.suspects import find_searched_files, locate
+from pytest_rmqha.config.diagnosis.searched_lines import find_searched_files
+from pytest_rmqha.config.diagnosis.suspects import WHOLE_FILE, locate
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.location import Location
@@ -70,7 +71,7 @@ def locate_files(kinds: Container[str], members: Sequence[Files], within: Path |
         fix = FIX_CHECK if kind == CHECK_SCRIPTS else REVIEW
         for file in find_searched_files(kind, members):
             if within is None or file.origin.is_relative_to(within):
-                locations.append(locate(file, 0, NO_LINE, role, fix))
+                locations.append(locate(file, WHOLE_FILE, NO_LINE, role, fix))
     return locations
 
 

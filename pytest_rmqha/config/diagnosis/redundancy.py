@@ -1,6 +1,6 @@
 """Checks that enough brokers remain when any one host is lost.
 
-No fault can show this on a stack that is too small for it.
+This is decided from the files, because a stack that is too small cannot run the scenarios that would show it.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.lint.peers import PREFERRED, STRATEGY_KEY
+from pytest_rmqha.config.lint.peers import PAUSE_NODES_PREFIX, STRATEGY_KEY
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, get_queue_type, read_definitions
@@ -42,17 +42,9 @@ def check_redundancy(files: Configuration, series: Series, lossy: Sequence[Lossy
 
     for host in hosts:
         remaining = [broker.service for broker in brokers if broker.address != host.address]
-        has_majority = 2 * len(remaining) > len(brokers)
-        pauses = [_find_pause(files, name, remaining, has_majority) for name in remaining]
-        reasons: list[_StopReason] = []
-        if series.has_partition_strategies and all(pauses):
-            reasons += [pause for pause in pauses if pause]
-        if not has_majority:
-            reasons += _find_majority_needs(files, series, lossy)
-
-        if reasons:
+        if reasons := _find_stop_reasons(files, remaining, series, lossy):
             loss = f"losing {host.name} leaves {len(remaining)} of {len(brokers)} brokers"
-            remedy = LIST_HOSTS if has_majority else ADD_BROKERS
+            remedy = _choose_fix(files, remaining)
             locations = [reason.location for reason in reasons if reason.location]
             return _fail(f"{loss}, {reasons[0].clause}", remedy, locations)
 
@@ -60,24 +52,51 @@ def check_redundancy(files: Configuration, series: Series, lossy: Sequence[Lossy
     return Verdict(Outcome.HELD, CHECKER, f"{layout}; enough of them remain when any one host is lost")
 
 
+def _find_stop_reasons(
+    files: Configuration, remaining: Sequence[str], series: Series, lossy: Sequence[LossyQueues]
+) -> list[_StopReason]:
+    """Return why the service stops when only the ``remaining`` brokers are up, or nothing if it continues."""
+    pauses = []
+    for broker in remaining:
+        if pause := _find_pause(files, broker, remaining):
+            pauses.append(pause)
+    all_brokers_pause = len(pauses) == len(remaining)
+
+    reasons: list[_StopReason] = []
+    if series.has_partition_strategies and all_brokers_pause:
+        reasons += pauses
+    if not _is_majority(files, remaining):
+        reasons += _find_majority_needs(files, series, lossy)
+    return reasons
+
+
+def _is_majority(files: Configuration, remaining: Sequence[str]) -> bool:
+    return 2 * len(remaining) > len(files.topology.brokers)
+
+
+def _choose_fix(files: Configuration, remaining: Sequence[str]) -> str:
+    """Return the advice. If a majority remains, only the list of ``pause_if_all_down`` can have stopped it."""
+    return LIST_HOSTS if _is_majority(files, remaining) else ADD_BROKERS
+
+
 def _fail(reason: str, fix: str, locations: Sequence[Location] = ()) -> Verdict:
     return Verdict(Outcome.BROKEN, CHECKER, reason, locations=tuple(dict.fromkeys(locations)), fix=fix)
 
 
-def _find_pause(files: Configuration, broker: str, remaining: Sequence[str], has_majority: bool) -> _StopReason | None:
+def _find_pause(files: Configuration, broker: str, remaining: Sequence[str]) -> _StopReason | None:
     """Return why a broker pauses when only ``remaining`` are up, or None if it does not."""
     settings = read_settings(files.brokers[broker])
     strategy = settings.values.get(STRATEGY_KEY)
     if strategy is None:
         return None
-    fix = LIST_HOSTS if has_majority else ADD_BROKERS
+    fix = _choose_fix(files, remaining)
     location = locate(strategy.file, strategy.line, f"{STRATEGY_KEY} = {strategy.value}", why="", fix=fix)
 
-    if strategy.value == "pause_minority" and not has_majority:
+    if strategy.value == "pause_minority" and not _is_majority(files, remaining):
         return _StopReason("so pause_minority pauses the rest", location)
     if strategy.value == "pause_if_all_down":
         # RabbitMQ ignores listed nodes that are not members, and never pauses if none is.
-        listed = {setting.value for setting in settings.with_prefix(PREFERRED)}
+        listed = {setting.value for setting in settings.with_prefix(PAUSE_NODES_PREFIX)}
         members = {service for service, node in files.node_names.items() if node in listed}
         if members and members.isdisjoint(remaining):
             return _StopReason("none of which pause_if_all_down lists, so they pause", location)

@@ -1,11 +1,19 @@
-"""A diagnosis rule: which lines of a configuration file can explain a symptom, why, and how to fix them."""
+"""A diagnosis rule: which lines of a configuration file can explain a symptom, why, and how to fix them.
+
+The modules in ``rules/`` declare them. This one reports each ``retries`` line for which its predicate is true::
+
+    @rule(id="haproxy.few-retries", pattern="retries ", symptoms=[...], message="...", fix="...")
+    def retries_too_little(line: str, context: Context) -> bool: ...
+
+A plain call of ``rule(...)`` declares a rule without a predicate, which reports every matching line.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import ParamSpec
+from typing import NamedTuple, ParamSpec
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.rabbitmq.definitions import Entry
@@ -13,27 +21,33 @@ from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.expectations.series import Series
 
 PORTS = "AMQP_PORTS"
-"""In ``pattern``, ``required`` and ``setting``: any port on which the brokers listen for AMQP."""
-CHECK_SCRIPTS = "*.sh"
-NOTIFY_SCRIPTS = "notify*.sh"
-"""As ``file``: the scripts that keepalived runs as checks or on transitions, whatever their names."""
-START_SCRIPTS = "start*.sh"
-"""As ``file``: the scripts of a deployment's broker, whatever their names."""
+"""A placeholder in a rule's ``pattern``, ``required`` and ``setting`` for the brokers' AMQP ports."""
+
+# These values of a rule's ``file`` select scripts by their role, whatever their names.
+CHECK_SCRIPTS = "*.sh"  # keepalived runs them as health checks
+NOTIFY_SCRIPTS = "notify*.sh"  # keepalived runs them when its state changes
+START_SCRIPTS = "start*.sh"  # they start a deployment's broker
+
 MAIN_FILES = {
     "rabbitmq": "rabbitmq.conf",
     "haproxy": "haproxy.cfg",
     "keepalived": "keepalived.conf",
     "definitions": "definitions.json",
 }
-"""Each stands for everything that its program loads, including drop-ins and other file formats."""
+"""The default ``file`` of each program's rules. It stands for all that the program loads, including drop-ins."""
 
 Predicate = Callable[[str, Context], bool]
 """Tests a matching line, or a JSON key with its value. A value that cannot be parsed normally counts as suspect."""
-EntryFilter = tuple[str, Callable[[Entry, Context], bool]]
-"""A section of the definitions, such as "policies", and a test that selects some of its entries."""
 _JSON_VALUE = r'(?:\s*:\s*(?:"[^"]*"|[\w.-]+))?'
 """Matches the scalar value, if any, after a JSON key: ``: "all"`` or ``: 2``."""
 _Fields = ParamSpec("_Fields")
+
+
+class EntryFilter(NamedTuple):
+    """Selects entries in one section of the definitions, such as "policies"."""
+
+    section: str
+    is_selected: Callable[[Entry, Context], bool]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -44,19 +58,27 @@ class Rule:
     symptoms: Sequence[Symptom]
     message: str  # how the line causes the symptoms
     fix: str  # one imperative sentence
+    rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
+
+    # Where to search.
     file: str = ""  # default: the main file of the program
     also_in: str = ""  # a second file to search
-    pattern: str = ""
-    required: str = ""
-    setting: str = ""  # names ``required`` in "... is not set"
-    default: str = ""  # the line that the predicate tests if ``required`` is missing
-    only_if: str = ""  # the rule applies only if a line matches this
-    unless: str = ""  # the rule does not apply if a line matches this
-    needs: str = ""  # the rule applies only to release series with this fact (see ``expectations.series``)
     all_sections: bool = False  # HAProxy: also search the sections that do not serve AMQP
     entries: EntryFilter | None = None  # definitions: search only these entries
-    rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
-    predicate: Predicate | None = None
+
+    # To report a line that is present.
+    pattern: str = ""  # a regular expression for the start of the line
+    predicate: Predicate | None = None  # a further test of each matching line
+
+    # To report a line that is missing.
+    required: str = ""  # a regular expression that some line must match
+    setting: str = ""  # its name in the message "... is not set"
+    default: str = ""  # the program's default, such as "heartbeat = 60", which the predicate tests instead
+
+    # When the rule applies.
+    only_if: str = ""  # some line must match this regular expression
+    unless: str = ""  # no line may match this one
+    needs: str = ""  # the release series must have this fact, such as "has_mirrors"
 
     @property
     def program(self) -> str:
@@ -86,26 +108,28 @@ class Rule:
 
 
 DECLARED: list[Rule] = []
+"""Every rule, in the order of declaration. Importing the ``rules`` package fills it."""
 
 
-def _registering(create: Callable[_Fields, Rule]) -> Callable[_Fields, Callable[[Predicate], Predicate]]:
+def _make_rule_decorator(create: Callable[_Fields, Rule]) -> Callable[_Fields, Callable[[Predicate], Predicate]]:
     """Build the ``rule`` function. Wrapping the constructor lets mypy check each declaration against its fields."""
 
     def register(*args: _Fields.args, **fields: _Fields.kwargs) -> Callable[[Predicate], Predicate]:
         declared = create(*args, **fields)
         if not declared.file:
             declared = replace(declared, file=MAIN_FILES[declared.program])
+        # The rule is registered at once, because a predicate may never follow.
         index = len(DECLARED)
         DECLARED.append(declared)
 
-        def attach(predicate: Predicate) -> Predicate:
+        def attach_predicate(predicate: Predicate) -> Predicate:
             DECLARED[index] = replace(DECLARED[index], predicate=predicate)
             return predicate
 
-        return attach
+        return attach_predicate
 
     return register
 
 
-rule = _registering(Rule)
+rule = _make_rule_decorator(Rule)
 """Declare a rule with the fields of ``Rule``: as a decorator on its predicate, or as a plain call if it has none."""

@@ -20,7 +20,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met
+from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_met
 from pytest_rmqha.config.haproxy.parser import Section, list_backends, read_sections
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, join_haproxy_configs
@@ -29,7 +29,7 @@ from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
 WILDCARD_HOSTS = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
 DEFAULT_AMQP_PORTS = (AMQP.port, 5671)
 DEFAULT_MANAGEMENT_PORTS = (MANAGEMENT.port, 15671)
-_TO_TLS = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
+_HTTPS_REDIRECT = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
 """Matches ``redirect scheme https`` and ``redirect location https://``."""
 _SOCKET = re.compile(
     r"""
@@ -82,6 +82,7 @@ class Bind:
     host: str
     port: int | None
     options: tuple[str, ...]
+    """The words after ``bind``, and those of a link that terminates the client's TLS."""
     servers: tuple[ServerPort, ...]
     """The final servers behind it."""
     by_request: bool = False
@@ -183,6 +184,12 @@ class _Chain:
     by_request: bool
     redirects: bool
 
+    @property
+    def tls_options(self) -> tuple[str, ...]:
+        """The options with which a link terminates the client's TLS. Empty if any route has no such link."""
+        options_per_route = [server.tls_options for server in self.servers]
+        return min(options_per_route, key=len, default=())
+
     def extend(self, inner: _Chain, link: _BindLine, connects_with_tls: bool) -> None:
         """Add what lies behind ``link``, a bind of the same HAProxy to which one of the servers connects."""
         self.servers += [_view_through_link(server, link, connects_with_tls) for server in inner.servers]
@@ -216,14 +223,12 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
             continue
         port = _parse_port(bind.address)
         chain = _follow_chain(bind.section, port, sections)
-        # Taking the fewest options prefers a route without TLS.
-        inner_options = min((server.tls_options for server in chain.servers), key=len, default=())
         yield Bind(
             file=haproxy,
             line=bind.line,
             host=bind.address.rpartition(":")[0],
             port=port,
-            options=bind.options + inner_options,
+            options=bind.options + chain.tls_options,
             servers=tuple(ServerPort(server.port, server.uses_tls) for server in chain.servers),
             by_request=chain.by_request,
             redirects=chain.redirects,
@@ -233,13 +238,14 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
 def _find_reachable_backends(section: Section, port: int | None) -> set[str]:
     """Return the backends that may serve test clients on this port, up to the first rule that is certain to match."""
     names = set()
-    for _, words in section.find_all("use_backend"):
-        if len(words) < 2:
+    client = ClientTraits(port=port)
+    for rule in section.find_all("use_backend"):
+        if len(rule.words) < 2:
             continue
-        is_used = is_met(words, section, ClientTraits(port=port))
-        if is_used is not False:  # None means that the condition cannot be evaluated
-            names.add(words[1])
-        if is_used:
+        backend = rule.words[1]
+        if may_be_met(rule.words, section, client):
+            names.add(backend)
+        if is_met(rule.words, section, client):
             return names
 
     default = section.find_last("default_backend")
@@ -251,8 +257,9 @@ def _find_reachable_backends(section: Section, port: int | None) -> set[str]:
 def _may_redirect(section: Section, port: int | None) -> bool:
     """Return whether the section may redirect the test clients from HTTP to HTTPS."""
     rules = [*section.find_all("redirect"), *section.find_all("http-request", "redirect")]
-    to_tls = [words for _, words in rules if _TO_TLS.search(" ".join(words))]
-    return any(is_met(words, section, ClientTraits(tls=False, port=port)) is not False for words in to_tls)
+    https_redirects = [rule for rule in rules if _HTTPS_REDIRECT.search(" ".join(rule.words))]
+    http_client = ClientTraits(tls=False, port=port)
+    return any(may_be_met(rule.words, section, http_client) for rule in https_redirects)
 
 
 def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
@@ -260,9 +267,10 @@ def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Sectio
     reachable = _find_reachable_backends(frontend, port)
     backends = [section for section in sections if section.is_backend and section.name in reachable]
     proxies = [frontend, *backends]
+    has_backends_for_other_clients = reachable != set(list_backends(frontend))
     chain = _Chain(
         servers=[],
-        by_request=reachable != set(list_backends(frontend)),
+        by_request=has_backends_for_other_clients,
         redirects=any(proxy.is_http and _may_redirect(proxy, port) for proxy in proxies),
     )
 

@@ -43,14 +43,42 @@ class ClientTraits:
     port: int | None = None
 
 
+@dataclass(frozen=True)
+class _NamedTerm:
+    """A reference to an ACL, such as ``office`` or ``!LOCALHOST``."""
+
+    acl: str
+    is_negated: bool
+
+
+@dataclass(frozen=True)
+class _InlineTerm:
+    """A test in braces, such as ``{ src 10.0.0.0/8 }``."""
+
+    test: list[str]
+    is_negated: bool
+
+
 def is_met(words: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
     """Return whether a line's ``if`` or ``unless`` condition holds: True if it has none, None if it is unknown."""
     for index, word in enumerate(words):
         if word in ("if", "unless"):
-            alternatives = _split_alternatives(words[index + 1 :])
-            result = _any(_all(_evaluate_terms(terms, section, client)) for terms in alternatives)
+            result = _evaluate_condition(words[index + 1 :], section, client)
             return result if word == "if" else _not(result)
     return True
+
+
+def may_be_met(words: Sequence[str], section: Section, client: ClientTraits) -> bool:
+    """Return whether a line's condition holds, or cannot be evaluated."""
+    return is_met(words, section, client) is not False
+
+
+def _evaluate_condition(words: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
+    results = []
+    for alternative in _split_alternatives(words):
+        term_results = [_evaluate_term(term, section, client) for term in _parse_terms(alternative)]
+        results.append(_all(term_results))
+    return _any(results)
 
 
 def _split_alternatives(words: Iterable[str]) -> list[list[str]]:
@@ -64,31 +92,46 @@ def _split_alternatives(words: Iterable[str]) -> list[list[str]]:
     return groups
 
 
-def _evaluate_terms(words: Sequence[str], section: Section, client: ClientTraits) -> Iterator[bool | None]:
-    """Yield the result of each ``NAME`` or ``{ FETCH PATTERN }``, either of which may follow a ``!``."""
-    braced_words: list[str] | None = None  # None outside braces
+def _parse_terms(words: Sequence[str]) -> Iterator[_NamedTerm | _InlineTerm]:
+    """Yield the terms of one alternative. A ``!`` may be attached to its term, or be a word of its own."""
+    remaining = iter(words)
     is_negated = False
-    for word in words:
-        if braced_words is None and word.startswith("!"):
+    for word in remaining:
+        if word.startswith("!"):
             is_negated = not is_negated
-            word = word.lstrip("!")
-
-        if word == "{":
-            braced_words = []
+        name = word.lstrip("!")
+        if not name:
             continue
-        if braced_words is None:
-            if not word:  # a lone "!", which applies to the next term
-                continue
-            result = _evaluate_acl(word, section, client)
-        elif word == "}":
-            result = _evaluate_test(braced_words, client)
-            braced_words = None
+
+        if name == "{":
+            test = _take_braced_words(remaining)
+            if test is not None:
+                yield _InlineTerm(test, is_negated)
         else:
-            braced_words.append(word)
-            continue
-
-        yield _not(result) if is_negated else result
+            yield _NamedTerm(name, is_negated)
         is_negated = False
+
+
+def _take_braced_words(remaining: Iterator[str]) -> list[str] | None:
+    """Consume the words up to the closing brace, and return them. Return None if that brace is missing."""
+    words: list[str] = []
+    for word in remaining:
+        if word == "}":
+            return words
+        if word == "{":  # braces do not nest, so the test starts again
+            words = []
+        else:
+            words.append(word)
+    return None
+
+
+def _evaluate_term(term: _NamedTerm | _InlineTerm, section: Section, client: ClientTraits) -> bool | None:
+    match term:
+        case _NamedTerm():
+            result = _evaluate_acl(term.acl, section, client)
+        case _InlineTerm():
+            result = _evaluate_test(term.test, client)
+    return _not(result) if term.is_negated else result
 
 
 def _evaluate_acl(name: str, section: Section, client: ClientTraits) -> bool | None:
@@ -115,11 +158,12 @@ def _evaluate_test(test: Sequence[str], client: ClientTraits) -> bool | None:
     if name == "ssl_fc":
         return client.tls
     if _NAME_FETCH.match(name):
-        return False
+        return False  # the test clients send no host name or path
     return _CONSTANTS.get(name)
 
 
 def _is_unreached_limit(patterns: Sequence[str]) -> bool:
+    """Return whether the patterns, such as ``gt 5000``, need more connections than a run opens."""
     match patterns:
         case ["gt" | "ge", limit, *_]:
             return limit.isdecimal() and int(limit) >= UNREACHED_COUNT

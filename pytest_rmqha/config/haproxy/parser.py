@@ -1,7 +1,8 @@
 """Parses haproxy.cfg into words and sections, with quoting, variables, legacy keywords and inherited defaults.
 
-``read_sections`` is the entry point. The functions after it answer questions about the sections: which of them carry
-AMQP, which lines apply to those, and when they close an idle connection.
+Parsing has two stages. ``expand_words`` turns a line into words, and ``read_sections`` groups the lines under their
+headings. A *proxy* is a ``frontend``, ``backend`` or ``listen`` section; ``find_amqp_sections`` selects those that
+carry AMQP.
 
 The rules follow the HAProxy manual (sections 2.2 and 2.3) and parse_line in src/tools.c.
 """
@@ -38,7 +39,7 @@ _SPECIAL_PART = re.compile(
     re.VERBOSE,
 )
 """Matches a part of a word that ``_unquote`` has to rewrite, with a group for each kind."""
-_ESCAPED = re.compile(r"\\(x[0-9A-Fa-f]{2}|[\\\"'$# nrt])")
+_KNOWN_ESCAPE = re.compile(r"\\(x[0-9A-Fa-f]{2}|[\\\"'$# nrt])")
 r"""Matches the escapes that HAProxy knows, such as ``\x41``, ``\#`` and ``\n``."""
 _CONTROL_CHARACTERS = {"n": "\n", "r": "\r", "t": "\t"}
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t"})
@@ -62,10 +63,10 @@ _VARIABLE = re.compile(
     re.VERBOSE,
 )
 """Matches ``$PORT``, ``${PORT}``, ``${PORT-5672}`` and ``${OPTIONS[*]}``."""
-_ADDRESS_AT = {"bind": 1, "server": 2, "server-template": 3, "listen": 2, "frontend": 2}
+_ADDRESS_INDEX = {"bind": 1, "server": 2, "server-template": 3, "listen": 2, "frontend": 2}
 """The index of the word that is an address, by the first word of the line."""
-_BEFORE_AN_ADDRESS = ("addr", "source")
-_OLD_NAMES: Mapping[str, tuple[str, ...]] = {
+_OPTIONS_WITH_ADDRESS = ("addr", "source")
+_LEGACY_KEYWORDS: Mapping[str, tuple[str, ...]] = {
     "contimeout": ("timeout", "connect"),
     "clitimeout": ("timeout", "client"),
     "srvtimeout": ("timeout", "server"),
@@ -89,30 +90,6 @@ _DURATION = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
 """Matches ``30s``, and ``5000`` without a unit."""
 MAX_TEMPLATE_SERVERS = 10_000
 
-_SWITCHES = ("no", "default")
-"""Prefixes that disable or reset a setting, as in ``no option redispatch``."""
-_TWO_WORD_SETTINGS = ("timeout", "option")
-"""Keywords whose setting is identified by the next word."""
-_ONE_WORD_SETTINGS = ("mode", "balance", "retries", "maxconn", "fullconn")
-_IGNORED_DEFAULTS: Mapping[str, Collection[tuple[str, ...]]] = {
-    "backend": {("maxconn",), ("timeout", "client"), ("timeout", "client-fin"), ("timeout", "client-hs")},
-    "frontend": {
-        ("balance",),
-        ("fullconn",),
-        ("retries",),
-        ("option", "httpchk"),
-        ("option", "redispatch"),
-        ("option", "tcp-check"),
-        ("timeout", "check"),
-        ("timeout", "connect"),
-        ("timeout", "queue"),
-        ("timeout", "server"),
-        ("timeout", "server-fin"),
-        ("timeout", "tunnel"),
-    },
-}
-"""The defaults that each side of a proxy ignores (HAProxy manual, 4.1)."""
-
 
 def split_words(line: str) -> list[str]:
     """Split a line into words, removing quotes, escapes and the comment, and translating legacy keywords."""
@@ -123,8 +100,8 @@ def split_words(line: str) -> list[str]:
 def _tokenise(line: str) -> tuple[str, ...]:
     """Split a line as ``split_words`` does, but keep the ``_PLAIN_DOLLAR`` placeholders."""
     words = [_SPECIAL_PART.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
-    if words and words[0] in _OLD_NAMES:
-        return (*_OLD_NAMES[words[0]], *words[1:])
+    if words and words[0] in _LEGACY_KEYWORDS:
+        return (*_LEGACY_KEYWORDS[words[0]], *words[1:])
     return tuple(words)
 
 
@@ -140,14 +117,15 @@ def find_option_value(options: Sequence[str], key: str) -> str:
 
 
 def _unquote(piece: re.Match[str]) -> str:
+    """Return the text that a ``_SPECIAL_PART`` stands for."""
     double_quoted, single_quoted, escape, dollar = piece.groups()
     if double_quoted is not None:
-        return _ESCAPED.sub(_decode_escape, double_quoted)
+        return _KNOWN_ESCAPE.sub(_decode_escape, double_quoted)
     if single_quoted is not None:
         return single_quoted.replace("$", _PLAIN_DOLLAR)
     if dollar:
         return _PLAIN_DOLLAR
-    known_escape = _ESCAPED.fullmatch(escape)
+    known_escape = _KNOWN_ESCAPE.fullmatch(escape)
     if known_escape and escape != r"\$":  # only in double quotes can a dollar sign be escaped
         return _decode_escape(known_escape)
     return escape.replace("$", _PLAIN_DOLLAR)
@@ -212,7 +190,7 @@ def expand_words(line: str, environment: Mapping[str, str]) -> list[str]:
 def _is_address(words: Sequence[str], index: int) -> bool:
     if index == 0:
         return False
-    return index == _ADDRESS_AT.get(words[0]) or words[index - 1] in _BEFORE_AN_ADDRESS
+    return index == _ADDRESS_INDEX.get(words[0]) or words[index - 1] in _OPTIONS_WITH_ADDRESS
 
 
 def parse_duration(word: str) -> float | None:
@@ -313,6 +291,7 @@ class Section:
 
     @property
     def servers(self) -> list[BackendServer]:
+        """Return the servers, each with the options of the ``default-server`` lines above it."""
         default_options: list[str] = []
         if self.inherits:
             for directive in self.inherits.find_all("default-server"):
@@ -431,11 +410,11 @@ def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEF
     candidates = [section for section in all_sections if section not in unused]
 
     with_port = [section for section in candidates if _has_amqp_port(section, ports)]
-    neighbours = _find_neighbours(with_port, candidates)
-    return [section for section in candidates if section in with_port or section in neighbours]
+    connected = _find_connected_sections(with_port, candidates)
+    return [section for section in candidates if section in with_port or section in connected]
 
 
-def _find_neighbours(with_port: Sequence[Section], candidates: Sequence[Section]) -> list[Section]:
+def _find_connected_sections(with_port: Sequence[Section], candidates: Sequence[Section]) -> list[Section]:
     """Return the backends and checks that the sections with an AMQP port use, and the frontends that use them."""
     backends_with_port = {section.name for section in with_port if section.is_backend}
     used_backends: set[str] = set()
@@ -444,14 +423,14 @@ def _find_neighbours(with_port: Sequence[Section], candidates: Sequence[Section]
         used_backends.update(_select_amqp_backends(section, backends_with_port))
         used_checks.update(_list_health_checks(section))
 
-    neighbours = []
+    connected = []
     for section in candidates:
         is_used_backend = section.kind == "backend" and section.name in used_backends
         is_used_check = section.kind == "healthcheck" and section.name in used_checks
         leads_to_amqp = section.is_frontend and any(name in backends_with_port for name in list_backends(section))
         if is_used_backend or is_used_check or leads_to_amqp:
-            neighbours.append(section)
-    return neighbours
+            connected.append(section)
+    return connected
 
 
 def _select_amqp_backends(frontend: Section, backends_with_port: Collection[str]) -> list[str]:
@@ -499,112 +478,6 @@ def collect_backends(frontends: Iterable[Section]) -> set[str]:
     for frontend in frontends:
         names.update(list_backends(frontend))
     return names
-
-
-def select_effective_lines(serving: Sequence[Section], sections: Sequence[Section]) -> list[Directive]:
-    """Return the lines of the ``serving`` sections, and each default that at least one of them inherits.
-
-    If ``serving`` is empty, return the lines of all ``sections``.
-    """
-    effective = []
-    for section in serving or sections:
-        effective += [Directive(line.number, line.words) for line in section.lines]
-
-    defaults_sections = [section for section in sections if section.kind == "defaults"]
-    for defaults in defaults_sections:
-        children = [section for section in serving if defaults in section.ancestors()]
-        for line in defaults.lines:
-            if any(_inherits_default(child, line.words, defaults) for child in children):
-                effective.append(Directive(line.number, line.words))
-    return sorted(effective)
-
-
-def _inherits_default(child: Section, words: Sequence[str], defaults: Section) -> bool:
-    """Return whether a line of ``defaults`` takes effect in ``child``."""
-    key = _get_setting_key(words)
-    if key is None:
-        return True
-    if key in _IGNORED_DEFAULTS.get(child.side, ()):
-        return False
-
-    # The child may override the setting, and so may any defaults between the two.
-    for section in (child, *child.ancestors()):
-        if section is defaults:
-            break
-        if any(_get_setting_key(line.words) == key for line in section.lines):
-            return False
-    return True
-
-
-def _get_setting_key(words: Sequence[str]) -> tuple[str, ...] | None:
-    """Return the setting that a line assigns, such as ("timeout", "client"), or None if nothing overrides it."""
-    if get_word(words, 0) in _SWITCHES:
-        words = words[1:]
-    keyword = get_word(words, 0)
-    if keyword in _TWO_WORD_SETTINGS:
-        return tuple(words[:2])
-    if keyword in _ONE_WORD_SETTINGS:
-        return (keyword,)
-    return None
-
-
-class IdleTimeout(NamedTuple):
-    """A ``timeout`` line. Its ``name`` is "client", "server" or "tunnel"."""
-
-    line: int
-    name: str
-    seconds: float
-
-
-def find_idle_timeouts(
-    haproxy: ConfigFile, ports: Collection[int] = DEFAULT_AMQP_PORTS, environment: Mapping[str, str] | None = None
-) -> list[IdleTimeout]:
-    """Return each timeout that closes an idle AMQP connection, in file order."""
-    proxies = _select_timeout_sections(read_sections(haproxy, environment), ports)
-    timeouts: set[IdleTimeout] = set()
-    for section in proxies:
-        if not section.is_http:
-            timeouts.update(_list_applicable_timeouts(section, proxies))
-    return sorted(timeouts)
-
-
-def _select_timeout_sections(sections: Sequence[Section], ports: Collection[int]) -> list[Section]:
-    """Return the AMQP proxies. If none is recognised, fall back to all proxies, and then to the defaults."""
-    amqp_proxies = [section for section in find_amqp_sections(sections, ports) if section.kind in PROXIES]
-    all_proxies = [section for section in sections if section.kind in PROXIES]
-    defaults = [section for section in sections if section.kind == "defaults"]
-    return amqp_proxies or all_proxies or defaults
-
-
-def _list_applicable_timeouts(section: Section, proxies: Sequence[Section]) -> Iterator[IdleTimeout]:
-    """Yield the timeouts that apply to the connections of ``section``.
-
-    ``timeout tunnel`` replaces the other two on an established TCP connection (HAProxy manual).
-    """
-    backends = [proxy for proxy in proxies if proxy.is_backend and proxy.name in list_backends(section)]
-    delegates_to_backends = section.side == "frontend" and bool(backends)
-    server_side = backends if delegates_to_backends else [section]
-
-    if all(proxy.find_last("timeout", "tunnel") for proxy in server_side):
-        for proxy in server_side:
-            yield from _read_timeouts(proxy, "tunnel")
-    elif section.side == "frontend":
-        yield from _read_timeouts(section, "client")
-    elif section.side == "backend":
-        yield from _read_timeouts(section, "server")
-    else:
-        yield from _read_timeouts(section, "client", "server")
-
-
-def _read_timeouts(section: Section, *names: str) -> Iterator[IdleTimeout]:
-    """Yield those of the named timeouts that the section sets or inherits."""
-    for name in names:
-        directive = section.find_last("timeout", name)
-        if directive is None:
-            continue
-        seconds = parse_duration(get_word(directive.words, 2))
-        if seconds:  # 0 means no limit
-            yield IdleTimeout(directive.number, name, seconds)
 
 
 def find_backup_servers(haproxy: ConfigFile) -> frozenset[str]:

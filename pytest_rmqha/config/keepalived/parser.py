@@ -1,5 +1,13 @@
 """Parses keepalived.conf for one host: conditions, parameters, includes and blocks.
 
+``read`` returns the lines that apply to the host, and ``parse_statements`` then places them in their blocks::
+
+    $VIP=192.0.2.10          # defines a parameter
+    include conf.d/*.conf    # is replaced by the lines of those files
+    vrrp_instance VI_1 {     # the heading of a block
+        @lb1 priority 150    # a statement with a condition: only the host lb1 reads it
+    }
+
 The rules follow keepalived.conf(5), "CONFIGURATION PARSER" to "Sequence blocks", and read_line in lib/parser.c.
 """
 
@@ -84,7 +92,7 @@ class LoadedFiles:
     """The lines that could not be parsed."""
     skipped: list[tuple[ReadLine, str]] = field(default_factory=list)
     """The includes that keepalived ignores, each with the reason."""
-    elsewhere: list[ReadLine] = field(default_factory=list)
+    unavailable_includes: list[ReadLine] = field(default_factory=list)
     """The includes of files that are not in the folder, but may be in the image."""
     included: list[tuple[ReadLine, str]] = field(default_factory=list)
     """Each include, with a path that it names."""
@@ -92,7 +100,7 @@ class LoadedFiles:
     @property
     def is_complete(self) -> bool:
         """Return whether every line that keepalived reads is available and was parsed."""
-        return not self.unparsed and not self.elsewhere
+        return not self.unparsed and not self.unavailable_includes
 
 
 def read(files: Sequence[ConfigFile], host: str | None = None) -> LoadedFiles:
@@ -100,7 +108,7 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> LoadedFiles:
 
     ``@host`` conditions are compared with the short name ``host``. Without a host, all of them match.
     """
-    parameters = {"_INSTANCE": host} if host else {}
+    parameters = {"_INSTANCE": host} if host else {}  # keepalived predefines this parameter
     reader = _IncludeReader({file.target: file for file in files}, host, parameters)
     if main := find_file(files, "keepalived.conf"):
         reader.read(main)
@@ -139,7 +147,7 @@ class _IncludeReader:
     host: str | None
     parameters: dict[str, str]
     result: LoadedFiles = field(default_factory=LoadedFiles)
-    unfinished: str = ""
+    continued_parameter: str | None = None
     """The parameter whose value continues on the next line."""
 
     def read(self, file: ConfigFile, depth: int = 0) -> None:
@@ -147,18 +155,20 @@ class _IncludeReader:
             self.result.files.append(file)
         for number, raw in enumerate(file.lines, 1):
             text = _strip_line(raw)
-            if self.unfinished:
-                self._define(self.unfinished, f"{self.parameters[self.unfinished]}\n{text}")
+            if self.continued_parameter:
+                value_so_far = self.parameters[self.continued_parameter]
+                self._define(self.continued_parameter, f"{value_so_far}\n{text}")
             elif text:
                 self._process_line(ReadLine(file, number, text), depth)
 
     def _define(self, name: str, value: str) -> None:
+        """Set a parameter. A trailing backslash continues its value on the next line."""
         self.parameters[name] = value.removesuffix("\\").rstrip(" \t")
-        self.unfinished = name if value.endswith("\\") else ""
+        self.continued_parameter = name if value.endswith("\\") else None
 
     def _process_line(self, line: ReadLine, depth: int, expansions: int = 0) -> None:
         """Apply conditions and expand parameters repeatedly. Only the final text can be recognised as an include."""
-        self.parameters["_PWD"] = resolve_path(line.file, ".")
+        self.parameters["_PWD"] = resolve_path(line.file, ".")  # predefined as the folder of the current file
         text = self._apply_condition(line.text)
         if text is None:
             return
@@ -223,7 +233,7 @@ class _IncludeReader:
     def _record_missing_include(self, line: ReadLine, pattern: str) -> None:
         may_be_in_image = pattern.startswith("/") and not WILDCARD.search(pattern)
         if may_be_in_image:
-            self.result.elsewhere.append(line)
+            self.result.unavailable_includes.append(line)
         else:
             self.result.skipped.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
 

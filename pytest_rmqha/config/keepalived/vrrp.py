@@ -1,5 +1,8 @@
 """Reads a balancer's VRRP instances and the checks that they track, directly or through a sync group.
 
+An instance manages a set of VIPs, and the balancer with the highest priority holds them. A failed check without a
+weight releases the VIPs; a check with a weight only changes the priority. Instances in a sync group move together.
+
 The rules follow vrrp_complete_instance, sync_group_tracking_init and vrrp_complete_init in keepalived's vrrp.c.
 """
 
@@ -18,7 +21,7 @@ MASTER = "MASTER"
 """keepalived treats any other spelling as BACKUP."""
 CHECK_BLOCKS = ("vrrp_script", "vrrp_track_process")
 TRACKING_BLOCKS = ("track_script", "track_process")
-OWNER = "255"
+OWNER_PRIORITY = "255"
 """The priority of the address owner, which weights do not change."""
 SIGNED_NUMBER = re.compile(r"[+-]?\d+")  # -20
 PASSWORD_LENGTH = 8
@@ -113,9 +116,9 @@ class VrrpInstance:
 class Vrrp:
     """A balancer's VRRP configuration."""
 
-    security: ReadLine | None
+    script_security_line: ReadLine | None
     """The line that enables script security, if any."""
-    script_user: bool
+    has_script_user: bool
     """Whether a user is set for any script."""
     instances: tuple[VrrpInstance, ...]
     unparsed: tuple[ReadLine, ...]
@@ -142,8 +145,8 @@ def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | No
             instances[title] = _build_instance(body, statements, loaded.is_complete)
 
     return Vrrp(
-        security=_find_line("enable_script_security", statements),
-        script_user=any(_sets_script_user(statement) for statement in statements),
+        script_security_line=_find_line("enable_script_security", statements),
+        has_script_user=any(_sets_script_user(statement) for statement in statements),
         instances=tuple(instances.values()),
         unparsed=tuple(loaded.unparsed),
         skipped=tuple(skipped),
@@ -267,7 +270,7 @@ def _is_address_owner(values: Mapping[str, VrrpSetting]) -> bool:
     """Return whether the instance has priority 255, which is the default with ``state MASTER``."""
     priority = values.get("priority")
     if priority and priority.value:
-        return priority.value == OWNER
+        return priority.value == OWNER_PRIORITY
     return "state" in values and values["state"].value == MASTER
 
 
@@ -305,8 +308,8 @@ def _explain_ignored_weights(name: str, body: Sequence[Statement], group: Sequen
     for statement in body:
         if statement.keyword == "priority" and not statement.inner_blocks and len(statement.words) > 1:
             priority = statement.argument
-    if priority == OWNER:
-        return f"it has a weight, and {name} has priority {OWNER}"
+    if priority == OWNER_PRIORITY:
+        return f"it has a weight, and {name} has priority {OWNER_PRIORITY}"
 
     allows_weights = any(statement.keyword in ("sync_group_tracking_weight", "global_tracking") for statement in group)
     if group and not allows_weights:

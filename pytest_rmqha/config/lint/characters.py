@@ -14,15 +14,18 @@ from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.findings import Finding, make_finding
 
 INSPECTION = "file inspection"
-SOURCE = "conf_parse.peg"
+CUTTLEFISH_GRAMMAR = "conf_parse.peg"
 ENCODINGS: Mapping[bytes, str] = {
     codecs.BOM_UTF8: "begins with a byte order mark (BOM)",
     codecs.BOM_UTF16_LE: "is encoded in UTF-16",
     codecs.BOM_UTF16_BE: "is encoded in UTF-16",
 }
-_QUOTES = "\u2018\u2019\u201a\u201c\u201d\u201e\u2033"
+_TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201a\u201c\u201d\u201e\u2033"
 _PASTED = re.compile(
-    rf"[\u00a0\u200b\u3000]|(?<!\S)[{_QUOTES}](?=\S)|(?<=\S)[{_QUOTES}](?!\S)|(?<!\S)[\u2013\u2014\u2212](?=\w)"
+    r"[\u00a0\u200b\u3000]"  # a no-break, zero-width or ideographic space
+    rf"|(?<!\S)[{_TYPOGRAPHIC_QUOTES}](?=\S)"  # a quote at the start of a word
+    rf"|(?<=\S)[{_TYPOGRAPHIC_QUOTES}](?!\S)"  # a quote at the end of a word
+    r"|(?<!\S)[\u2013\u2014\u2212](?=\w)"  # a dash or minus sign in place of an option's hyphen
 )
 """Matches Unicode spaces, and typographic quotes and dashes at the edge of a word, as in ``“killall –0 haproxy”``."""
 
@@ -80,10 +83,12 @@ def check_quotes(broker: Sequence[ConfigFile], series: str) -> Iterator[Finding]
 def _check_quoted_values(file: ConfigFile, series: str) -> Iterator[Finding]:
     for number, quote in find_quoted_values(file):
         if quote == '"':
-            yield make_finding(file, number, "the double quotes become part of the value; remove them", SOURCE)
+            yield make_finding(
+                file, number, "the double quotes become part of the value; remove them", CUTTLEFISH_GRAMMAR
+            )
         elif is_older_than(series, STRIPS_QUOTES_SINCE):
             text = "before RabbitMQ 3.13.7, single quotes become part of the value and # ends it; remove them"
-            yield make_finding(file, number, text, SOURCE)
+            yield make_finding(file, number, text, CUTTLEFISH_GRAMMAR)
 
 
 def _check_line_endings(file: ConfigFile) -> Iterator[Finding]:

@@ -24,7 +24,7 @@ from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_fi
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.expectations.series import Series, parse_version
 
-DEFINITIONS = "rabbit_definitions.erl"
+SOURCE = "rabbit_definitions.erl"
 REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {
     "users": ("name",),
     "vhosts": ("name",),
@@ -38,7 +38,7 @@ REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {
 DEFAULTS_SINCE: Mapping[str, tuple[int, int]] = {"queues": (3, 11), "exchanges": (4, 2)}
 """From here on ``durable`` and ``auto_delete`` are optional (``add_queue_int``; ``add_exchange_int`` in 4.2.2)."""
 VHOST_SECTIONS = ("queues", "exchanges", "bindings")
-REFUSED_WITHOUT_VHOST = (3, 13)
+VHOST_REQUIRED_SINCE = (3, 13)
 """A single-vhost export is rejected at boot (``any_orphaned_in_doc``), also by later patches of 3.11 and 3.12."""
 STRICT_SECTIONS = ("permissions", "policies")
 """Sections in which a missing key aborts the import, and with it the boot."""
@@ -46,7 +46,7 @@ NO_DEFAULT_USER_SINCE = (3, 10)
 """From here on no default user or vhost is created, even if it is the management plugin that loads definitions."""
 
 SIZE_HINT = "cluster_formation.target_cluster_size_hint"
-RAFT = ("quorum", "stream")
+REPLICATED_QUEUE_TYPES = ("quorum", "stream")
 MAX_SHOWN = 4
 
 
@@ -70,7 +70,7 @@ def check_importable(file: ConfigFile, series: str = "") -> list[Finding]:
         return findings
     body = parse_definitions(file)
     if not isinstance(body, dict):
-        findings.append(make_finding(file, 0, "expected a JSON object at the top level", DEFINITIONS, ERROR))
+        findings.append(make_finding(file, 0, "expected a JSON object at the top level", SOURCE, ERROR))
         return findings
 
     findings += _check_sections(file, body, series)
@@ -88,7 +88,7 @@ def _check_sections(file: ConfigFile, body: Mapping[str, Any], series: str) -> I
     for section in REQUIRED_KEYS:
         entries = body.get(section, [])
         if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
-            yield make_finding(file, 0, f"{section}: expected a list of objects", DEFINITIONS, ERROR)
+            yield make_finding(file, 0, f"{section}: expected a list of objects", SOURCE, ERROR)
             continue
         lacks_vhost = section in VHOST_SECTIONS and any("vhost" not in entry for entry in entries)
         if lacks_vhost and not has_reported_export:
@@ -111,26 +111,26 @@ def _check_required_keys(file: ConfigFile, section: str, entries: Sequence[Entry
         if missing:
             name = entry.get("name", entry.get("user", "an entry"))
             text = f"{section}: {name} lacks {', '.join(missing)}"
-            yield make_finding(file, find_entry_line(file, section, entry), text, DEFINITIONS, severity)
+            yield make_finding(file, find_entry_line(file, section, entry), text, SOURCE, severity)
 
 
 def _report_single_vhost_export(file: ConfigFile, series: str) -> Finding:
-    is_refused = not is_older_than(series, REFUSED_WITHOUT_VHOST)
+    is_refused = not is_older_than(series, VHOST_REQUIRED_SINCE)
     text = (
         "queues, exchanges or bindings have no vhost, as in an export of a single vhost, "
         "which cannot be imported at boot; export all vhosts"
     )
-    return make_finding(file, 0, text, DEFINITIONS, ERROR if is_refused else WARNING)
+    return make_finding(file, 0, text, SOURCE, ERROR if is_refused else WARNING)
 
 
 def _check_user(file: ConfigFile, user: Mapping[str, Any]) -> Iterator[Finding]:
     """Report users that ``put_user`` in rabbit_auth_backend_internal.erl rejects. A password is optional."""
     if "tags" not in user and "administrator" not in user:
         text = f'users: {user.get("name")} lacks tags; add "tags": "" for a user without any'
-        yield make_finding(file, find_entry_line(file, "users", user), text, DEFINITIONS, ERROR)
+        yield make_finding(file, find_entry_line(file, "users", user), text, SOURCE, ERROR)
     if "password" in user and "password_hash" in user:
         text = f"users: {user.get('name')} has both password and password_hash; remove one"
-        yield make_finding(file, find_entry_line(file, "users", user), text, DEFINITIONS, ERROR)
+        yield make_finding(file, find_entry_line(file, "users", user), text, SOURCE, ERROR)
 
 
 def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
@@ -142,10 +142,10 @@ def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
     if is_older_than(series, NO_DEFAULT_USER_SINCE) and "load_definitions" not in read_settings(files).values:
         return
     bodies = {file: read_definitions(file) for file in find_boot_definitions(files)}
-    definitions = Definitions(list(bodies.values()), usual_type=None)
+    definitions = Definitions(list(bodies.values()), default_queue_type=None)
     defined_names = {
-        "user": {user.get("name") for user in definitions.every("users")},
-        "vhost": {vhost.get("name") for vhost in definitions.every("vhosts")},
+        "user": {user.get("name") for user in definitions.list_entries("users")},
+        "vhost": {vhost.get("name") for vhost in definitions.list_entries("vhosts")},
     }
     for file, body in bodies.items():
         for section in ("permissions", "topic_permissions"):
@@ -160,10 +160,10 @@ def _check_references(
         name = entry.get(key)
         if name is not None and name not in names:
             text = f"{section}: {key} {name} is not defined under {key}s, so the import fails"
-            yield make_finding(file, find_entry_line(file, section, entry, key), text, DEFINITIONS, ERROR)
+            yield make_finding(file, find_entry_line(file, section, entry, key), text, SOURCE, ERROR)
 
 
-def declares_alone(settings: BrokerSettings, brokers: int) -> bool:
+def declares_before_clustering(settings: BrokerSettings, brokers: int) -> bool:
     """Return whether queues are declared at boot before the last broker has joined (``apply_defs``)."""
     hint = settings.get_value(SIZE_HINT)
     awaited_brokers = int(hint) if hint and hint.isdecimal() else 1
@@ -172,10 +172,14 @@ def declares_alone(settings: BrokerSettings, brokers: int) -> bool:
 
 def check_replicas(files: Files, brokers: int) -> Iterator[Finding]:
     """Report quorum queues and streams that are declared before the other brokers join, and so get one replica."""
-    if not declares_alone(read_settings(files), brokers):
+    if not declares_before_clustering(read_settings(files), brokers):
         return
     for file in find_boot_definitions(files):
-        queues = [queue for queue in read_definitions(file).get("queues", []) if get_queue_type(queue) in RAFT]
+        queues = [
+            queue
+            for queue in read_definitions(file).get("queues", [])
+            if get_queue_type(queue) in REPLICATED_QUEUE_TYPES
+        ]
         if queues:
             names = format_list([queue.get("name") for queue in queues], MAX_SHOWN)
             text = (
@@ -183,7 +187,7 @@ def check_replicas(files: Files, brokers: int) -> Iterator[Finding]:
                 f"set {SIZE_HINT} = {brokers} to wait for all brokers"
             )
             number = find_entry_line(file, "queues", queues[0], "x-queue-type")
-            yield make_finding(file, number, text, DEFINITIONS)
+            yield make_finding(file, number, text, SOURCE)
 
 
 def check_transient(files: Files) -> Iterator[Finding]:
@@ -205,8 +209,8 @@ def check_policies(files: Files, series: str, imported: ConfigFile | None = None
     bodies = {file: read_definitions(file) for file in find_imported_definitions(files)}
     if imported is not None:
         bodies[imported] = read_definitions(imported)
-    definitions = Definitions(list(bodies.values()), usual_type=None)
-    queues = definitions.every("queues")
+    definitions = Definitions(list(bodies.values()), default_queue_type=None)
+    queues = definitions.list_entries("queues")
     vhosts_with_queues = {str(queue.get("vhost")) for queue in queues}
     some_queue_lacks_policy = not all(_has_policy(queue, definitions) for queue in queues)
 

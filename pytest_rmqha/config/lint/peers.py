@@ -21,11 +21,11 @@ CLASSIC = ("classic_config", "classic", "config")
 KUBERNETES_BACKENDS = ("k8s", "kubernetes")
 KUBERNETES_API_UNTIL = (4, 1)
 """From 4.1 on, the plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
-FORMATION = "rabbitmq.com/docs/cluster-formation"
-PREFERRED = "cluster_partition_handling.pause_if_all_down.nodes."
+FORMATION_MANUAL = "rabbitmq.com/docs/cluster-formation"
+PAUSE_NODES_PREFIX = "cluster_partition_handling.pause_if_all_down.nodes."
 STRATEGY_KEY = "cluster_partition_handling"
 DEFAULT_STRATEGY = "ignore"
-CONSEQUENCES: Mapping[PartitionOutcome, str] = {
+TWO_NODE_CONSEQUENCES: Mapping[PartitionOutcome, str] = {
     PartitionOutcome.PAUSES: "the other also stops serving until it returns",
     PartitionOutcome.SPLITS: "the other keeps serving, except for quorum queues. In a partition both do, "
     "and they remain separate clusters until one restarts",
@@ -34,6 +34,8 @@ CONSEQUENCES: Mapping[PartitionOutcome, str] = {
     PartitionOutcome.SERVES: "the other keeps serving, except for quorum queues, only if it can reach a listed node",
     PartitionOutcome.WITHOUT_MAJORITY: "quorum queues and declarations are unavailable on the other",
 }
+"""What happens to a cluster of two brokers if one is down."""
+_UNKNOWN_NODE = ""
 
 
 def check_peers(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
@@ -43,20 +45,27 @@ def check_peers(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
     except UserInputError:
         return  # an invalid node name is reported elsewhere
 
-    uses_static_lists = True
-    for backend in _collect_setting(brokers, BACKEND):
-        name = backend.value.removeprefix("rabbit_peer_discovery_")
-        if name not in CLASSIC:
-            uses_static_lists = False
-        if platform := _find_required_platform(name, series):
-            first_node = next(iter(nodes.values()))
-            text = f"peer discovery by {name} needs {platform}, which a run lacks, so each broker boots alone"
-            remedy = f"list the brokers for this run, starting with {NODES}1 = {first_node}"
-            yield make_finding(backend.file, backend.line, f"{text}; {remedy}", FORMATION)
+    backends = _collect_setting(brokers, BACKEND)
+    for backend in backends:
+        yield from _check_platform(backend, series, example_node=next(iter(nodes.values())))
 
-    knows_all_nodes = "" not in nodes.values()
+    uses_static_lists = all(_get_backend_name(backend) in CLASSIC for backend in backends)
+    knows_all_nodes = _UNKNOWN_NODE not in nodes.values()
     if uses_static_lists and knows_all_nodes and len(nodes) > 1:
         yield from _check_static_lists(brokers, nodes)
+
+
+def _get_backend_name(backend: BrokerSetting) -> str:
+    return backend.value.removeprefix("rabbit_peer_discovery_")
+
+
+def _check_platform(backend: BrokerSetting, series: str, example_node: str) -> Iterator[Finding]:
+    """Report a discovery backend that needs the API of a cloud platform."""
+    name = _get_backend_name(backend)
+    if platform := _find_required_platform(name, series):
+        text = f"peer discovery by {name} needs {platform}, which a run lacks, so each broker boots alone"
+        remedy = f"list the brokers for this run, starting with {NODES}1 = {example_node}"
+        yield make_finding(backend.file, backend.line, f"{text}; {remedy}", FORMATION_MANUAL)
 
 
 def _find_required_platform(backend: str, series: str) -> str | None:
@@ -90,9 +99,9 @@ def _report_lone_broker(settings: BrokerSettings, nodes: Collection[str]) -> Fin
                 f"{peer.value} is not a broker of this stack, so a node with this list finds no peer and boots alone; "
                 f"the brokers are {', '.join(nodes)}"
             )
-            return make_finding(peer.file, peer.line, text, FORMATION)
+            return make_finding(peer.file, peer.line, text, FORMATION_MANUAL)
     text = "no peers are configured, so a broker boots alone unless its image joins it to the cluster"
-    return make_finding(settings.files[0], 0, f"{text}; list them as {NODES}1 and so on", FORMATION)
+    return make_finding(settings.files[0], 0, f"{text}; list them as {NODES}1 and so on", FORMATION_MANUAL)
 
 
 def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
@@ -104,10 +113,10 @@ def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator
         nodes = [_get_node_name(files) for files in brokers.values()]
     except UserInputError:
         return
-    if "" in nodes or MNESIA not in Series(series).stores:
+    if _UNKNOWN_NODE in nodes or MNESIA not in Series(series).stores:
         return
     for files in brokers.values():
-        listed = read_settings(files).with_prefix(PREFERRED)
+        listed = read_settings(files).with_prefix(PAUSE_NODES_PREFIX)
         unknown = [setting for setting in listed if setting.value not in nodes]
         effect = " and no node ever pauses" if len(unknown) == len(listed) else ""
         for setting in unknown:
@@ -119,10 +128,10 @@ def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator
 
 
 def _get_node_name(files: Files) -> str:
-    """Return the broker's node name, or "" if its host is unknown."""
+    """Return the broker's node name, or ``_UNKNOWN_NODE`` if its host is unknown."""
     member = get_member(files)
     host = member.environment.get("HOSTNAME", member.host or "")
-    return resolve_node_name(files, host, member.environment) if host else ""
+    return resolve_node_name(files, host, member.environment) if host else _UNKNOWN_NODE
 
 
 def _collect_setting(brokers: Mapping[str, Files], key: str) -> list[BrokerSetting]:
@@ -163,4 +172,5 @@ def describe_two_node_cluster(brokers: Mapping[str, Files], series: Series) -> l
     else:
         context = f"with {STRATEGY_KEY} = {handling}, the default"
     outcome = PartitionOutcome(expect_partition(series, handling, "half").outcome)
-    return [f"two-node cluster: one broker alone has no majority. If one is down, {context}, {CONSEQUENCES[outcome]}"]
+    consequence = TWO_NODE_CONSEQUENCES[outcome]
+    return [f"two-node cluster: one broker alone has no majority. If one is down, {context}, {consequence}"]

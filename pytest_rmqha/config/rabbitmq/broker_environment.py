@@ -10,14 +10,16 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
-from pytest_rmqha.config.rabbitmq.env_conf import LITERAL, Assignment, read_env_conf
+from pytest_rmqha.config.rabbitmq.env_conf import Assignment, read_env_conf
+from pytest_rmqha.config.rabbitmq.shell_syntax import LITERAL_DOLLAR
 from pytest_rmqha.config.source.config_file import ConfigFile, LineProblem, get_member
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Topology
 
 PREFIX = "RABBITMQ_"
-ARGUMENTS = re.compile(r"RABBITMQ_SERVER_(?:(?:ADDITIONAL_)?ERL|START)_ARGS")
+_ERLANG_ARGUMENTS_VARIABLE = re.compile(r"RABBITMQ_SERVER_(?:(?:ADDITIONAL_)?ERL|START)_ARGS")
 """Matches the variables that hold Erlang arguments, such as ``RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS``."""
 RELEVANT_VARIABLES = (
     "NODENAME",
@@ -44,19 +46,29 @@ _FULL_HOSTNAME = re.compile(
 """Matches ``$(hostname -f)``, ``$(uname -n)``, ``$(cat /etc/hostname)`` and ``$HOSTNAME``."""
 
 
+class VariableValue(NamedTuple):
+    """A variable's value, and where it is set, such as ``rabbitmq-env.conf:3``."""
+
+    value: str
+    place: str
+
+
+_UNSET = VariableValue(value="", place="")
+
+
 def resolve_node_name(files: Sequence[ConfigFile], hostname: str, environment: Mapping[str, str]) -> str:
     """Return ``NAME@HOST``. Raise UserInputError if the name needs a shell to evaluate, or cannot join a cluster."""
-    use_longname, _ = get_variable("USE_LONGNAME", files, environment)
+    use_longname = get_variable("USE_LONGNAME", files, environment).value
     is_long = use_longname.strip().lower() in YES
     short_hostname = hostname.partition(".")[0]
 
     value, place = _get_raw_variable("NODENAME", files, environment)
     name = _SHORT_HOSTNAME.sub(short_hostname, value)
     name = _FULL_HOSTNAME.sub(hostname, name)
-    if _needs_shell(name) or LITERAL in name:
+    if _needs_shell(name) or LITERAL_DOLLAR in name:
         expected = "a literal name, or one that uses only $(hostname) or $HOSTNAME"
         remedy = "write the literal name in a rabbitmq-env.conf in that broker's sub-folder"
-        raise UserInputError(f"node name in {place}", value.replace(LITERAL, "$"), expected, remedy)
+        raise UserInputError(f"node name in {place}", value.replace(LITERAL_DOLLAR, "$"), expected, remedy)
 
     if "@" not in name:
         prefix = name or "rabbit"
@@ -107,7 +119,7 @@ def reject_duplicate_node_names(names: Mapping[str, str]) -> None:
 
 
 @dataclass(frozen=True)
-class Variables(ConfigFile):
+class _EnvironmentFile(ConfigFile):
     """The container's variables as a virtual file with one per line. Its line numbers are never reported."""
 
     def place(self, _line: int) -> tuple[ConfigFile, int]:
@@ -122,14 +134,14 @@ def read_compose_arguments(files: Sequence[ConfigFile]) -> ConfigFile | None:
 
     lines = []
     for name, value in environment.items():
-        if value and ARGUMENTS.fullmatch(name) and name not in overridden:
+        if value and _ERLANG_ARGUMENTS_VARIABLE.fullmatch(name) and name not in overridden:
             arguments = " ".join(value.split())
             lines.append(f"{name}={arguments}")
     return _make_virtual_file(lines) if lines else None
 
 
-def _make_virtual_file(lines: Sequence[str]) -> Variables:
-    return Variables(
+def _make_virtual_file(lines: Sequence[str]) -> _EnvironmentFile:
+    return _EnvironmentFile(
         name="environment",
         origin=Path("the Compose file's environment"),
         target="",
@@ -138,20 +150,20 @@ def _make_virtual_file(lines: Sequence[str]) -> Variables:
     )
 
 
-def get_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
+def get_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> VariableValue:
     """Return a variable's effective value and where it is set. Both are empty if it is unset."""
     text, place = _get_raw_variable(name, files, environment)
-    return text.replace(LITERAL, "$"), place
+    return VariableValue(text.replace(LITERAL_DOLLAR, "$"), place)
 
 
-def _get_raw_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
-    """Return a variable's effective value, with its ``LITERAL`` placeholders, and where it is set."""
+def _get_raw_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> VariableValue:
+    """Return a variable's effective value, with its ``LITERAL_DOLLAR`` placeholders, and where it is set."""
     assignment = find_effective_assignment(name, files, environment)
     if assignment is None:
-        return "", ""
-    if isinstance(assignment.file, Variables):
-        return assignment.value, f"{assignment.name} in the Compose file"
-    return assignment.value, assignment.file.where(assignment.line)
+        return _UNSET
+    if isinstance(assignment.file, _EnvironmentFile):
+        return VariableValue(assignment.value, f"{assignment.name} in the Compose file")
+    return VariableValue(assignment.value, assignment.file.where(assignment.line))
 
 
 def find_effective_assignment(
@@ -194,4 +206,4 @@ def find_unevaluated(files: Sequence[ConfigFile]) -> Iterator[LineProblem]:
 
 def _is_relevant(assignment: Assignment) -> bool:
     name = assignment.name.removeprefix(PREFIX)
-    return name in RELEVANT_VARIABLES or ARGUMENTS.fullmatch(PREFIX + name) is not None
+    return name in RELEVANT_VARIABLES or _ERLANG_ARGUMENTS_VARIABLE.fullmatch(PREFIX + name) is not None

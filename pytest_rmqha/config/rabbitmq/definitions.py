@@ -9,13 +9,12 @@ rabbit_definitions.erl).
 from __future__ import annotations
 
 import json
-import re
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
+from pytest_rmqha.config.rabbitmq.json_text import ENTRY_START, KeyLines, find_key_lines, normalise_like_jsx
 from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding
@@ -27,29 +26,12 @@ ACCEPTS_BOM_SINCE = (4, 3)
 BOM_DEPENDS_ON_PATCH = (4, 2)
 SOURCE = "rabbit_json.erl"
 
-# Strings are matched first, so that nothing inside them is taken for syntax.
-_STRING = r'"(?:\\.|[^"\\])*"'
-_COMMENT = r"//[^\n]*|/\*.*?\*/"
-_STRING_OR_COMMENT = re.compile(rf"{_STRING}|{_COMMENT}", re.DOTALL)
-"""Matches ``"text"``, ``// note`` and ``/* note */``."""
-_STRING_OR_COMMA = re.compile(rf"{_STRING}|,(?=\s*[\]}}])", re.DOTALL)
-"""Matches ``"text"``, and the trailing comma in ``[1, 2,]``."""
-_ESCAPE = re.compile(r'\\(?:["\\/bfnrt]|u[0-9A-Fa-f]{4})?')
-r"""Matches a valid escape such as ``\n``, but only the backslash of an unknown one such as ``\.``."""
-_LEXEME = re.compile(rf"{_STRING}|{_COMMENT}|[{{}}\[\]:\n]", re.DOTALL)
-"""Matches what is needed to locate keys: a string, a comment, a bracket, a colon or a line break."""
-_IN_AN_ENTRY = ["{", "[", "{"]
-"""The brackets that are open after ``{"queues": [{``."""
-
 CLASSIC_QUEUE_TARGETS = ("all", "queues", "classic_queues")
 """The values of a policy's ``apply-to`` that include classic queues."""
 CLASSIC = (None, "undefined", "classic", "rabbit_classic_queue")
 """The names of the classic queue type. The last is used in Erlang terms (rabbit.schema)."""
 Entry = Mapping[str, Any]
 """One queue, policy, user or other object in a definitions file."""
-_ENTRY_START = ""
-Keys = dict[str, int]
-"""The line of each key in an entry, including nested keys. ``_ENTRY_START`` marks the start of the entry."""
 
 
 def parse_definitions(file: ConfigFile) -> Any:
@@ -61,7 +43,7 @@ def parse_lenient_json(text: str) -> Any:
     try:
         return json.loads(text)
     except ValueError:
-        return json.loads(_normalise_like_jsx(text), strict=False)
+        return json.loads(normalise_like_jsx(text), strict=False)
 
 
 def read_definitions(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
@@ -129,92 +111,22 @@ def _is_accepted_by_jsx(file: ConfigFile) -> bool:
     return True
 
 
-def _normalise_like_jsx(text: str) -> str:
-    """Remove comments and trailing commas, and keep unknown escapes literally. Line numbers are preserved."""
-    text = _STRING_OR_COMMENT.sub(_blank_comment, text)
-    text = _ESCAPE.sub(_double_lone_backslash, text)
-    return _STRING_OR_COMMA.sub(_drop_comma, text)
-
-
-def _blank_comment(match: re.Match[str]) -> str:
-    text = match[0]
-    if text.startswith('"'):
-        return text
-    return " " + "\n" * text.count("\n")
-
-
-def _double_lone_backslash(match: re.Match[str]) -> str:
-    return "\\\\" if match[0] == "\\" else match[0]
-
-
-def _drop_comma(match: re.Match[str]) -> str:
-    return "" if match[0] == "," else match[0]
-
-
 def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
     """Return the line of the entry's key, or else of the entry's start, or 0 if the entry is not in the file."""
     keys = _index_entries(file).get((section, json.dumps(entry)), {})
-    start_line = keys.get(_ENTRY_START, 0)
+    start_line = keys.get(ENTRY_START, 0)
     return keys.get(key, start_line)
 
 
 @lru_cache(maxsize=8)
-def _index_entries(file: ConfigFile) -> Mapping[tuple[str, str], Keys]:
+def _index_entries(file: ConfigFile) -> Mapping[tuple[str, str], KeyLines]:
     """Return the lines of each entry's keys, by the entry's section and JSON text."""
-    keys_by_section = _scan_sections("\n".join(file.lines))
+    keys_by_section = find_key_lines("\n".join(file.lines))
     index = {}
     for section, entries in read_definitions(file).items():
         for entry, keys in zip(entries, keys_by_section.get(section, ()), strict=False):
             index[section, json.dumps(entry)] = keys
     return index
-
-
-def _scan_sections(text: str) -> Mapping[str, list[Keys]]:
-    """Return the lines of each entry's keys, by section. The json module does not report positions."""
-    scanner = _KeyScanner()
-    line = 1
-    for match in _LEXEME.finditer(text):
-        lexeme = match[0]
-        scanner.feed(lexeme, line)
-        line += lexeme.count("\n")
-    return scanner.sections
-
-
-class _KeyScanner:
-    """Records the lines of keys. In ``{"queues": [{"name": "a"}]}``, "queues" is a section with one entry."""
-
-    def __init__(self) -> None:
-        self.sections: dict[str, list[Keys]] = defaultdict(list)
-        self.open_brackets: list[str] = []
-        self.current_section = ""
-        self.last_string = ""
-        self.last_string_line = 0
-
-    def feed(self, lexeme: str, line: int) -> None:
-        if lexeme.startswith('"'):
-            self.last_string = lexeme[1:-1]
-            self.last_string_line = line
-        elif lexeme == ":":  # the string before it was a key
-            self._add_key(self.last_string, self.last_string_line)
-        elif lexeme in ("{", "["):
-            self.open_brackets.append(lexeme)
-            if self.open_brackets == _IN_AN_ENTRY:
-                self.sections[self.current_section].append({_ENTRY_START: line})
-        elif lexeme in ("}", "]") and self.open_brackets:
-            self.open_brackets.pop()
-
-    def _add_key(self, key: str, line: int) -> None:
-        names_a_section = len(self.open_brackets) == 1
-        is_within_entry = self.open_brackets[: len(_IN_AN_ENTRY)] == _IN_AN_ENTRY
-        if names_a_section:
-            self.current_section = key
-            self.sections[key] = []
-        elif is_within_entry:
-            entry_keys = self.sections[self.current_section][-1]
-            if self.open_brackets == _IN_AN_ENTRY:
-                entry_keys[key] = line
-            else:  # a nested key does not replace one of the entry itself
-                entry_keys.setdefault(key, line)
 
 
 class UnmirroredQueue(NamedTuple):
@@ -226,31 +138,31 @@ class UnmirroredQueue(NamedTuple):
 
 @dataclass(frozen=True)
 class Definitions:
-    """A stack's definitions. ``bodies`` has the sections of each file; ``usual_type`` is the default queue type."""
+    """A stack's definitions. ``bodies`` has the sections of each file, as ``read_definitions`` returns them."""
 
     bodies: Sequence[Mapping[str, list[Entry]]]
-    usual_type: str | None
+    default_queue_type: str | None
 
-    def every(self, section: str) -> list[Entry]:
+    def list_entries(self, section: str) -> list[Entry]:
         """Return the entries of this section in all files."""
         return [entry for body in self.bodies for entry in body.get(section, [])]
 
     @cached_property
     def policies(self) -> list[Entry]:
         """Return the policies, highest priority first."""
-        return sorted(self.every("policies"), key=_rank_policy)
+        return sorted(self.list_entries("policies"), key=_get_priority, reverse=True)
 
     @cached_property
     def unmirrored(self) -> list[UnmirroredQueue] | None:
         """Return each unmirrored durable classic queue with its effective policy, or None if no queues are defined."""
-        queues = self.every("queues")
+        queues = self.list_entries("queues")
         if not queues:
             return None
 
-        vhost_types = {str(vhost.get("name")): _get_default_type(vhost) for vhost in self.every("vhosts")}
+        vhost_types = {str(vhost.get("name")): _get_default_type(vhost) for vhost in self.list_entries("vhosts")}
         unmirrored = []
         for queue in queues:
-            default_type = vhost_types.get(str(queue.get("vhost"))) or self.usual_type
+            default_type = vhost_types.get(str(queue.get("vhost"))) or self.default_queue_type
             if not _is_durable_classic(queue, default_type):
                 continue
             policy = self._find_effective_policy(queue)
@@ -283,9 +195,9 @@ def get_queue_type(queue: Entry) -> object:
     return arguments.get("x-queue-type") if isinstance(arguments, dict) else None
 
 
-def _rank_policy(policy: Entry) -> int:
+def _get_priority(policy: Entry) -> int:
     priority = policy.get("priority")
-    return -priority if isinstance(priority, int) else 0
+    return priority if isinstance(priority, int) else 0
 
 
 def _get_default_type(vhost: Entry) -> str | None:

@@ -1,6 +1,9 @@
 """Translates the settings in rabbitmq.config or advanced.config to their rabbitmq.conf keys.
 
 The keys follow rabbit.schema and rabbitmq_management.schema. A setting without such a key keeps its Erlang name.
+
+A *path* names a place in the nested terms. In ``[{rabbit, [{tcp_listeners, [5672]}]}].``, the list of ports is at the
+path ``rabbit.tcp_listeners``, and becomes ``listeners.tcp.1 = 5672``.
 """
 
 from __future__ import annotations
@@ -36,12 +39,12 @@ KEY_PREFIXES: Mapping[str, str] = {
     "rabbit": "",
 }
 """The key prefix for each path in the terms. The first match is used."""
-NODE_TYPE = "cluster_formation.node_type"
-PARTITIONS = "rabbit.cluster_partition_handling"
+NODE_TYPE_KEY = "cluster_formation.node_type"
+PARTITION_HANDLING_PATH = "rabbit.cluster_partition_handling"
 DISCOVERY_MODULE_PREFIX = "rabbit_peer_discovery_"
-LIMITS: Mapping[str, str] = {"vm_memory_high_watermark": "relative", "disk_free_limit": "absolute"}
+DEFAULT_LIMIT_KINDS: Mapping[str, str] = {"vm_memory_high_watermark": "relative", "disk_free_limit": "absolute"}
 """The kind of limit that a bare value sets."""
-_SHAPE = "expected one list of applications, each with a list of settings"
+_WRONG_STRUCTURE = "expected one list of applications, each with a list of settings"
 
 
 class SettingEntry(NamedTuple):
@@ -52,32 +55,40 @@ class SettingEntry(NamedTuple):
     line: int
 
 
+class ErlangVariable(NamedTuple):
+    """A variable such as ``rabbit.tcp_listeners``, and the settings that its value stands for."""
+
+    path: str
+    entries: tuple[SettingEntry, ...]
+
+
 @lru_cache(maxsize=64)
-def parse_erlang_settings(text: str) -> tuple[tuple[str, tuple[SettingEntry, ...]], ...]:
+def parse_erlang_settings(text: str) -> tuple[ErlangVariable, ...]:
     """Return each variable, such as ``rabbit.tcp_listeners``, with its settings, in file order.
 
     Raise ErlangSyntaxError if RabbitMQ would also reject the text.
     """
     terms = parse_terms(text)
     if len(terms) > 1:
-        raise ErlangSyntaxError(terms[1].line, _SHAPE)
+        raise ErlangSyntaxError(terms[1].line, _WRONG_STRUCTURE)
     if not terms or terms[0].kind != LIST:
-        raise ErlangSyntaxError(1, _SHAPE)
+        raise ErlangSyntaxError(1, _WRONG_STRUCTURE)
 
-    entries = []
+    variables = []
     for application in terms[0].parts:
         name, settings = _split_pair(application)
         if settings.kind != LIST:
-            raise ErlangSyntaxError(settings.line, _SHAPE)
+            raise ErlangSyntaxError(settings.line, _WRONG_STRUCTURE)
         for setting in settings.parts:
             variable, value = _split_pair(setting)
             path = f"{name.text}.{variable.text}"
-            entries.append((path, tuple(_flatten(path, value, setting.line))))
-    return tuple(entries)
+            entries = tuple(_flatten(path, value, setting.line))
+            variables.append(ErlangVariable(path, entries))
+    return tuple(variables)
 
 
 def get_erlang_variable(key: str) -> str:
-    """Return the Erlang variable that a rabbitmq.conf key sets."""
+    """Return the Erlang variable that a rabbitmq.conf key sets: ``rabbit.tcp_listeners`` for ``listeners.tcp.1``."""
     for path, prefix in KEY_PREFIXES.items():
         if prefix and (key == prefix or key.startswith(f"{prefix}.")):
             full_path = path + key.removeprefix(prefix)
@@ -89,7 +100,7 @@ def get_erlang_variable(key: str) -> str:
 
 def _split_pair(term: Term) -> tuple[Term, Term]:
     if not _is_pair(term):
-        raise ErlangSyntaxError(term.line, _SHAPE)
+        raise ErlangSyntaxError(term.line, _WRONG_STRUCTURE)
     return term.parts[0], term.parts[1]
 
 
@@ -106,20 +117,20 @@ def _flatten(path: str, value: Term, line: int) -> Iterator[SettingEntry]:
     if path == "rabbit.cluster_nodes" and value.kind == TUPLE and len(value.parts) == 2:  # {Nodes, disc}
         nodes, node_type = value.parts
         yield from _flatten(path, nodes, line)
-        yield SettingEntry(NODE_TYPE, node_type.text, node_type.line)
+        yield SettingEntry(NODE_TYPE_KEY, node_type.text, node_type.line)
     elif value.kind == LIST:
         yield from _flatten_list(path, value.parts, line)
     elif _is_pair(value):  # {absolute, "1GB"}, {mem_relative, 1.0}
         tag, amount = value.parts
         kind = tag.text.removeprefix("mem_")
         yield SettingEntry(f"{key}.{kind}", _format_term(amount), line)
-    elif path == PARTITIONS and len(value.parts) == 3:  # {pause_if_all_down, Nodes, Recover}
+    elif path == PARTITION_HANDLING_PATH and len(value.parts) == 3:  # {pause_if_all_down, Nodes, Recover}
         strategy, nodes, recover = value.parts
         yield SettingEntry(key, strategy.text, line)
         yield from _flatten(f"{path}.{strategy.text}.nodes", nodes, line)
         yield SettingEntry(f"{key}.{strategy.text}.recover", recover.text, recover.line)
-    elif key in LIMITS and value.kind in (NUMBER, STRING):
-        yield SettingEntry(f"{key}.{LIMITS[key]}", value.text, line)
+    elif key in DEFAULT_LIMIT_KINDS and value.kind in (NUMBER, STRING):
+        yield SettingEntry(f"{key}.{DEFAULT_LIMIT_KINDS[key]}", value.text, line)
     else:
         yield SettingEntry(key, _format_term(value).removeprefix(DISCOVERY_MODULE_PREFIX), line)
 

@@ -111,20 +111,26 @@ def _find_listeners(
     if settings.get_value(key) == "none":
         return []
 
-    addresses = []
+    reachable_ports = []
+    loopback_ports = []
     for setting in settings.with_prefix(f"{key}."):
         host, _, port = setting.value.rpartition(":")
-        if port.isdecimal():
-            addresses.append((host.strip("[]"), int(port)))
-    if not addresses:
-        return [] if default_port is None else [ServiceEndpoint(default_port, tls)]
+        if not port.isdecimal():
+            continue
+        if host.strip("[]").startswith(LOOPBACK):
+            loopback_ports.append(int(port))
+        else:
+            reachable_ports.append(int(port))
 
-    def rank(address: tuple[str, int]) -> tuple[bool, bool]:
-        host, port = address
-        return host.startswith(LOOPBACK), port != default_port
+    ports = _put_first(default_port, reachable_ports) + _put_first(default_port, loopback_ports)
+    if not ports and default_port is not None:
+        ports = [default_port]
+    return [ServiceEndpoint(port, tls) for port in dict.fromkeys(ports)]
 
-    distinct_ports = dict.fromkeys(port for _, port in sorted(addresses, key=rank))
-    return [ServiceEndpoint(port, tls) for port in distinct_ports]
+
+def _put_first(preferred: int | None, ports: Iterable[int]) -> list[int]:
+    """Return the ports in their order, but with the preferred one first if it is among them."""
+    return sorted(ports, key=lambda port: port != preferred)
 
 
 def _find_management_listeners(settings: BrokerSettings) -> list[ServiceEndpoint]:

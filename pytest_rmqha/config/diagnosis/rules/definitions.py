@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from typing import Any, NamedTuple
 
-from pytest_rmqha.config.diagnosis.context import GUEST, Context
-from pytest_rmqha.config.diagnosis.rule import rule
-from pytest_rmqha.config.lint.definitions import RAFT, declares_alone
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.rule import EntryFilter, rule
+from pytest_rmqha.config.diagnosis.stack_context import GUEST
+from pytest_rmqha.config.lint.definitions import REPLICATED_QUEUE_TYPES, declares_before_clustering
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.definitions import (
     CLASSIC_QUEUE_TARGETS,
@@ -29,7 +30,7 @@ MIN_QUORUM_MEMBERS = 3
 MIN_MIRRORED_COPIES = 2
 
 # These two expressions are applied to the text of a policy's pattern, which is itself a regular expression.
-_PRIVATE = (
+_PRIVATE_QUEUES = (
     r"\(?"
     r"(?:amq\\\.|(?:\.\*)?_fanout_|reply_)"  # the text "amq\.", ".*_fanout_" or "reply_"
     r"(?:\.\*)?\)?"  # optionally followed by ".*"
@@ -37,7 +38,7 @@ _PRIVATE = (
 """Matches a pattern for the queues of a single client: ``amq.*``, and OpenStack's reply and fanout queues."""
 _MATCHES_ALL = re.compile(
     r"\^?"  # an optional "^"
-    rf"(?:\(\?!\(?{_PRIVATE}(?:\|{_PRIVATE})*\)?\))?"  # an optional "(?!PRIVATE|PRIVATE)"
+    rf"(?:\(\?!\(?{_PRIVATE_QUEUES}(?:\|{_PRIVATE_QUEUES})*\)?\))?"  # an optional "(?!PRIVATE|PRIVATE)"
     r"(?:\.[*+]\$?)?"  # an optional ".*", ".+" or ".*$"
 )
 r"""Matches a policy pattern that excludes at most such queues: ``.*`` or ``^(?!amq\.).*``."""
@@ -102,10 +103,10 @@ def has_few_members(text: str, _: Context) -> bool:
     fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
 )
 def is_declared_alone(text: str, context: Context) -> bool:
-    if not find_boot_definitions(context.own) or _parse_key_and_value(text).value not in RAFT:
+    if not find_boot_definitions(context.files) or _parse_key_and_value(text).value not in REPLICATED_QUEUE_TYPES:
         return False
     brokers = context.stack.brokers
-    return any(declares_alone(broker, len(brokers)) for broker in brokers)
+    return any(declares_before_clustering(broker, len(brokers)) for broker in brokers)
 
 
 @rule(
@@ -152,7 +153,7 @@ def is_in_another_vhost(policy: Entry, context: Context) -> bool:
 rule(
     id="definitions.policy-in-another-vhost",
     pattern=r'.*"vhost"',
-    entries=("policies", is_in_another_vhost),
+    entries=EntryFilter("policies", is_in_another_vhost),
     needs="has_mirrors",
     symptoms=[Symptom.POLICY],
     message="a policy applies only to its own vhost, and the queue is in another",
@@ -182,10 +183,10 @@ def misses_a_queue(text: str, context: Context) -> bool:
     if unmirrored is None:  # no queues are defined, so clients may declare any name
         return not _MATCHES_ALL.fullmatch(str(value))
 
-    return any(_are_to_blame(policies, queue, effective_policy) for queue, effective_policy in unmirrored)
+    return any(_leave_unmirrored(policies, queue, effective_policy) for queue, effective_policy in unmirrored)
 
 
-def _are_to_blame(policies: list[Entry], queue: Entry, effective_policy: Entry | None) -> bool:
+def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Entry | None) -> bool:
     """Return whether these policies are the reason why the queue has no mirror."""
     if effective_policy is not None:  # it has the highest priority, and does not mirror
         return effective_policy in policies
@@ -238,7 +239,7 @@ rule(
     fix="Grant your application's user permissions on its vhost.",
 )
 def permits_only_guest(_: str, context: Context) -> bool:
-    return all(permission.get("user") == GUEST for permission in context.stack.definitions.every("permissions"))
+    return all(permission.get("user") == GUEST for permission in context.stack.definitions.list_entries("permissions"))
 
 
 class _JsonMember(NamedTuple):

@@ -12,10 +12,9 @@ import statistics
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import PORTS, rule
 from pytest_rmqha.config.haproxy.binds import NO_TCP_PORT, list_bind_addresses
-from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met
+from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_met
 from pytest_rmqha.config.haproxy.parser import PROXIES, BackendServer, Section, get_word, parse_duration, split_words
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
-from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 
 # HAProxy's defaults for a server. The interval is in seconds.
@@ -105,7 +104,7 @@ def misses_the_amqp_port(line: str, context: Context) -> bool:
     if _parse_port(_get_server_address(line)) is None:
         return False
     ports = {server.address.rpartition(":")[2] for server in context.amqp_servers}
-    broker_ports = {str(port) for port in context.stack.amqp}
+    broker_ports = {str(port) for port in context.stack.amqp_ports}
     return all(port.isdecimal() for port in ports) and ports.isdisjoint(broker_ports)
 
 
@@ -170,7 +169,7 @@ def misses_the_vip(line: str, context: Context) -> bool:
 )
 def rejects_clients(line: str, context: Context) -> bool:
     """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them."""
-    client = ClientTraits(get_member(context.own).address)
+    client = ClientTraits(context.member.address)
     rejection = split_words(line)
     for section in context.client_sections:
         requests = _list_tcp_requests(section)
@@ -179,8 +178,7 @@ def rejects_clients(line: str, context: Context) -> bool:
         earlier_requests = requests[: requests.index(rejection)]
         if any(_decides_on(client, request, section) for request in earlier_requests):
             return False
-        matches_client = is_met(rejection, section, client)
-        return matches_client is None or matches_client  # None: the condition cannot be evaluated
+        return may_be_met(rejection, section, client)
     return False
 
 
@@ -378,7 +376,7 @@ def checks_another_service(line: str, context: Context) -> bool:
     """Return whether the check says nothing about the broker. A reply from any of its ports proves that it runs."""
     ports = _parse_check_ports(line)
     if context.expects_a_reply and ports:
-        return any(port not in context.stack.other_ports for port in ports)
+        return any(port not in context.stack.non_amqp_ports for port in ports)
     return True
 
 
@@ -489,7 +487,7 @@ def _find_broker_servers(line: str, context: Context) -> list[BackendServer]:
         for server in section.servers:
             if server.words != words:
                 continue
-            is_other_service = context.other_servers.issuperset(section.qualify_names(server))
+            is_other_service = context.unrelated_servers.issuperset(section.qualify_names(server))
             if not is_other_service:
                 servers.append(server)
     return servers
@@ -505,7 +503,7 @@ def _is_remote(line: str) -> bool:
 
 
 def _is_broker_port(port: int, context: Context) -> bool:
-    return port in context.stack.amqp or port in context.stack.other_ports
+    return port in context.stack.amqp_ports or port in context.stack.non_amqp_ports
 
 
 def _parse_check_ports(line: str) -> set[int]:

@@ -13,7 +13,6 @@ from typing import NamedTuple
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, rule
 from pytest_rmqha.config.keepalived.vrrp import PASSWORD_LENGTH, VrrpInstance, normalise_address
-from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 
 MAX_DETECTION_TIME = 10.0
@@ -96,7 +95,7 @@ def is_not_executable(line: str, context: Context) -> bool:
     if len(words) < 2:
         return False
     program = words[1]  # a script that is passed to a shell need not be executable
-    return any(file.target == program and not file.is_executable for file in context.own)
+    return any(file.target == program and not file.is_executable for file in context.files)
 
 
 @rule(
@@ -179,13 +178,13 @@ class _InstancePair(NamedTuple):
 def _pair_with_partners(instances: Iterable[VrrpInstance], context: Context) -> list[_InstancePair]:
     pairs = []
     for instance in instances:
-        for peer, files in context.find_partners(instance):
-            pairs.append(_InstancePair(instance, peer, normalise_address(files.address)))
+        for partner in context.find_partners(instance):
+            pairs.append(_InstancePair(instance, partner.instance, normalise_address(partner.address)))
     return pairs
 
 
 def _list_partners(instance: VrrpInstance, context: Context) -> list[VrrpInstance]:
-    return [partner for partner, _ in context.find_partners(instance)]
+    return [partner.instance for partner in context.find_partners(instance)]
 
 
 def _can_lose_by_weight(instance: VrrpInstance, context: Context) -> bool:
@@ -291,7 +290,7 @@ def only_connects(line: str, context: Context) -> bool:
 def _list_script_lines(line: str, context: Context) -> list[str]:
     """Return all lines of the scripts that contain this line."""
     lines = []
-    for file in context.own:
+    for file in context.files:
         if file.is_script:
             script = [text for _, text in file.bare_lines]
             if line in script:
@@ -361,7 +360,7 @@ def differs_between_balancers(line: str, context: Context) -> bool:
         case "unicast_src_ip":  # copied unchanged from the other balancer
             return any(pair.local.source == pair.peer_address for pair in pairs)
         case "unicast_peer":
-            return _omits_a_peer(pairs, own_address=get_member(context.own).address)
+            return _omits_a_peer(pairs, own_address=context.member.address)
         case "virtual_ipaddress":
             return any(pair.local.advertised != pair.peer.advertised for pair in pairs)
         case _:  # virtual_router_id, auth_type or auth_pass

@@ -9,11 +9,11 @@ from __future__ import annotations
 import math
 import re
 
-from pytest_rmqha.config.diagnosis.context import GUEST, Context
+from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import START_SCRIPTS, rule
+from pytest_rmqha.config.diagnosis.stack_context import GUEST
 from pytest_rmqha.config.lint.peers import CLASSIC
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
-from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import SHORT_TICK
 
@@ -60,7 +60,7 @@ def disconnects_idle_clients(line: str, context: Context) -> bool:
     interval = _parse_number(line)
     if interval is None:
         return True
-    haproxy_times_out_first = context.stack.idle_limit < 2 * interval
+    haproxy_times_out_first = context.stack.idle_timeout < 2 * interval
     return interval < MIN_HEARTBEAT or haproxy_times_out_first
 
 
@@ -100,7 +100,7 @@ def listens_elsewhere(line: str, context: Context) -> bool:
     host = _parse_value(line)
     if not line.startswith("management"):  # an AMQP listener is [HOST:]PORT
         host = host.rpartition(":")[0]
-    reachable_hosts = (*_ALL_ADDRESSES, get_member(context.own).address)
+    reachable_hosts = (*_ALL_ADDRESSES, context.member.address)
     return host.strip("[]") not in reachable_hosts
 
 
@@ -114,7 +114,7 @@ def listens_elsewhere(line: str, context: Context) -> bool:
 def uses_another_port(line: str, context: Context) -> bool:
     if _is_extra_loopback_listener(line, context):
         return False
-    others = [files for files in context.stack.members if files is not context.own]
+    others = [files for files in context.stack.members if files is not context.files]
     if not others:
         return True
     port = _to_integer(_parse_value(line).rpartition(":")[2])

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.haproxy.parser import find_amqp_sections, read_sections, select_effective_lines
+from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
+from pytest_rmqha.config.haproxy.parser import find_amqp_sections, read_sections
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 GLOBAL = "global\n  maxconn 9"

@@ -17,7 +17,8 @@ from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight import read, script
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
-from pytest_rmqha.config.haproxy.parser import find_backup_servers, find_idle_timeouts
+from pytest_rmqha.config.haproxy.parser import find_backup_servers
+from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.site_settings import SiteSettings

@@ -1,0 +1,226 @@
+"""Derives the facts about a whole stack that diagnosis rules consult, such as the brokers' ports and heartbeat."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple
+
+from pytest_rmqha.config.haproxy.binds import read_binds
+from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
+from pytest_rmqha.config.haproxy.parser import (
+    find_amqp_sections,
+    read_sections,
+)
+from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
+from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, read_vrrp
+from pytest_rmqha.config.loading.endpoints import find_services
+from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
+from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
+from pytest_rmqha.config.rabbitmq.broker_environment import get_variable, resolve_node_name
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
+from pytest_rmqha.config.rabbitmq.definitions import Definitions, read_definitions
+from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
+from pytest_rmqha.config.source.config_file import (
+    ConfigFile,
+    MemberFiles,
+    get_member,
+    join_haproxy_configs,
+)
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.objectives import HEARTBEAT
+
+GUEST = "guest"
+
+
+class BalancerVrrp(NamedTuple):
+    """A balancer's VRRP configuration, and the files that it was read from."""
+
+    vrrp: Vrrp
+    files: Files
+
+
+@dataclass(frozen=True)
+class StackContext:
+    """Facts derived from the files of all members, each computed once."""
+
+    members: Sequence[Files]
+
+    @cached_property
+    def _broker_files(self) -> list[MemberFiles]:
+        return [get_member(files) for files in self.members if read_settings(files).files]
+
+    @cached_property
+    def brokers(self) -> list[BrokerSettings]:
+        return [read_settings(files) for files in self._broker_files]
+
+    @cached_property
+    def heartbeat(self) -> float:
+        """The longest heartbeat of any broker that has heartbeats enabled, in seconds."""
+        intervals = []
+        for broker in self.brokers:
+            value = broker.get_value("heartbeat")
+            if value and value.isdecimal() and int(value) > 0:
+                intervals.append(float(value))
+        return max(intervals, default=HEARTBEAT)
+
+    @cached_property
+    def amqp_ports(self) -> tuple[int, ...]:
+        """The ports on which the brokers listen for AMQP."""
+        return amqp_ports(self.members)
+
+    @cached_property
+    def management_ports(self) -> tuple[int, ...]:
+        """The ports on which the brokers serve the management API."""
+        return management_ports(self.members)
+
+    @cached_property
+    def non_amqp_ports(self) -> frozenset[int]:
+        """The ports on which the brokers serve other protocols."""
+        return plugin_ports(self.members).union(self.management_ports)
+
+    @cached_property
+    def broker_hosts(self) -> frozenset[str]:
+        """The names and addresses of the brokers, as far as they are known."""
+        names = {files.host for files in self._broker_files if files.host}
+        addresses = {files.address for files in self._broker_files if files.address}
+        return frozenset(names | addresses)
+
+    @cached_property
+    def idle_timeout(self) -> float:
+        """The shortest time after which an HAProxy disconnects an idle client, in seconds; infinite if none does."""
+        timeouts = []
+        for files in self.members:
+            for config in join_haproxy_configs(files):
+                timeouts += find_idle_timeouts(config, self.amqp_ports, get_member(files).environment)
+        return min((timeout.seconds for timeout in timeouts), default=math.inf)
+
+    @cached_property
+    def vip_amqp_port(self) -> int | None:
+        """The port of the VIP on which the test clients reach AMQP, if any."""
+        # find_services takes the members by name. Any distinct names will do.
+        members = {str(index): get_member(files) for index, files in enumerate(self.members)}
+        brokers = {name: files for name, files in members.items() if read_settings(files).files}
+        if not brokers:
+            brokers = {"": MemberFiles()}  # a broker with the default settings
+        balancers = {name: files for name, files in members.items() if join_haproxy_configs(files)}
+        environments = {name: files.environment for name, files in members.items()}
+        vip = self._find_bound_vip(balancers.values())
+        try:
+            endpoint = find_services(brokers, balancers, vip, environments).amqp_at_vip
+        except UserInputError:
+            return None
+        return endpoint.port if endpoint else None
+
+    def _find_bound_vip(self, balancers: Iterable[MemberFiles]) -> str | None:
+        """Return the first VIP that an HAProxy binds by its address."""
+        bound_hosts: set[str] = set()
+        for files in balancers:
+            bound_hosts.update(bind.host for bind in read_binds(files, files.environment))
+        for instance in self.instances:
+            if bound_vips := instance.vips & bound_hosts:
+                return min(bound_vips)
+        return None
+
+    def _list_amqp_lines(self, files: Files) -> list[list[str]]:
+        """Return the words of each line with which a member's HAProxy serves AMQP."""
+        directives = []
+        for config in join_haproxy_configs(files):
+            sections = read_sections(config, get_member(files).environment)
+            directives += select_effective_lines(find_amqp_sections(sections, self.amqp_ports), sections)
+        return [directive.words for directive in directives if directive.words]
+
+    @cached_property
+    def expects_proxy(self) -> bool:
+        """Whether every broker expects the PROXY protocol."""
+        return bool(self.brokers) and all(broker.get_value("proxy_protocol") == "true" for broker in self.brokers)
+
+    @cached_property
+    def sends_proxy(self) -> bool:
+        """Whether every balancer sends the PROXY protocol to every broker."""
+        has_servers = False
+        for files in self.members:
+            lines = self._list_amqp_lines(files)
+            if not _all_servers_send_proxy(lines):
+                return False
+            if _select_lines(lines, "server"):
+                has_servers = True
+        return has_servers
+
+    @cached_property
+    def balancers(self) -> list[BalancerVrrp]:
+        """Each balancer's VRRP configuration, with its files."""
+        balancers = []
+        for files in self.members:
+            if vrrp := read_vrrp(files, get_member(files).host):
+                balancers.append(BalancerVrrp(vrrp, files))
+        return balancers
+
+    @cached_property
+    def instances(self) -> list[VrrpInstance]:
+        """The VRRP instances of all balancers."""
+        instances: list[VrrpInstance] = []
+        for balancer in self.balancers:
+            instances += balancer.vrrp.instances
+        return instances
+
+    @cached_property
+    def node_names(self) -> frozenset[str]:
+        """The brokers' Erlang node names, except those that only a shell could evaluate."""
+        names = set()
+        for files in self._broker_files:
+            if files.host:
+                hostname = files.environment.get("HOSTNAME", files.host)
+                with contextlib.suppress(UserInputError):
+                    names.add(resolve_node_name(files, hostname, files.environment))
+        return frozenset(names)
+
+    @cached_property
+    def has_guest(self) -> bool:
+        """Whether a broker may have the user guest."""
+        is_defined = any(user.get("name") == GUEST for user in self.definitions.list_entries("users"))
+        return is_defined or any(_find_default_user(files) == GUEST for files in self._broker_files)
+
+    @cached_property
+    def definitions(self) -> Definitions:
+        """The definitions of all brokers together."""
+        files: set[ConfigFile] = set()
+        for member in self.members:
+            files.update(find_imported_definitions(member))
+            files.update(file for file in member if file.name == TOPOLOGY_FILE)
+        default_type = self._find_common_queue_type()
+        return Definitions([read_definitions(file) for file in files], default_type)
+
+    def _find_common_queue_type(self) -> str | None:
+        """Return ``default_queue_type`` only if the brokers agree on it, as any of them may import the definitions."""
+        default_types = {broker.get_value("default_queue_type") for broker in self.brokers}
+        return default_types.pop() if len(default_types) == 1 else None
+
+
+def _find_default_user(broker: MemberFiles) -> str | None:
+    """Return the user that a broker creates on its first boot (``maybe_insert_default_data`` in rabbit.erl)."""
+    values = read_settings(broker).values
+    if "load_definitions" in values:
+        return None
+    from_variable = get_variable("DEFAULT_USER", broker, broker.environment).value
+    if from_variable:
+        return from_variable
+    return values["default_user"].value if "default_user" in values else GUEST
+
+
+def _select_lines(lines: Sequence[list[str]], keyword: str) -> list[list[str]]:
+    return [words for words in lines if words[0] == keyword]
+
+
+def _all_servers_send_proxy(lines: Sequence[list[str]]) -> bool:
+    """Return whether ``send-proxy`` is on a ``default-server`` line, or else on every ``server`` line."""
+    if any(_has_send_proxy(words) for words in _select_lines(lines, "default-server")):
+        return True
+    return all(_has_send_proxy(words) for words in _select_lines(lines, "server"))
+
+
+def _has_send_proxy(words: Sequence[str]) -> bool:
+    return any(word.startswith("send-proxy") for word in words)

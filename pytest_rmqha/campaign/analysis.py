@@ -1,4 +1,8 @@
-"""Derives from the faults of an episode, as they ran, which pairs were covered and when clients had to be served."""
+"""Analyses an episode, which is one run of a schedule: which faults it combined, and whether clients were served.
+
+Clients must be served while the faults spare a majority of the brokers and one balancer. ``list_periods`` divides that
+time at every injection and heal, and ``check_availability`` compares the clients' waits in it with their limits.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,7 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations, pairwise
+from typing import NamedTuple
 
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.campaign.schedule import FAULTS, Layer, Repertoire, Step
@@ -16,9 +21,19 @@ from pytest_rmqha.clock import TOLERANCE
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
+
+class _Traffic(NamedTuple):
+    """The traffic that a metric of availability measures, and what a client waits for when it stalls."""
+
+    kind: TrafficKind
+    awaited: str
+
+
 SERVED = "clients_are_served_by_a_majority"
-METRICS = {"publishing": (TrafficKind.PUBLISH, "confirm"), "delivery": (TrafficKind.DELIVER, "delivery")}
-"""The metrics of availability, each with its kind of gap and with what a client waits for."""
+METRICS = {
+    "publishing": _Traffic(TrafficKind.PUBLISH, awaited="confirm"),
+    "delivery": _Traffic(TrafficKind.DELIVER, awaited="delivery"),
+}
 RECOVERY = 10.0
 """Seconds after a heal in which a further fault counts as combined with it. A killed broker rejoins in this time."""
 
@@ -148,30 +163,20 @@ def check_availability(history: History, periods: Sequence[Period], budgets: Bud
     Return None if the periods were shorter than these limits, because the check could then not have failed. A pass
     requires that the workload ran throughout the periods.
     """
-    kind, noun = METRICS[metric]
-    waits = _measure_waits(gaps_under_load(history, kind), periods, budgets, metric)
+    traffic = METRICS[metric]
+    waits = _measure_waits(gaps_under_load(history, traffic.kind), periods, budgets, metric)
     if not waits:
         return None
 
     name = f"{SERVED}({metric})"
     # The limits differ, so a wait that exceeds its own is worse than a longer one that does not.
     worst = max(waits, key=lambda wait: (wait.is_too_long, wait.seconds))
-    workload_start, workload_end = history.window
-    first_fault = periods[0].start
-    started_late = workload_start - first_fault > TOLERANCE
-    ended_early = workload_end < periods[-1].end - TOLERANCE
-    if (started_late or ended_early) and not worst.is_too_long:
-        start = workload_start - first_fault
-        end = workload_end - first_fault
-        reason = (
-            f"not measured: the workload ran from {start:+.1f} s to {end:+.1f} s after the first fault, "
-            "and missed faults"
-        )
-        return Verdict(Outcome.UNDECIDED, name, reason)
+    if not _workload_covers(history, periods) and not worst.is_too_long:
+        return Verdict(Outcome.UNDECIDED, name, _describe_missed_faults(history, first_fault=periods[0].start))
 
     faults = ", ".join(dict.fromkeys(_describe_fault(step) for step in worst.period.steps))
     reason = (
-        f"the longest wait for a {noun} with a majority and an entry point was {worst.seconds:.1f} s "
+        f"the longest wait for a {traffic.awaited} with a majority and an entry point was {worst.seconds:.1f} s "
         f"(limit {worst.limit}), after {faults}"
     )
     outcome = Outcome.BROKEN if worst.is_too_long else Outcome.HELD
@@ -179,6 +184,22 @@ def check_availability(history: History, periods: Sequence[Period], budgets: Bud
         outcome, name, reason, measured=round(worst.seconds, 3), budget=worst.limit.seconds, measure=metric, unit="s"
     )
     return excuse_slow_return(verdict, history)
+
+
+def _workload_covers(history: History, periods: Sequence[Period]) -> bool:
+    workload_start, workload_end = history.window
+    started_late = workload_start - periods[0].start > TOLERANCE
+    ended_early = workload_end < periods[-1].end - TOLERANCE
+    return not started_late and not ended_early
+
+
+def _describe_missed_faults(history: History, first_fault: float) -> str:
+    workload_start, workload_end = history.window
+    start = workload_start - first_fault
+    end = workload_end - first_fault
+    return (
+        f"not measured: the workload ran from {start:+.1f} s to {end:+.1f} s after the first fault, and missed faults"
+    )
 
 
 def _measure_waits(

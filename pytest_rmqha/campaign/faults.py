@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field, replace
-from enum import IntEnum
+from dataclasses import replace
 from typing import NamedTuple
 
 from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.campaign.impairments import Demand, Impairment, LinkImpairments
 from pytest_rmqha.campaign.schedule import Layer, Repertoire, Step
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.dialling import PortState
@@ -22,40 +22,27 @@ from pytest_rmqha.faults import vip as balancer_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import epmd_answers
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.links import Link, apply_in_parallel
+from pytest_rmqha.links import Link
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import await_match, seconds
 
 
-class Impairment(IntEnum):
-    """The state of a link, ordered by severity. Where faults share a link, the most severe applies."""
-
-    UNKNOWN = -1  # a change has begun, but is not known to have finished
-    CLEAR = 0
-    SLOW = 1
-    SILENT = 2
-    CLOSED = 3
-
-
-LINK_FAULTS: Mapping[str, tuple[Impairment, str]] = {
-    "isolate": (Impairment.CLOSED, "{} cleanly cut off from its peers"),
-    "isolate-silently": (Impairment.SILENT, "{} silently cut off from its peers"),
-    "slow": (Impairment.SLOW, "links of {} slowed"),
-    "cut": (Impairment.CLOSED, "link {}–{} cleanly cut"),
-    "cut-silently": (Impairment.SILENT, "link {}–{} silently cut"),
-}
-"""The state that each fault demands of its links, and its title, with places for the brokers."""
-LATENCY = 200
-"""Milliseconds that a slowed link adds in each direction."""
-PROBE_TIMEOUT = 0.3
-"""Seconds to wait for an answer. A slowed link does not answer in this time."""
-
-
-class _LinkDemand(NamedTuple):
-    """The state that one fault in effect demands of its links."""
+class _LinkFault(NamedTuple):
+    """The state that a fault demands of its links, and its title, with a ``{}`` for each broker."""
 
     state: Impairment
-    links: Sequence[Link]
+    title: str
+
+
+LINK_FAULTS: Mapping[str, _LinkFault] = {
+    "isolate": _LinkFault(Impairment.CLOSED, "{} cleanly cut off from its peers"),
+    "isolate-silently": _LinkFault(Impairment.SILENT, "{} silently cut off from its peers"),
+    "slow": _LinkFault(Impairment.SLOW, "links of {} slowed"),
+    "cut": _LinkFault(Impairment.CLOSED, "link {}–{} cleanly cut"),
+    "cut-silently": _LinkFault(Impairment.SILENT, "link {}–{} silently cut"),
+}
+PROBE_TIMEOUT = 0.3
+"""Seconds to wait for an answer. A slowed link does not answer in this time."""
 
 
 def _restart_afterwards(fault: Fault, node: Node) -> Fault:
@@ -70,16 +57,14 @@ def _restart_afterwards(fault: Fault, node: Node) -> Fault:
     return replace(fault, heal=heal)
 
 
-@dataclass
 class StepFaults:
     """The faults of one episode. Roles are resolved once, before the first step, while the stack can still be asked."""
 
-    stage: Stage
-    brokers: Mapping[str, Node]
-    balancers: Mapping[str, Balancer]
-    _demands: dict[object, _LinkDemand] = field(default_factory=dict)
-    _states: dict[Link, Impairment] = field(default_factory=dict)
-    """The current state of each link that is not clear."""
+    def __init__(self, stage: Stage, brokers: Mapping[str, Node], balancers: Mapping[str, Balancer]) -> None:
+        self.stage = stage
+        self.brokers = brokers  # by role, such as "leader"
+        self.balancers = balancers  # by role, such as "vip-holder"
+        self._impairments = LinkImpairments(stage)
 
     @classmethod
     def resolve(cls, stage: Stage, repertoire: Repertoire, leader: Node) -> StepFaults:
@@ -101,15 +86,14 @@ class StepFaults:
         nodes = [self.brokers[role] for role in step.targets]
         if step.type.hits == Layer.BROKER:
             return self._build_for_broker(step, nodes[0])
-        state, title = LINK_FAULTS[step.fault]
-        return self._build_for_links(state, title, nodes, self._list_links(step))
+        return self._build_for_links(step, nodes)
 
     def is_masked(self, step: Step) -> bool:
         """Return whether the step would change nothing now, because its links are at least as impaired already."""
         if step.fault not in LINK_FAULTS:
             return False
-        state, _ = LINK_FAULTS[step.fault]
-        return all(self._get_demand(link) >= state for link in self._list_links(step))
+        state = LINK_FAULTS[step.fault].state
+        return all(self._impairments.get_demanded_state(link) >= state for link in self._list_links(step))
 
     def _list_links(self, step: Step) -> tuple[Link, ...]:
         nodes = [self.brokers[role] for role in step.targets]
@@ -145,7 +129,8 @@ class StepFaults:
 
     def _build_for_balancer(self, name: str, balancer: Balancer) -> Fault:
         if name == "kill-balancer":
-            return balancer_faults.proxy_killed(balancer, lambda: True)
+            # Whether clients are served again is judged only after the last step.
+            return balancer_faults.proxy_killed(balancer, served=lambda: True)
 
         builders = {
             "kill-haproxy": (balancer_faults.haproxy_killed, "haproxy"),
@@ -155,61 +140,33 @@ class StepFaults:
         build, program = builders[name]
         return replace(build(balancer, self.stage.vip), is_gone=lambda: balancer.runs(program))
 
-    def _build_for_links(self, state: Impairment, title: str, nodes: Sequence[Node], links: Sequence[Link]) -> Fault:
-        key = object()  # identifies this fault among those on the same links
-
-        def inject() -> None:
-            self._demands[key] = _LinkDemand(state, links)
-            self._apply(links)
-
-        def heal() -> None:
-            self._demands.pop(key, None)
-            self._apply(links)
-
-        def in_effect() -> bool:
-            if key not in self._demands:
-                return False
-            # A dead peer does not answer either, so the proxies must confirm their state as well.
-            with ThreadPoolExecutor(max_workers=len(links)) as pool:
-                is_open = pool.map(lambda link: link.is_clear() or epmd_answers(link, PROBE_TIMEOUT), links)
-                return not any(is_open)
-
-        def is_gone() -> bool:
-            # A link that another fault still impairs does not count.
-            return all(link.is_clear() for link in links if self._get_demand(link) == Impairment.CLEAR)
-
+    def _build_for_links(self, step: Step, nodes: Sequence[Node]) -> Fault:
+        link_fault = LINK_FAULTS[step.fault]
+        demand = Demand(link_fault.state, self._list_links(step))
         return Fault(
-            title.format(*nodes),
-            inject,
-            heal,
-            in_effect=in_effect,
-            is_gone=is_gone,
+            link_fault.title.format(*nodes),
+            inject=lambda: self._impairments.impose(demand),
+            heal=lambda: self._impairments.withdraw(demand),
+            in_effect=lambda: self._is_in_effect(demand),
+            is_gone=lambda: self._is_gone(demand),
             targets=tuple(node.service for node in nodes),
         )
 
-    def _get_demand(self, link: Link) -> Impairment:
-        """Return the most severe state that a fault in effect demands of the link."""
-        states = [demand.state for demand in self._demands.values() if link in demand.links]
-        return max(states, default=Impairment.CLEAR)
+    def _is_in_effect(self, demand: Demand) -> bool:
+        if not self._impairments.is_imposed(demand):
+            return False
+        with ThreadPoolExecutor(max_workers=len(demand.links)) as pool:
+            return all(pool.map(_is_impaired, demand.links))
 
-    def _apply(self, links: Sequence[Link]) -> None:
-        """Bring the links to the state that the active faults demand."""
-        changes = {}
-        for link in links:
-            demand = self._get_demand(link)
-            if demand != self._states.get(link, Impairment.CLEAR):
-                changes[link] = demand
+    def _is_gone(self, demand: Demand) -> bool:
+        """Return whether the links are clear, apart from those that another fault still impairs."""
+        for link in demand.links:
+            should_be_clear = self._impairments.get_demanded_state(link) == Impairment.CLEAR
+            if should_be_clear and not link.is_clear():
+                return False
+        return True
 
-        def select(state: Impairment) -> tuple[Link, ...]:
-            return tuple(link for link in changes if changes[link] == state)
 
-        impaired = [link for link in changes if link in self._states]
-        self._states |= dict.fromkeys(changes, Impairment.UNKNOWN)  # so that a heal after an error restores them
-        apply_in_parallel(impaired, Link.restore)
-        apply_in_parallel(select(Impairment.SLOW), lambda link: link.delay(LATENCY))
-        apply_in_parallel(select(Impairment.SILENT), Link.swallow)
-        if closed := select(Impairment.CLOSED):
-            self.stage.links.close_at_once(closed)
-
-        states = self._states | changes
-        self._states = {link: state for link, state in states.items() if state != Impairment.CLEAR}
+def _is_impaired(link: Link) -> bool:
+    # A dead peer does not answer either, so the link's proxies must confirm their state as well.
+    return not link.is_clear() and not epmd_answers(link, PROBE_TIMEOUT)

@@ -9,46 +9,21 @@ from __future__ import annotations
 
 import dataclasses
 import math
-from collections import defaultdict
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import pairwise
 
 from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.checkers.outages import Outage, convert_gap, find_connection_outages, get_end_time
 from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Connect, History, TrafficGap, TrafficKind
 
-STEADY = 5.0
-"""Seconds without a failed attempt after which a client counts as served again."""
 PROBE_INTERVAL = 1.0
 """Seconds between two probe connections, with a margin. A shorter fault can fall between them."""
-IN_FLIGHT = 1.0
+IN_FLIGHT_SECONDS = 1.0
 """Seconds by which the last delivery may precede the last confirm. Without a fault, each took at most 0.2 s."""
-
-
-@dataclass(frozen=True)
-class Outage:
-    """An interval in which ``role`` was not served. ``is_open`` means that it had not ended when the workload did."""
-
-    role: str
-    start: float
-    end: float
-    is_open: bool
-    why: str = ""
-
-    @property
-    def seconds(self) -> float:
-        return self.end - self.start
-
-    def describe(self, since: float) -> str:
-        text = f"{self.role}: {self.seconds:.1f} s from +{self.start - since:.1f} s"
-        if self.is_open:
-            text += ", not recovered when the workload ended"
-        if self.why:
-            text += f" ({self.why})"
-        return text
 
 
 @dataclass(frozen=True)
@@ -123,11 +98,11 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
             last_error = last_attempt.error or "unknown"
             return Verdict(Outcome.UNDECIDED, name, f"no connection succeeded in {attempts}; last error: {last_error}")
 
-        outages = _find_connection_outages(history)
+        outages = find_connection_outages(history)
         reason = f"connecting took {_format_longest(outages, budget)}; {len(successes)} of {attempts} succeeded"
         verdict = _check_outages(history, outages, budget, name=name, reason=reason, measure="connecting")
         verdict = excuse_timers(verdict, _measure_without_timers(history, outages, budget, "connecting"))
-        active_times = [(connect.at - PROBE_INTERVAL, _get_end_time(connect)) for connect in history.connects]
+        active_times = [(connect.at - PROBE_INTERVAL, get_end_time(connect)) for connect in history.connects]
         return _require_activity(verdict, history, active_times, "no client tried to connect")
 
     return _with_name(check, name)
@@ -161,8 +136,8 @@ def quiet_clients_are_served_within(budget: Budget) -> Checker:
 def _measure_longest_pause(probes: Sequence[Connect], window_end: float) -> float:
     """Return the longest time between two probes, or between the last one and the end of the workload."""
     probes = sorted(probes, key=lambda probe: probe.at)
-    pauses = [later.at - _get_end_time(earlier) for earlier, later in pairwise(probes)]
-    pauses.append(window_end - _get_end_time(probes[-1]))
+    pauses = [later.at - get_end_time(earlier) for earlier, later in pairwise(probes)]
+    pauses.append(window_end - get_end_time(probes[-1]))
     return max(pauses)
 
 
@@ -173,7 +148,7 @@ def _check_stalls(history: History, traffic: _TrafficTerms, name: str, budget: B
     if not end > start:
         return Verdict(Outcome.UNDECIDED, name, "not measured: the workload ran for 0 s")
 
-    outages = [_gap_to_outage(gap, end) for gap in gaps_under_load(history, traffic.gap_kind)]
+    outages = [convert_gap(gap, end) for gap in gaps_under_load(history, traffic.gap_kind)]
     messages = format_count(message_count, "message")
     longest = _format_longest(outages, budget)
     reason = f"the longest wait for a {traffic.noun} was {longest}; {messages} {traffic.verb} in {end - start:.1f} s"
@@ -196,7 +171,7 @@ def _require_messages_to_receive(verdict: Verdict, history: History) -> Verdict:
     start = history.window[0]
     last_confirm = _find_last_confirm(history)
     first_delivery = min((at for at, _ in history.rates.get(TrafficKind.DELIVER, ())), default=start)
-    if not gaps_under_load(history, TrafficKind.DELIVER) and first_delivery > last_confirm + IN_FLIGHT:
+    if not gaps_under_load(history, TrafficKind.DELIVER) and first_delivery > last_confirm + IN_FLIGHT_SECONDS:
         reason = "not measured: consumers started after the last message was confirmed"
         return Verdict(Outcome.UNDECIDED, verdict.checker, reason)
     return _require_activity(verdict, history, [(start, last_confirm)], "consumers had nothing to receive")
@@ -224,7 +199,7 @@ def _require_activity(
 def gaps_under_load(history: History, kind: str) -> tuple[TrafficGap, ...]:
     """Return the gaps that count as stalls: all ``publish`` gaps, or the ``deliver`` gaps before the last confirm."""
     load_end = _find_last_confirm(history) if kind == TrafficKind.DELIVER else math.inf
-    return tuple(gap for gap in history.gaps if gap.kind == kind and gap.start < load_end - IN_FLIGHT)
+    return tuple(gap for gap in history.gaps if gap.kind == kind and gap.start < load_end - IN_FLIGHT_SECONDS)
 
 
 def measure_stall_after(history: History, healed: float) -> float:
@@ -234,93 +209,6 @@ def measure_stall_after(history: History, healed: float) -> float:
     """
     gaps = gaps_under_load(history, TrafficKind.PUBLISH) + gaps_under_load(history, TrafficKind.DELIVER)
     return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
-
-
-def _gap_to_outage(gap: TrafficGap, window_end: float) -> Outage:
-    end = gap.end if math.isfinite(gap.end) else window_end
-    return Outage(role=gap.role, start=gap.start, end=end, is_open=end >= window_end)
-
-
-def _find_connection_outages(history: History) -> list[Outage]:
-    by_role: dict[str, list[Connect]] = defaultdict(list)
-    for connect in sorted(history.connects, key=lambda connect: connect.at):
-        by_role[connect.role].append(connect)
-
-    outages: list[Outage] = []
-    for attempts in by_role.values():
-        outages.extend(_find_outages_of_client(attempts, history.window[1]))
-    return outages
-
-
-@dataclass
-class _FailedAttempts:
-    """The connection attempts of one client since the failure that began an outage."""
-
-    failures: list[Connect]
-    successes_in_between: int = 0
-    successes_since: list[Connect] = field(default_factory=list)  # since the last failure
-
-    def add_failure(self, attempt: Connect) -> None:
-        self.failures.append(attempt)
-        self.successes_in_between += len(self.successes_since)
-        self.successes_since = []
-
-    def is_over(self, at: float) -> bool:
-        return bool(self.successes_since) and at - _get_end_time(self.failures[-1]) >= STEADY
-
-    def to_outage(self, window_end: float) -> Outage:
-        why = format_count(len(self.failures), "failed attempt")
-        if self.successes_in_between:
-            why += f" with {self.successes_in_between} successful in between"
-        last_error = self.failures[-1].error or "unknown"
-        why += f", last error: {last_error}"
-
-        if self.successes_since:
-            recovery = self.successes_since[0]
-            end = _get_end_time(recovery)
-            if recovery.peer:
-                why += f"; then served by {recovery.peer}"
-        else:
-            end = max(window_end, _get_end_time(self.failures[-1]))
-
-        first = self.failures[0]
-        return Outage(role=first.role, start=first.at, end=end, is_open=not self.successes_since, why=why)
-
-
-def _find_outages_of_client(attempts: Sequence[Connect], window_end: float) -> Iterable[Outage]:
-    """Yield each time for which one client waited to connect.
-
-    A series of failures is one outage, which includes the success that ends it. Every other success is an outage of
-    its own duration, because a slow handshake keeps the client waiting too.
-    """
-    series: _FailedAttempts | None = None
-    follows_failure = False
-    for attempt in attempts:
-        if attempt.ok:
-            if not follows_failure:
-                yield _success_to_outage(attempt)
-            if series is not None:
-                series.successes_since.append(attempt)
-        elif series is None:
-            series = _FailedAttempts([attempt])
-        elif series.is_over(attempt.at):
-            yield series.to_outage(window_end)
-            series = _FailedAttempts([attempt])
-        else:
-            series.add_failure(attempt)
-        follows_failure = not attempt.ok
-
-    if series is not None:
-        yield series.to_outage(window_end)
-
-
-def _success_to_outage(attempt: Connect) -> Outage:
-    why = f"then served by {attempt.peer}" if attempt.peer else ""
-    return Outage(role=attempt.role, start=attempt.at, end=_get_end_time(attempt), is_open=False, why=why)
-
-
-def _get_end_time(connect: Connect) -> float:
-    return connect.at + connect.seconds
 
 
 def _measure_longest(outages: Sequence[Outage]) -> float:

@@ -7,6 +7,7 @@ import contextlib
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
 
 WARNING_PERIOD = timedelta(days=30)
 # Matches one PEM block, and captures the base64 text between its BEGIN and END lines.
@@ -32,11 +33,12 @@ class Certificate:
     @staticmethod
     def from_der(der: bytes) -> Certificate:
         """Decode the fields of RFC 5280, section 4.1. Raise ValueError if this is not a certificate."""
-        (_, certificate), *_ = _split_elements(der)
-        (_, signed), *_ = _split_elements(certificate)
-        fields = [content for tag, content in _split_elements(signed) if tag != _VERSION_TAG]
+        certificate = _read_first_element(der)
+        signed_part = _read_first_element(certificate.content)  # the signature follows it
+        # The version is optional. Without it, the other fields have fixed positions.
+        fields = [element.content for element in _split_elements(signed_part.content) if element.tag != _VERSION_TAG]
         _serial, _algorithm, issuer, validity, subject = fields[:5]
-        not_before, not_after = (_parse_time(*element) for element in _split_elements(validity))
+        not_before, not_after = (_parse_time(element) for element in _split_elements(validity))
         return Certificate(der=der, issuer=issuer, subject=subject, not_before=not_before, not_after=not_after)
 
     @property
@@ -74,23 +76,38 @@ def format_date(moment: datetime) -> str:
     return f"{moment:%Y-%m-%d %H:%M} UTC"
 
 
-def _split_elements(der: bytes) -> list[tuple[int, bytes]]:
-    """Return the tag and content of each consecutive DER element."""
+class _Element(NamedTuple):
+    """A value in DER, the binary encoding of certificates. The content of a structure is a series of elements."""
+
+    tag: int
+    content: bytes
+
+
+def _read_first_element(der: bytes) -> _Element:
+    """Return the first element. Raise ValueError if there is none."""
+    first, *_ = _split_elements(der)
+    return first
+
+
+def _split_elements(der: bytes) -> list[_Element]:
+    """Return the consecutive elements. Each is encoded as a tag, a length, and that many bytes of content."""
     elements = []
     while der:
         tag, length = der[:2]
-        start = 2
+        rest = der[2:]
         if length & _LONG_FORM:
-            start += length - _LONG_FORM
-            length = int.from_bytes(der[2:start])
-        end = start + length
-        elements.append((tag, der[start:end]))
-        der = der[end:]
+            length_size = length - _LONG_FORM
+            length = int.from_bytes(rest[:length_size])
+            rest = rest[length_size:]
+        elements.append(_Element(tag, rest[:length]))
+        der = rest[length:]
     return elements
 
 
-def _parse_time(tag: int, content: bytes) -> datetime:
-    century = ""
-    if tag == _UTC_TIME_TAG:  # its two-digit years stand for 1950 to 2049
-        century = "20" if content < b"50" else "19"
-    return datetime.strptime(century + content.decode(), "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
+def _parse_time(element: _Element) -> datetime:
+    """Parse a time such as ``20270331120000Z`` or ``270331120000Z``."""
+    text = element.content.decode()
+    if element.tag == _UTC_TIME_TAG:  # its two-digit years stand for 1950 to 2049
+        century = "20" if text < "50" else "19"
+        text = century + text
+    return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)

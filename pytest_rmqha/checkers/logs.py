@@ -10,8 +10,10 @@ far: ``(boot failed: incompatible_feature_flags, time 1)``. An ``AllowedLog`` pa
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from itertools import islice
 
 from pytest_rmqha.checkers.notes import format_list
 
@@ -21,7 +23,7 @@ MAX_LINE_LENGTH = 240
 # start-broker: the broker ended with 1 by itself
 ENDED = re.compile(r"(?:start-broker|systemd): the broker ended with \d+ by itself")
 # Crash dump is being written to: erl_crash.dump...done
-DUMPED = re.compile(r"[Cc]rash dump is being written")
+_CRASH_DUMP = re.compile(r"[Cc]rash dump is being written")
 # Error during startup: {error,no_epmd_port}
 _BOOT_ERROR = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z].*)")
 MAX_LINES_TO_DUMP = 5
@@ -32,7 +34,7 @@ CAUSES: Mapping[str, str] = {"incompatible_feature_flags": "{incompatible_featur
 
 # A SIGKILL may reach Erlang's helper process first. The dump that this begins is cut off by the next boot's log, as in
 # "Crash dump is being written to: erl_crash.dump...2026-01-31 12:00:00", and does not count.
-_DUMP_AFTER_CRASH = re.compile(DUMPED.pattern + r"(?! to: \S+?\.\.\.\d{4}-)")
+_DUMP_AFTER_CRASH = re.compile(_CRASH_DUMP.pattern + r"(?! to: \S+?\.\.\.\d{4}-)")
 _OUT_OF_MEMORY = re.compile(r"eheap_alloc: Cannot allocate")
 _BROKER_SEGFAULT = re.compile(r"Segmentation fault|core dumped")
 _BALANCER_SEGFAULT = re.compile(r"[Ss]egmentation fault|core dumped")
@@ -50,7 +52,7 @@ UNEXPECTED: Mapping[str, tuple[re.Pattern[str], ...]] = {
 """The lines that indicate a crash, by the member's role."""
 
 # Everything from "SIGTERM received - shutting down" to the next boot.
-STOPPED = re.compile(r"SIGTERM received - shutting down(?s:.*?)(?=Starting RabbitMQ|\Z)")
+_SHUTDOWN = re.compile(r"SIGTERM received - shutting down(?s:.*?)(?=Starting RabbitMQ|\Z)")
 
 # In the patterns below, (?s:.{0,N}?) skips up to N characters, across lines. The examples show it as "...".
 
@@ -78,7 +80,7 @@ _MIRRORS_STOPPED = re.compile(
     r"Stopping all nodes on master shutdown since no synchronised mirror"
     r"(?!"
     r"(?:(?!Starting RabbitMQ)(?s:.))*"  # any text before the next boot
-    r"(?:Halting Erlang VM|\(stopped on purpose\))"  # find_known_bugs puts the latter in place of STOPPED
+    r"(?:Halting Erlang VM|\(stopped on purpose\))"  # find_known_bugs puts the latter in place of _SHUTDOWN
     r")"
 )
 
@@ -186,7 +188,7 @@ def find_failed_boots(text: str) -> tuple[str, ...]:
 
 def find_known_bugs(text: str) -> tuple[str, ...]:
     """Return the known RabbitMQ bugs that a broker's log proves, ignoring lines logged during an orderly shutdown."""
-    without_shutdowns = STOPPED.sub("(stopped on purpose)\n", text)
+    without_shutdowns = _SHUTDOWN.sub("(stopped on purpose)\n", text)
     return tuple(meaning for pattern, meaning in DEFECTS.items() if pattern.search(without_shutdowns))
 
 
@@ -200,46 +202,58 @@ def _annotate_exits(lines: Iterable[str]) -> Iterator[_AnnotatedLine]:
 
     The dump is reported on a different stream, so it can come before the exit line or just after it.
     """
+    remaining = deque(lines)
     known_exit_count = 0
-    boot: list[_AnnotatedLine] = []  # the lines since the previous exit
-    exit_without_dump: _KnownExit | None = None  # the previous exit, if its dump may still follow
-    for line in lines:
-        expects_dump = exit_without_dump is not None and len(boot) < MAX_LINES_TO_DUMP
-        if expects_dump and DUMPED.search(line):
-            yield from boot
-            yield _AnnotatedLine(line, exit_without_dump)
-            boot = []
-            exit_without_dump = None
+    while remaining:
+        boot = _take_boot(remaining)
+        cause = _find_exit_cause(boot)
+        if cause is None:
+            yield from (_AnnotatedLine(line) for line in boot)
             continue
 
-        boot.append(_AnnotatedLine(line))
-        if not ENDED.search(line):
-            continue
-
-        exit_without_dump = None
-        if cause := _find_cause(boot):
-            known_exit_count += 1
-            known_exit = _KnownExit(cause, known_exit_count)
-            if not any(DUMPED.search(logged.original) for logged in boot):
-                exit_without_dump = known_exit
-            boot = [_annotate_if_exit(logged, known_exit) for logged in boot]
-        yield from boot
-        boot = []
-    yield from boot
+        if not any(_CRASH_DUMP.search(line) for line in boot):
+            boot += _take_late_dump(remaining)
+        known_exit_count += 1
+        known_exit = _KnownExit(cause, known_exit_count)
+        yield from (_annotate_if_exit(line, known_exit) for line in boot)
 
 
-def _find_cause(boot: Sequence[_AnnotatedLine]) -> str | None:
-    """Return the first of ``CAUSES`` that was logged during this boot, if any."""
+def _take_boot(remaining: deque[str]) -> list[str]:
+    """Remove and return the lines up to and including the next unrequested exit, or else all of them."""
+    boot = []
+    while remaining:
+        line = remaining.popleft()
+        boot.append(line)
+        if ENDED.search(line):
+            break
+    return boot
+
+
+def _take_late_dump(remaining: deque[str]) -> list[str]:
+    """Remove and return the lines up to and including a crash dump, if one follows soon and before another exit."""
+    upcoming = list(islice(remaining, MAX_LINES_TO_DUMP))
+    for count, line in enumerate(upcoming, 1):
+        if _CRASH_DUMP.search(line):
+            return [remaining.popleft() for _ in range(count)]
+        if ENDED.search(line):
+            break
+    return []
+
+
+def _find_exit_cause(boot: Sequence[str]) -> str | None:
+    """Return the first of ``CAUSES`` that was logged, if this boot ended with an unrequested exit."""
+    if not ENDED.search(boot[-1]):
+        return None
     for cause, text in CAUSES.items():
-        if any(text in line.original for line in boot):
+        if any(text in line for line in boot):
             return cause
     return None
 
 
-def _annotate_if_exit(line: _AnnotatedLine, known_exit: _KnownExit) -> _AnnotatedLine:
-    if ENDED.search(line.original) or DUMPED.search(line.original):
-        return replace(line, known_exit=known_exit)
-    return line
+def _annotate_if_exit(line: str, known_exit: _KnownExit) -> _AnnotatedLine:
+    if ENDED.search(line) or _CRASH_DUMP.search(line):
+        return _AnnotatedLine(line, known_exit)
+    return _AnnotatedLine(line)
 
 
 def format_log_lines(member: str, lines: Sequence[str]) -> str:

@@ -1,5 +1,7 @@
 """Checks on connections without traffic: an idle client must stay connected, and a silent client must be disconnected.
 
+An *idle* client sends only heartbeats. A *silent* client sends nothing, as if its host had died.
+
 A connection that ends during an injected fault proves nothing. Any other disconnection is attributed to the stack.
 """
 
@@ -13,8 +15,8 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.waiting import Budget
 
-SURVIVES = "idle_client_survives"
-NOTICED = "silent_client_is_noticed"
+IDLE_CHECK = "idle_client_survives"
+SILENT_CHECK = "silent_client_is_noticed"
 MISSED_HEARTBEATS = 3
 """A broker closes a silent connection after at most this many heartbeat timeouts (rabbit_heartbeat.erl)."""
 HEARTBEAT_MARGIN = 5.0
@@ -64,19 +66,14 @@ def find_fault_intervals(events: Iterable[Event]) -> tuple[FaultInterval, ...]:
     return tuple(intervals)
 
 
-# Released names.
-Spell = FaultInterval
-spells = find_fault_intervals
-
-
 def idle_client_survives(waits: Sequence[Wait], faults: Sequence[FaultInterval], now: float, budget: Budget) -> Verdict:
     """Check that only faults disconnect idle clients before ``budget``, and that one stayed connected that long."""
     idle = [wait for wait in waits if wait.kind == "idle"]
     if not idle:
-        return Verdict(Outcome.UNDECIDED, SURVIVES, "not measured: no idle client connected")
+        return Verdict(Outcome.UNDECIDED, IDLE_CHECK, "not measured: no idle client connected")
 
     short_lived = [wait for wait in idle if wait.cut is not None and wait.lasted(now) < budget.seconds]
-    early = [wait for wait in short_lived if not _closed_by_fault(wait, faults)]
+    early = [wait for wait in short_lived if not _was_closed_by_fault(wait, faults)]
     if early:
         return _report_early_disconnects(early, len(idle), now, budget)
 
@@ -87,7 +84,7 @@ def idle_client_survives(waits: Sequence[Wait], faults: Sequence[FaultInterval],
         "none was closed early except by a fault"
     )
     return Verdict(
-        outcome, SURVIVES, reason, measured=round(longest, 1), budget=budget.seconds, unit="s", is_minimum=True
+        outcome, IDLE_CHECK, reason, measured=round(longest, 1), budget=budget.seconds, unit="s", is_minimum=True
     )
 
 
@@ -101,7 +98,7 @@ def _report_early_disconnects(early: Sequence[Wait], idle_count: int, now: float
     shortest = round(worst.lasted(now), 1)
     return Verdict(
         Outcome.BROKEN,
-        SURVIVES,
+        IDLE_CHECK,
         reason,
         evidence=evidence,
         measured=shortest,
@@ -117,7 +114,7 @@ def silent_client_is_noticed(
     """Check that a silent client is disconnected within ``budget``. Until then it holds its prefetched messages."""
     silent = [wait for wait in waits if wait.kind == "silent"]
     if not silent:
-        return Verdict(Outcome.UNDECIDED, NOTICED, "not measured: no silent client connected")
+        return Verdict(Outcome.UNDECIDED, SILENT_CHECK, "not measured: no silent client connected")
 
     late = [wait for wait in silent if wait.lasted(now) > budget.seconds]
     unnoticed = [wait for wait in late if not _is_delay_excused(wait, budget, faults)]
@@ -125,18 +122,20 @@ def silent_client_is_noticed(
         worst = max(unnoticed, key=lambda wait: wait.lasted(now))
         return _report_unnoticed(worst, now, budget)
 
-    noticed = [wait for wait in silent if _closed_by_stack(wait) and _closed_in_time(wait, budget, faults)]
+    noticed = [wait for wait in silent if _was_closed_by_stack(wait) and _was_closed_in_time(wait, budget, faults)]
     if not noticed:
         longest = max(wait.lasted(now) for wait in silent)
         reason = f"no silent client has been disconnected yet, except by a fault ({len(silent)} observed)"
-        return Verdict(Outcome.UNDECIDED, NOTICED, reason, measured=round(longest, 1), budget=budget.seconds, unit="s")
+        return Verdict(
+            Outcome.UNDECIDED, SILENT_CHECK, reason, measured=round(longest, 1), budget=budget.seconds, unit="s"
+        )
 
     slowest = max(wait.lasted(now) for wait in noticed)
     reason = (
         f"a client that stopped sending heartbeats was disconnected after {slowest:.1f} s "
         f"(limit {budget}, heartbeat {noticed[0].heartbeat} s)"
     )
-    return Verdict(Outcome.HELD, NOTICED, reason, measured=round(slowest, 1), budget=budget.seconds, unit="s")
+    return Verdict(Outcome.HELD, SILENT_CHECK, reason, measured=round(slowest, 1), budget=budget.seconds, unit="s")
 
 
 def _report_unnoticed(wait: Wait, now: float, budget: Budget) -> Verdict:
@@ -147,8 +146,10 @@ def _report_unnoticed(wait: Wait, now: float, budget: Budget) -> Verdict:
         f"(limit {budget}, heartbeat {wait.heartbeat} s)"
     )
     # Unless the stack closed the connection, the time is only a lower bound and cannot be accepted as a deviation.
-    measure = "noticed" if _closed_by_stack(wait) else ""
-    return Verdict(Outcome.BROKEN, NOTICED, reason, measured=lasted, budget=budget.seconds, measure=measure, unit="s")
+    measure = "noticed" if _was_closed_by_stack(wait) else ""
+    return Verdict(
+        Outcome.BROKEN, SILENT_CHECK, reason, measured=lasted, budget=budget.seconds, measure=measure, unit="s"
+    )
 
 
 def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budget: Budget) -> Verdict:
@@ -159,8 +160,8 @@ def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budge
 
     This never fails: a proxy may disconnect a client that the broker would keep, which only a full wait can show.
     """
-    if not short or not all(_closed_by_heartbeat(wait) for wait in short):
-        return Verdict(Outcome.UNDECIDED, NOTICED, "the brokers did not enforce a short heartbeat timeout")
+    if not short or not all(_was_closed_by_heartbeat(wait) for wait in short):
+        return Verdict(Outcome.UNDECIDED, SILENT_CHECK, "the brokers did not enforce a short heartbeat timeout")
 
     proposed = [wait.proposed for wait in (*short, *others)]
     heartbeat = min(wait.heartbeat for wait in short)
@@ -169,20 +170,21 @@ def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budge
     scaled = MISSED_HEARTBEATS * max(proposed) + delay
     has_broker_without_heartbeats = min(proposed) == 0
     if has_broker_without_heartbeats or scaled > budget.seconds:
-        return Verdict(Outcome.UNDECIDED, NOTICED, "a broker's heartbeat timeout does not ensure the limit")
+        return Verdict(Outcome.UNDECIDED, SILENT_CHECK, "a broker's heartbeat timeout does not ensure the limit")
     reason = (
         f"a client that stops sending heartbeats is disconnected within {scaled:.1f} s (limit {budget}): the brokers "
         f"propose a timeout of {max(proposed)} s, and enforced one of {heartbeat} s after {slowest:.1f} s"
     )
-    return Verdict(Outcome.HELD, NOTICED, reason, measured=round(scaled, 1), budget=budget.seconds, unit="s")
+    return Verdict(Outcome.HELD, SILENT_CHECK, reason, measured=round(scaled, 1), budget=budget.seconds, unit="s")
 
 
 def scale_idle_time(short: Sequence[Wait], budget: Budget) -> Verdict:
     """Check the survival of idle clients that reach the brokers directly, where the heartbeat is the only timer.
 
-    Clients with a short timeout must outlast the time after which they would be dropped. This never fails either.
+    Clients with a short timeout must outlast the time after which they would be dropped. Otherwise the result
+    is undecided; this check never fails.
     """
-    undecided = Verdict(Outcome.UNDECIDED, SURVIVES, "idle clients did not outlast a short heartbeat timeout")
+    undecided = Verdict(Outcome.UNDECIDED, IDLE_CHECK, "idle clients did not outlast a short heartbeat timeout")
     if not short or not all(wait.cut is not None and wait.why == GAVE_UP for wait in short):
         return undecided
 
@@ -196,7 +198,7 @@ def scale_idle_time(short: Sequence[Wait], budget: Budget) -> Verdict:
         f"the run's faults left no idle connection alone for {budget}, but none was closed without a fault. "
         f"No proxy is in their way, and with a heartbeat timeout of {heartbeat} s they stayed for {shortest:.1f} s"
     )
-    return Verdict(Outcome.HELD, SURVIVES, reason)
+    return Verdict(Outcome.HELD, IDLE_CHECK, reason)
 
 
 def _measure_lifetime(wait: Wait) -> float:
@@ -204,11 +206,11 @@ def _measure_lifetime(wait: Wait) -> float:
     return wait.cut - wait.opened
 
 
-def _closed_by_stack(wait: Wait) -> bool:
+def _was_closed_by_stack(wait: Wait) -> bool:
     return wait.cut is not None and wait.why != GAVE_UP
 
 
-def _closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
+def _was_closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
     """Return whether the connection was closed within the budget.
 
     During a fault, that counts only if the cause was a heartbeat timeout that always ends within the budget.
@@ -216,9 +218,9 @@ def _closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterval])
     assert wait.cut is not None
     if _measure_lifetime(wait) > budget.seconds:
         return False
-    if _closed_by_heartbeat(wait) and _heartbeat_deadline(wait) <= budget.seconds:
+    if _was_closed_by_heartbeat(wait) and _compute_heartbeat_deadline(wait) <= budget.seconds:
         return True
-    return not _during_fault(wait.cut, faults)
+    return not _is_during_fault(wait.cut, faults)
 
 
 def _is_delay_excused(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
@@ -228,32 +230,32 @@ def _is_delay_excused(wait: Wait, budget: Budget, faults: Sequence[FaultInterval
 
 def _timed_out_late(wait: Wait, budget: Budget) -> bool:
     """Return whether it was closed by a heartbeat timeout that can exceed the budget even without a fault."""
-    return _closed_by_heartbeat(wait) and _heartbeat_deadline(wait) > budget.seconds
+    return _was_closed_by_heartbeat(wait) and _compute_heartbeat_deadline(wait) > budget.seconds
 
 
-def _heartbeat_deadline(wait: Wait) -> float:
+def _compute_heartbeat_deadline(wait: Wait) -> float:
     """Return the seconds after which the broker must have noticed a silent client."""
     return MISSED_HEARTBEATS * wait.heartbeat + HEARTBEAT_MARGIN
 
 
-def _closed_by_heartbeat(wait: Wait) -> bool:
+def _was_closed_by_heartbeat(wait: Wait) -> bool:
     """Return whether the stack closed it after two to three heartbeat timeouts, as a broker does."""
-    if not _closed_by_stack(wait) or wait.heartbeat <= 0:
+    if not _was_closed_by_stack(wait) or wait.heartbeat <= 0:
         return False
     earliest = 2 * wait.heartbeat - 1  # with a second of tolerance
-    return earliest <= _measure_lifetime(wait) <= _heartbeat_deadline(wait)
+    return earliest <= _measure_lifetime(wait) <= _compute_heartbeat_deadline(wait)
 
 
-def _during_fault(at: float, faults: Sequence[FaultInterval], after: float = MARGIN_AFTER_FAULT) -> bool:
+def _is_during_fault(at: float, faults: Sequence[FaultInterval], after: float = MARGIN_AFTER_FAULT) -> bool:
     return any(begin - MARGIN_BEFORE_FAULT <= at <= end + after for begin, end in faults)
 
 
-def _closed_by_fault(wait: Wait, faults: Sequence[FaultInterval]) -> bool:
+def _was_closed_by_fault(wait: Wait, faults: Sequence[FaultInterval]) -> bool:
     """Return whether the connection ended during a fault or soon after it."""
     assert wait.cut is not None
     # A client notices a VIP failover at its next heartbeat, which it sends every half timeout.
     noticed_within = wait.heartbeat / 2 + HEARTBEAT_MARGIN
-    return _during_fault(wait.cut, faults, after=max(MARGIN_AFTER_FAULT, noticed_within))
+    return _is_during_fault(wait.cut, faults, after=max(MARGIN_AFTER_FAULT, noticed_within))
 
 
 def _overlaps_fault(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
@@ -262,3 +264,8 @@ def _overlaps_fault(wait: Wait, budget: Budget, faults: Sequence[FaultInterval])
     return any(
         begin - MARGIN_BEFORE_FAULT <= deadline and wait.opened <= end + MARGIN_AFTER_FAULT for begin, end in faults
     )
+
+
+# Released names.
+Spell = FaultInterval
+spells = find_fault_intervals

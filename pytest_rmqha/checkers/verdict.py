@@ -19,7 +19,7 @@ from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.workload.history import History
 
 MOST_EVIDENCE = 20
-RUNS_SHOWN = 10
+RANGES_SHOWN = 10
 TRACEBACK_ENTRIES = 3
 
 
@@ -135,7 +135,7 @@ def recording() -> Iterator[list[Verdict]]:
 
 def verify(history: History, *checkers: Checker) -> tuple[Verdict, ...]:
     """Run every checker on the history, then ``judge``. A checker that raises or returns no Verdict is UNDECIDED."""
-    return judge(*(_run(checker, history) for checker in checkers))
+    return judge(*(_run_checker(checker, history) for checker in checkers))
 
 
 def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
@@ -157,14 +157,18 @@ def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
     worst = max((verdict.outcome for verdict in verdicts if not verdict.is_accepted), default=Outcome.HELD)
     if worst is Outcome.HELD:
         return verdicts
+    raise _build_error(verdicts, worst)
 
+
+def _build_error(verdicts: Iterable[Verdict], worst: Outcome) -> InvariantNotUpheld | NoVerdict:
+    """Return the error that lists the verdicts: the worst first, and accepted failures last."""
     ordered = tuple(sorted(verdicts, key=lambda verdict: (verdict.is_accepted, -verdict.outcome)))
     message = "\n".join(str(replace(verdict, locations=(), findings=())) for verdict in ordered)
     error = InvariantNotUpheld(message) if worst is Outcome.BROKEN else NoVerdict(message)
     error.verdicts = ordered
     error.locations = ordered[0].locations
     error.findings = ordered[0].findings
-    raise error
+    return error
 
 
 def is_accepted(verdict: Verdict) -> bool:
@@ -189,7 +193,7 @@ def get_checker_name(checker: object) -> str:
     return str(getattr(checker, "__name__", type(checker).__name__))
 
 
-def _run(checker: Checker, history: History) -> Verdict:
+def _run_checker(checker: Checker, history: History) -> Verdict:
     try:
         answer: object = checker(history)
     except Exception as error:
@@ -215,7 +219,7 @@ def truncate_lines(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str
     return (*kept[:most], f"and {len(kept) - most} more")
 
 
-def format_ranges(numbers: Iterable[int], shown: int = RUNS_SHOWN) -> str:
+def format_ranges(numbers: Iterable[int], shown: int = RANGES_SHOWN) -> str:
     """Format ascending numbers as ``3–5, 9``. Ranges beyond ``shown`` are only counted, as there can be millions."""
     parts = []
     count = 0

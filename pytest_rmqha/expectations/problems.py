@@ -12,35 +12,35 @@ from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 class Symptom(StrEnum):
     """What went wrong. ``config.diagnosis.rules`` has the rules that find the suspect lines for each symptom."""
 
-    FORMED = "cold start"
-    HEALED = "healed partition"
+    FORMED = "cold start"  # the brokers do not form one cluster when they boot
+    HEALED = "healed partition"  # the cluster stays split after a partition
     MEMORY = "memory alarm"
     DISK = "disk alarm"
-    REPLICAS = "replicas"
-    SYNCHRONISED = "synchronisation"
-    HELD_ONCE = "VIP held once"
-    HAPROXY = "haproxy runs"
-    UP = "servers up"
-    CHECKED = "servers checked"
-    LISTENING = "listening"
-    IDLE_CLIENT = "idle client"
-    SILENT_CLIENT = "silent client"
-    CONNECTIONS_SERVED = "connections served"
-    CONNECTIONS_SPREAD = "connections spread"
-    MARKED_DOWN = "marked down"
-    SESSIONS = "sessions"
-    PARTITION = "partition"
-    ISOLATED_BROKER = "isolated broker"
-    STALL = "stall"
-    OPEN_ENDPOINTS = "open doors"
-    LOGINS = "logins"
-    TAKE_OVER = "take-over"
-    ONE_HOLDER = "one holder"
-    RETURN = "return"
-    LOSS = "loss"
-    POLICY = "policy"
-    DROPPED = "dropped"
-    DECLARED_THINGS = "declared things"
+    REPLICAS = "replicas"  # a queue has too few replicas
+    SYNCHRONISED = "synchronisation"  # a replica does not catch up with its leader
+    HELD_ONCE = "VIP held once"  # the VIP does not have exactly one holder in the steady state
+    HAPROXY = "haproxy runs"  # HAProxy is not running
+    UP = "servers up"  # HAProxy does not mark a running broker UP
+    CHECKED = "servers checked"  # HAProxy has no health check for a broker
+    LISTENING = "listening"  # a broker does not listen on the expected address and port
+    IDLE_CLIENT = "idle client"  # a client that sends only heartbeats is disconnected
+    SILENT_CLIENT = "silent client"  # a dead client is noticed too late
+    CONNECTIONS_SERVED = "connections served"  # new connections do not reach a broker
+    CONNECTIONS_SPREAD = "connections spread"  # connections are spread unevenly over the brokers
+    MARKED_DOWN = "marked down"  # HAProxy notices a failed broker too late
+    SESSIONS = "sessions"  # clients are not moved away from a failed broker
+    PARTITION = "partition"  # the brokers react to a partition wrongly or too late
+    ISOLATED_BROKER = "isolated broker"  # HAProxy keeps using a broker that has lost its peers
+    STALL = "stall"  # clients wait too long for confirms or deliveries
+    OPEN_ENDPOINTS = "open doors"  # an endpoint needs no login, or accepts the default one
+    LOGINS = "logins"  # no user of the application has permissions
+    TAKE_OVER = "take-over"  # the VIP does not leave a failed balancer in time
+    ONE_HOLDER = "one holder"  # the VIP does not settle on one holder after a split brain
+    RETURN = "return"  # a returning balancer interrupts clients
+    LOSS = "loss"  # confirmed messages are lost
+    POLICY = "policy"  # no mirroring policy applies to a queue
+    DROPPED = "dropped"  # a TTL or a length limit discards messages
+    DECLARED_THINGS = "declared things"  # declared queues or exchanges disappear
 
 
 Measure = Symptom  # the released name
@@ -70,13 +70,14 @@ class Problem(str):
 def find_misbehaving_hosts(problems: Iterable[Problem]) -> list[str]:
     """Return the hosts that misbehave.
 
-    A problem that several hosts share adds none of them if one has a problem of its own.
+    A problem can name several hosts. If one of them also has a problem of its own, it is taken to be the cause, and the
+    others are not blamed.
     """
     groups = [problem.hosts for problem in problems]
-    certain = {hosts[0] for hosts in groups if len(hosts) == 1}
-    misbehaving = set(certain)
+    individually_blamed = {hosts[0] for hosts in groups if len(hosts) == 1}
+    misbehaving = set(individually_blamed)
     for hosts in groups:
-        if certain.isdisjoint(hosts):
+        if individually_blamed.isdisjoint(hosts):
             misbehaving.update(hosts)
     return sorted(misbehaving)
 

@@ -34,24 +34,24 @@ MIRRORING = "https://www.rabbitmq.com/docs/3.13/ha"
 CLUSTERING = "https://www.rabbitmq.com/docs/3.13/clustering"
 PARTITIONS = "https://www.rabbitmq.com/docs/4.2/partitions"
 INFERRED = "inferred from the source code; undocumented and not yet verified on a broker"
-STRANDED = (
+STALLED_CONFIRMS = (
     "measured, undocumented: after a quorum queue's leader died, "
     "confirms to one publisher stopped on 3.10.8; this was not seen on 4.3.6"
 )
 QUORUM = "https://www.rabbitmq.com/docs/quorum-queues"
 SOURCE = "https://github.com/rabbitmq/rabbitmq-server/blob/"
-DEAD_HOMES = SOURCE + "v3.11.0/deps/rabbit/src/rabbit_amqqueue.erl"
+NODE_DOWN_CODE = SOURCE + "v3.11.0/deps/rabbit/src/rabbit_amqqueue.erl"
 """See ``queues_to_delete_when_node_down/1``: durable classic queues stay listed as alive, so requests for them hang."""
-LOCATORS = SOURCE + "v4.0.1/deps/rabbit/src/rabbit_classic_queue.erl"
+LEADER_LOCATOR_CODE = SOURCE + "v4.0.1/deps/rabbit/src/rabbit_classic_queue.erl"
 """See ``capabilities/0`` for the arguments of a classic queue. 4.3 rejects the old name (rabbit_queue_location.erl)."""
-RECOVERED = SOURCE + "v4.3.0/deps/rabbit/src/rabbit_db_exchange.erl"
-DISCONNECTED = SOURCE + "v4.3.0/deps/rabbit/src/rabbit_fifo.erl"
+EXCHANGE_RECOVERY_CODE = SOURCE + "v4.3.0/deps/rabbit/src/rabbit_db_exchange.erl"
+LOST_CONSUMER_CODE = SOURCE + "v4.3.0/deps/rabbit/src/rabbit_fifo.erl"
 """See the handling of ``{down, Pid, noconnection}``: up to 4.2, the consumer's messages are requeued at once."""
-DISCOVERY = SOURCE + "v3.13.0/deps/rabbit/src/rabbit_peer_discovery.erl"
+PEER_DISCOVERY_CODE = SOURCE + "v3.13.0/deps/rabbit/src/rabbit_peer_discovery.erl"
 """A blank node tries peer discovery ten times in 5 s; from 3.13 on, thirty times, a second and a timeout apart."""
-FORMATION = SOURCE + "v3.9.0/deps/rabbit/src/rabbit_peer_discovery_classic_config.erl"
+FORMATION_LOCK_CODE = SOURCE + "v3.9.0/deps/rabbit/src/rabbit_peer_discovery_classic_config.erl"
 """See ``lock/1``, which returns ``not_supported`` in 3.8."""
-FLAGS = SOURCE + "v4.2.0/deps/rabbit/src/rabbit_core_ff.erl"
+FEATURE_FLAGS_CODE = SOURCE + "v4.2.0/deps/rabbit/src/rabbit_core_ff.erl"
 """``khepri_db`` is experimental in 4.0 and 4.1, stable (so enabled on a blank node) in 4.2, and required from 4.3."""
 
 QUORUM_MEMBERS = 3
@@ -119,10 +119,10 @@ class Expectation:
     source: str
 
 
-class _Value(Generic[T]):
+class _FactValue(Generic[T]):
     """A read-only attribute of ``Series`` that returns the value of the fact of the same name.
 
-    With ``has_mirrors = _Value[bool]()``, ``series.has_mirrors`` is ``series.facts["has_mirrors"].value``, a bool.
+    With ``has_mirrors = _FactValue[bool]()``, ``series.has_mirrors`` is ``series.facts["has_mirrors"].value``, a bool.
     """
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -147,33 +147,33 @@ class Series:
     may_mirror: bool = field(default=True, compare=False, repr=False)
     """False on a stack whose policies mirror nothing, so that scenarios treat it like a series without mirrors."""
 
-    has_mirrors = _Value[bool]()
+    has_mirrors = _FactValue[bool]()
     """Whether classic queues can be mirrored with the ``ha-*`` policy keys."""
-    has_ram_nodes = _Value[bool]()
-    has_partition_strategies = _Value[bool]()
+    has_ram_nodes = _FactValue[bool]()
+    has_partition_strategies = _FactValue[bool]()
     """Whether ``cluster_partition_handling`` decides what an isolated node does."""
-    withholds_confirms_in_minority = _Value[bool]()
+    withholds_confirms_in_minority = _FactValue[bool]()
     """Whether ``pause_minority`` on Khepri keeps the nodes of a minority up and withholds confirms."""
-    allows_transient_queues = _Value[bool]()
+    allows_transient_queues = _FactValue[bool]()
     """Whether queues that are neither durable nor exclusive can be declared without an opt-in."""
-    metadata_needs_majority = _Value[bool]()
-    keeps_every_exchange = _Value[bool]()
+    metadata_needs_majority = _FactValue[bool]()
+    keeps_every_exchange = _FactValue[bool]()
     """Whether a transient exchange survives a cluster restart."""
-    strands_publishers = _Value[bool]()
+    strands_publishers = _FactValue[bool]()
     """Whether publishing just after a quorum queue's leader died may get no confirms until the client reconnects."""
-    answers_for_dead_homes = _Value[bool]()
+    answers_for_dead_homes = _FactValue[bool]()
     """Whether declaring a queue whose only node is down is refused. Otherwise the request hangs."""
-    waits_for_disconnected = _Value[bool]()
+    waits_for_disconnected = _FactValue[bool]()
     """Whether a quorum queue waits ``consumer_disconnected_timeout`` before requeueing a lost node's deliveries."""
-    store_is_by_default = _Value[bool]()
+    store_is_by_default = _FactValue[bool]()
     """Whether a blank node uses this metadata store by default."""
-    forms_alone_in_time = _Value[bool]()
+    forms_alone_in_time = _FactValue[bool]()
     """Whether a blank node that reaches no peer forms its own cluster within seconds rather than minutes."""
-    delivery_limit = _Value[int | None]()
+    delivery_limit = _FactValue[int | None]()
     """The default delivery limit of quorum queues, or None if there is none."""
-    home_argument = _Value[str]()
+    home_argument = _FactValue[str]()
     """The queue argument that sets where the leader of a classic queue is placed."""
-    configured_like = _Value[str]()
+    configured_like = _FactValue[str]()
     """The series whose shipped configuration also suits this one."""
 
     def __post_init__(self) -> None:
@@ -228,18 +228,20 @@ class Series:
             "withholds_confirms_in_minority": Fact(khepri and not since_4_3, INFERRED),
             "allows_transient_queues": Fact(not since_4_3, NOTES_4_3),
             "delivery_limit": Fact(20, NOTES_4_0) if since_4_0 else Fact(None, QUORUM),
-            "waits_for_disconnected": Fact(since_4_3, DISCONNECTED),
-            "answers_for_dead_homes": Fact(number < (3, 11), DEAD_HOMES),
-            "strands_publishers": Fact(not since_4_0, STRANDED),
+            "waits_for_disconnected": Fact(since_4_3, LOST_CONSUMER_CODE),
+            "answers_for_dead_homes": Fact(number < (3, 11), NODE_DOWN_CODE),
+            "strands_publishers": Fact(not since_4_0, STALLED_CONFIRMS),
             "metadata_needs_majority": Fact(khepri, KHEPRI_FAQ),
-            "keeps_every_exchange": Fact(khepri, RECOVERED),
-            "store_is_by_default": Fact(self.store == self._default_store, FLAGS),
-            "home_argument": Fact("x-queue-leader-locator" if since_4_0 else "x-queue-master-locator", LOCATORS),
-            "forms_alone_in_time": Fact(number < (3, 13), DISCOVERY),
-            "configured_like": Fact(self._configured_like(), NOTES_4_3 if khepri else FORMATION),
+            "keeps_every_exchange": Fact(khepri, EXCHANGE_RECOVERY_CODE),
+            "store_is_by_default": Fact(self.store == self._default_store, FEATURE_FLAGS_CODE),
+            "home_argument": Fact(
+                "x-queue-leader-locator" if since_4_0 else "x-queue-master-locator", LEADER_LOCATOR_CODE
+            ),
+            "forms_alone_in_time": Fact(number < (3, 13), PEER_DISCOVERY_CODE),
+            "configured_like": Fact(self._choose_shipped_configuration(), NOTES_4_3 if khepri else FORMATION_LOCK_CODE),
         }
 
-    def _configured_like(self) -> str:
+    def _choose_shipped_configuration(self) -> str:
         """Return the series whose configuration suits this one.
 
         The differences are that 3.8 has no formation lock, 4.0 no mirrors, and Khepri no partition handling.

@@ -1,0 +1,127 @@
+"""Derives the intervals in which a client was not served from its gaps in traffic and its connection attempts."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.workload.history import Connect, History, TrafficGap
+
+STABLE_SECONDS = 5.0
+"""Seconds without a failed attempt after which a client counts as served again."""
+
+
+@dataclass(frozen=True)
+class Outage:
+    """An interval in which ``role`` was not served. ``is_open`` means that it had not ended when the workload did."""
+
+    role: str
+    start: float
+    end: float
+    is_open: bool
+    why: str = ""
+
+    @property
+    def seconds(self) -> float:
+        return self.end - self.start
+
+    def describe(self, since: float) -> str:
+        text = f"{self.role}: {self.seconds:.1f} s from +{self.start - since:.1f} s"
+        if self.is_open:
+            text += ", not recovered when the workload ended"
+        if self.why:
+            text += f" ({self.why})"
+        return text
+
+
+def convert_gap(gap: TrafficGap, window_end: float) -> Outage:
+    """Return a gap in traffic as an outage. A gap without an end lasts until the workload ends."""
+    end = gap.end if math.isfinite(gap.end) else window_end
+    return Outage(role=gap.role, start=gap.start, end=end, is_open=end >= window_end)
+
+
+def find_connection_outages(history: History) -> list[Outage]:
+    """Return every wait for a connection, client by client."""
+    by_role: dict[str, list[Connect]] = defaultdict(list)
+    for connect in sorted(history.connects, key=lambda connect: connect.at):
+        by_role[connect.role].append(connect)
+
+    outages: list[Outage] = []
+    for attempts in by_role.values():
+        outages.extend(_find_outages_of_client(attempts, history.window[1]))
+    return outages
+
+
+@dataclass
+class _FailureStreak:
+    """The connection attempts of one client since the failure that began an outage."""
+
+    failures: list[Connect]
+    successes_in_between: int = 0
+    successes_since: list[Connect] = field(default_factory=list)  # since the last failure
+
+    def add_failure(self, attempt: Connect) -> None:
+        self.failures.append(attempt)
+        self.successes_in_between += len(self.successes_since)
+        self.successes_since = []
+
+    def is_over(self, at: float) -> bool:
+        """Return whether the client has recovered by this time, so that a further failure is a new outage."""
+        return bool(self.successes_since) and at - get_end_time(self.failures[-1]) >= STABLE_SECONDS
+
+    def to_outage(self, window_end: float) -> Outage:
+        why = format_count(len(self.failures), "failed attempt")
+        if self.successes_in_between:
+            why += f" with {self.successes_in_between} successful in between"
+        last_error = self.failures[-1].error or "unknown"
+        why += f", last error: {last_error}"
+
+        if self.successes_since:
+            recovery = self.successes_since[0]
+            end = get_end_time(recovery)
+            if recovery.peer:
+                why += f"; then served by {recovery.peer}"
+        else:
+            end = max(window_end, get_end_time(self.failures[-1]))
+
+        first = self.failures[0]
+        return Outage(role=first.role, start=first.at, end=end, is_open=not self.successes_since, why=why)
+
+
+def _find_outages_of_client(attempts: Sequence[Connect], window_end: float) -> Iterable[Outage]:
+    """Yield each time for which one client waited to connect.
+
+    A streak of failures is one outage, which includes the success that ends it. Every other success is an outage of
+    its own duration, because a slow handshake keeps the client waiting too.
+    """
+    streak: _FailureStreak | None = None
+    follows_failure = False
+    for attempt in attempts:
+        if attempt.ok:
+            if not follows_failure:
+                yield _convert_success(attempt)
+            if streak is not None:
+                streak.successes_since.append(attempt)
+        elif streak is None:
+            streak = _FailureStreak([attempt])
+        elif streak.is_over(attempt.at):
+            yield streak.to_outage(window_end)
+            streak = _FailureStreak([attempt])
+        else:
+            streak.add_failure(attempt)
+        follows_failure = not attempt.ok
+
+    if streak is not None:
+        yield streak.to_outage(window_end)
+
+
+def _convert_success(attempt: Connect) -> Outage:
+    why = f"then served by {attempt.peer}" if attempt.peer else ""
+    return Outage(role=attempt.role, start=attempt.at, end=get_end_time(attempt), is_open=False, why=why)
+
+
+def get_end_time(connect: Connect) -> float:
+    return connect.at + connect.seconds

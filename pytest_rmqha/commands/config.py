@@ -38,6 +38,10 @@ from pytest_rmqha.runs.settings import OPTIONS, Settings, list_image_specs, reso
 
 ROLES = ("broker", "balancer")
 MAX_FINDINGS_SHOWN = 200
+# The exit codes of a check.
+VALID = 0
+INVALID = 1
+NOT_FULLY_CHECKED = 2
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -156,7 +160,11 @@ def run_check(arguments: argparse.Namespace) -> int:
 
 
 def _choose_subject(arguments: argparse.Namespace) -> dict[str, str | None]:
-    """Return the settings that say what to check. RMQ_DEPLOYMENT applies only if no folder is named."""
+    """Return the settings that say what to check.
+
+    A value of None is read from the environment, but a missing key is not. RMQ_DEPLOYMENT therefore applies only if no
+    folder is named.
+    """
     if arguments.folder is not None and arguments.config is not None:
         raise UserInputError("DIR", "--config as well", "one of the two", "omit one of them")
     folder = arguments.config if arguments.folder is None else arguments.folder
@@ -203,8 +211,8 @@ def _report_findings(findings: Sequence[Finding]) -> int:
     warnings = format_count(counts[WARNING], WARNING)
     print(f"{errors}, {warnings}, {counts[UNCHECKED]} {UNCHECKED}")
     if counts[ERROR]:
-        return 1
-    return 2 if counts[UNCHECKED] else 0
+        return INVALID
+    return NOT_FULLY_CHECKED if counts[UNCHECKED] else VALID
 
 
 def _rename_options(error: UserInputError) -> UserInputError:

@@ -1,25 +1,21 @@
-"""Translates the words of a command into pytest's arguments: short options, and the path of a deployment.
+"""Translates the words of an ``rmqha`` command into pytest's arguments.
 
-Only pytest knows which options exist and which take a value: in ``-k smoke prod``, just ``prod`` is a path. To ask it,
-this module starts pytest with a small *probe* plugin, which queries the parser and ends pytest before it collects.
+For example, ``prod --profile nightly`` becomes ``--rmq-deployment=prod --rmq-profile=nightly``.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Generator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from pytest_rmqha.commands.pytest_parser import find_path_positions, find_unknown_options
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.runs import paths
 from pytest_rmqha.runs.options import OPTIONS
 
-if TYPE_CHECKING:
-    import pytest
-
 SHORT = {option.short: option for option in OPTIONS}
-SUBJECTS = ("--rmq-deployment", "--rmq-config", "--rmq-topology")
+STACK_SELECTORS = ("--rmq-deployment", "--rmq-config", "--rmq-topology")
 """The options that say which stack to test."""
 
 
@@ -79,9 +75,9 @@ def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list
 
 def _find_deployments(words: Sequence[str], pytest_options: Sequence[str]) -> list[int]:
     """Return the positions of the words that are paths of deployments."""
-    has_stack_option = any(word.partition("=")[0] in SUBJECTS for word in words)
+    has_stack_option = any(word.partition("=")[0] in STACK_SELECTORS for word in words)
     is_stack_named = has_stack_option or bool(os.getenv("RMQ_DEPLOYMENT"))
-    path_positions = _find_paths(words, pytest_options)
+    path_positions = find_path_positions(words, pytest_options)
     return [position for position in path_positions if _is_deployment(words[position], is_stack_named)]
 
 
@@ -106,55 +102,6 @@ def _is_deployment(word: str, is_stack_named: bool) -> bool:
     raise UserInputError("path", f"{word}, with both tests and a deployment's files", "one of the two", remedy)
 
 
-class _Word(str):
-    """A word that is an object of its own, so that ``is`` tells the two in ``-k prod prod`` apart after parsing."""
-
-
-class _ParsingFinished(BaseException):
-    """Ends pytest as soon as its parser knows the options of all installed plugins."""
-
-    def __init__(self, *, unknown: Sequence[str], operands: Sequence[str] = ()) -> None:
-        super().__init__()
-        self.unknown = unknown
-        self.operands = operands
-
-
-def _find_paths(words: Sequence[str], pytest_options: Sequence[str]) -> list[int]:
-    """Return the positions of the words that pytest reads as paths, and not as the values of options."""
-    import pytest
-
-    distinct_words = [_Word(word) for word in words]
-
-    class PathProbe:
-        @pytest.hookimpl(wrapper=True, tryfirst=True)
-        def pytest_load_initial_conftests(self, parser: pytest.Parser) -> Generator[None, None, None]:
-            parsed, unknown = parser.parse_known_and_unknown_args(distinct_words)
-            unknown_operands = [word for word in unknown if not word.startswith("-")]
-            raise _ParsingFinished(unknown=unknown, operands=[*parsed.file_or_dir, *unknown_operands])
-            yield  # never reached, but a hook wrapper must be a generator
-
-    try:
-        pytest.main([*pytest_options, "--assert=plain", *words], [PathProbe()])
-    except _ParsingFinished as parsed:
-        return _locate_operands(distinct_words, parsed)
-    raise _describe_rejection()  # pytest ended before it called the probe
-
-
-def _locate_operands(words: Sequence[_Word], parsed: _ParsingFinished) -> list[int]:
-    """Return the positions of the operands, except for one after an unknown option.
-
-    That option may be one of a conftest.py, and the word its value.
-    """
-    positions = []
-    follows_unknown_option = False
-    for position, word in enumerate(words):
-        is_operand = any(word is operand for operand in parsed.operands)
-        if is_operand and not follows_unknown_option:
-            positions.append(position)
-        follows_unknown_option = word in parsed.unknown and word.startswith("-") and "=" not in word
-    return positions
-
-
 def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> None:
     """Raise UserInputError for an option that pytest would refuse only after the images have been built.
 
@@ -164,28 +111,10 @@ def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]
     own_options = {option.option for option in OPTIONS}
     if all(word.partition("=")[0] in own_options for word in words) and not os.getenv("PYTEST_ADDOPTS"):
         return
-    unknown = _probe_unknown_options(words, pytest_arguments)
+    unknown = find_unknown_options(words, pytest_arguments)
     if unknown:
         remedy = suggest(unknown[0].replace("--rmq-", "--", 1), SHORT, "see 'rmqha verify --help'")
         raise UserInputError("option", unknown[0], "an option of rmqha verify or of pytest", remedy)
-
-
-def _probe_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> Sequence[str]:
-    """Start pytest, and return the options that neither a plugin nor a conftest.py defines."""
-    import pytest
-
-    class OptionProbe:
-        @pytest.hookimpl(wrapper=True, tryfirst=True)
-        def pytest_load_initial_conftests(self, parser: pytest.Parser, args: list[str]) -> Generator[None, None, None]:
-            if _list_unknown_options(parser, args):
-                yield  # pytest loads the conftest.py files, which may add these options
-            raise _ParsingFinished(unknown=_list_unknown_options(parser, args))
-
-    try:
-        pytest.main([*pytest_arguments, "--assert=plain", *words], [OptionProbe()])
-    except _ParsingFinished as parsed:
-        return parsed.unknown
-    raise _describe_rejection()
 
 
 def may_add_tests(words: Sequence[str]) -> bool:
@@ -193,13 +122,3 @@ def may_add_tests(words: Sequence[str]) -> bool:
     if "--pyargs" in words or os.getenv("PYTEST_ADDOPTS"):
         return True
     return any(os.path.lexists(word.partition("::")[0]) for word in words)
-
-
-def _list_unknown_options(parser: pytest.Parser, arguments: Sequence[str]) -> list[str]:
-    """Return the names of the options that the parser does not know, without their values, which may be secrets."""
-    _, unknown = parser.parse_known_and_unknown_args(arguments)
-    return [word.partition("=")[0] for word in unknown if word.startswith("-") and word != "--"]
-
-
-def _describe_rejection() -> UserInputError:
-    return UserInputError("arguments", "an option that pytest rejects", "valid options", "see its message above")

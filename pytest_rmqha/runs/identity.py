@@ -8,28 +8,17 @@ the configuration.
 
 from __future__ import annotations
 
-import hashlib
-import json
-import os
 import re
-import sysconfig
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
-import pytest_rmqha
-from pytest_rmqha.config.deployment.application import read_application
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.results.model import Manifest, StackIdentity
-from pytest_rmqha.runs.manifest import file_sha256, installed_version
+from pytest_rmqha.runs.manifest import installed_version
 from pytest_rmqha.runs.settings import Settings, list_image_specs
 from pytest_rmqha.topology import Topology
 
 DISTRIBUTION = "pytest-rmqha"
-INSTALLATION_FOLDERS = frozenset({"site-packages", "dist-packages"})
 SAME_SETTINGS = (
     "topology",
     "version",
@@ -172,26 +161,12 @@ def _list_content_tagged(stack: StackIdentity) -> set[str]:
     return {service for service, tag in stack.image_tags.items() if CONTENT_TAG.fullmatch(str(tag))}
 
 
-def code_digest(modules: Iterable[object], root: Path) -> dict[str, str]:
-    """Return the SHA-256 of each source file beside the imported ``modules``, and one for this package.
-
-    The files are named by their path from ``root``.
-    """
-    digests = {}
-    for folder in _source_folders(modules):
-        for file in sorted(folder.glob("*.py")):
-            name = PurePosixPath(os.path.relpath(file, root)).as_posix()
-            digests[name] = file_sha256(file)
-    digests[DISTRIBUTION] = _package_digest()
-    return digests
-
-
 def find_changed_code(first: Manifest, other: Manifest) -> list[str]:
     """Return the source files that differ, or none if one of the runs did not record its code."""
-    return changed_files(first.code_sha256 or {}, other.code_sha256 or {})
+    return list_changed_files(first.code_sha256 or {}, other.code_sha256 or {})
 
 
-def changed_files(before: Mapping[str, str], now: Mapping[str, str]) -> list[str]:
+def list_changed_files(before: Mapping[str, str], now: Mapping[str, str]) -> list[str]:
     """Return the files that both runs have and that differ; a run of other paths has other files.
 
     A conftest.py that only one run has counts if both have its folder, because pytest loads it without an import.
@@ -209,100 +184,3 @@ def changed_files(before: Mapping[str, str], now: Mapping[str, str]) -> list[str
 
 def _list_folders(file_names: Iterable[str]) -> set[PurePosixPath]:
     return {PurePosixPath(name).parent for name in file_names}
-
-
-def _source_folders(modules: Iterable[object]) -> list[Path]:
-    """Return the folders of the user's modules."""
-    excluded_folders = (_package(), sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib"))
-    excluded_prefixes = tuple(f"{folder}{os.sep}" for folder in excluded_folders)
-
-    folders = set()
-    for module in tuple(modules):  # a copy, because an import would change sys.modules
-        name = getattr(module, "__dict__", {}).get("__file__")  # plain attribute access could load a lazy module
-        # Paths are filtered as strings first, because there are about a thousand.
-        if not isinstance(name, str) or not name.endswith(".py") or name.startswith(excluded_prefixes):
-            continue
-        file = Path(name)
-        if INSTALLATION_FOLDERS.isdisjoint(file.parts) and file.is_file():
-            folders.add(file.parent)
-    return sorted(folders)
-
-
-def _package() -> Path:
-    return Path(pytest_rmqha.__file__).parent
-
-
-def _package_digest() -> str:
-    """Return one SHA-256 over the source files of this package, including the installed suites."""
-    package = _package()
-    digest = hashlib.sha256()
-    for file in sorted(package.rglob("*.py")):
-        digest.update(f"{file.relative_to(package).as_posix()} {file_sha256(file)}\n".encode())
-    return digest.hexdigest()
-
-
-def config_digest(settings: Settings, files: Configuration) -> str:
-    """Return one SHA-256 over all inputs of a run.
-
-    These are the Compose file, the members' files, the application, the variants, the agreement and the schedule.
-    """
-    digest = hashlib.sha256()
-    if files.deployment:
-        digest.update(_summarise_deployment(files.deployment).encode())
-    else:
-        digest.update(settings.topology_file.read_bytes())
-
-    for member, member_files in files.members.items():
-        for file in member_files:
-            digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())
-    if settings.app:
-        digest.update(_summarise_application(settings.app, settings.reports).encode())
-    for path in _list_further_inputs(settings, files):
-        digest.update(path.name.encode() + path.read_bytes())
-    return digest.hexdigest()
-
-
-def _list_further_inputs(settings: Settings, files: Configuration) -> list[Path]:
-    paths = [folder / "topology.json" for folder in files.folders]
-    for variant in shipped.variants():
-        paths += sorted(shipped.variant_folder(variant).rglob("*"))
-    paths += [path for path in (settings.agreement, settings.replay) if path]
-    return [path for path in paths if path.is_file()]
-
-
-def _summarise_deployment(deployment: Deployment) -> str:
-    """Return all that defines a deployment besides its members' files.
-
-    Paths differ between checkouts, and are left out.
-    """
-    summary = [
-        repr(replace(deployment.topology, name="")),
-        *_summarise_services(deployment.services),
-        deployment.imported.sha256 if deployment.imported else None,
-    ]
-    return json.dumps(summary, sort_keys=True, default=str)
-
-
-def _summarise_services(services: Mapping[str, Service]) -> tuple[object, object]:
-    """Return the services and their builds as JSON data, which is only hashed."""
-    definitions = []
-    builds = []
-    for name, service in services.items():
-        definitions.append([name, service.image, service.settings, service.volumes, service.hidden, service.restart])
-        if build := service.build:
-            builds.append([build.dockerfile, build.arguments, build.target])
-    return definitions, builds
-
-
-def _summarise_application(compose_file: Path, reports: Path) -> str:
-    """Return an application's services, labels and mounted files."""
-    application = read_application(compose_file)
-    mounted = []
-    for name, service in application.services.items():
-        for file in service.files:
-            if not file.origin.is_relative_to(reports):  # a mounted project may contain the reports
-                mounted.append([name, file.target, file.sha256])
-
-    patterns = sorted((*key, pattern.pattern) for key, pattern in application.patterns.items())
-    labels = [application.judged, application.vhost, patterns]
-    return json.dumps([*_summarise_services(application.services), mounted, labels], sort_keys=True, default=str)

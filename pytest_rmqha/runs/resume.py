@@ -160,7 +160,7 @@ def _compare_code(manifest: Manifest, code: Mapping[str, str]) -> list[str]:
     differences = _describe_differences([version])
     if manifest.code_sha256 is None:
         differences.append("it recorded no digest of its code")
-    elif edited := identity.changed_files(manifest.code_sha256, code):
+    elif edited := identity.list_changed_files(manifest.code_sha256, code):
         differences.append(f"the code differs: {format_list(edited, identity.MAX_NAMED_FILES)}")
     return differences
 

@@ -18,9 +18,9 @@ from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
 
 HOOKS = "pytest_rmqha.session.hooks"
-FIXTURES = "pytest_rmqha.session.fixtures"
-MASKING = "pytest_rmqha.session.output.masked_reports"
-VERIFICATION = "pytest_rmqha.session.verification"
+FIXTURES_MODULE = "pytest_rmqha.session.fixtures"
+MASKING_PLUGIN = "pytest_rmqha.session.output.masked_reports"
+VERIFY_PLUGIN = "pytest_rmqha.session.verification"
 MARKERS = (
     "rmq_scenario",
     "rmq_fresh_cluster",
@@ -48,7 +48,7 @@ def is_requested(config: pytest.Config) -> bool:
     """Return whether it is known before collection that the session uses the plugin."""
     return (
         has_orders(config)
-        or config.pluginmanager.hasplugin(VERIFICATION)
+        or config.pluginmanager.hasplugin(VERIFY_PLUGIN)
         or _has_setting(config)
         or _implements_hook(config)
         or _names_shipped_suites(config)
@@ -85,22 +85,25 @@ def _uses_plugin(item: pytest.Item) -> bool:
         return True
     fixture_info = getattr(item, "_fixtureinfo", None)
     for name, definitions in getattr(fixture_info, "name2fixturedefs", {}).items():
-        if name.startswith("rmq_") and definitions[-1].func.__module__ == FIXTURES:  # the last one is in effect
+        if name.startswith("rmq_") and definitions[-1].func.__module__ == FIXTURES_MODULE:  # the last one is in effect
             return True
     return False
 
 
 def activate(config: pytest.Config, *, is_late: bool = False) -> None:
-    """Read the settings and register the hooks, once. ``is_late`` means that the session has started."""
+    """Read the settings and register the hooks, once.
+
+    ``is_late`` means that pytest has configured itself already, and a collected or running test needs the plugin.
+    """
     manager = config.pluginmanager
     if manager.hasplugin(HOOKS):
         return
     config.stash[_IS_USED] = True
-    manager.import_plugin(MASKING)
-    from pytest_rmqha.session import collecting, hooks
+    manager.import_plugin(MASKING_PLUGIN)  # first, because an error in the settings may quote a secret
+    from pytest_rmqha.session import beginning, collecting, hooks
     from pytest_rmqha.session.parallel import worker
 
-    hooks.begin(config, is_late=is_late)
+    beginning.begin(config, is_late=is_late)
     manager.register(hooks, HOOKS)
     if is_late and STANDBY in getattr(config, "workerinput", {}):
         worker.join(config)
@@ -111,7 +114,7 @@ def activate(config: pytest.Config, *, is_late: bool = False) -> None:
 def choose_workers(config: pytest.Config) -> int | None:
     """Return the number of workers for ``-n auto``, or None to leave the choice to pytest-xdist."""
     from pytest_rmqha.errors import UserInputError
-    from pytest_rmqha.session.hooks import read_settings
+    from pytest_rmqha.session.beginning import read_settings
     from pytest_rmqha.session.parallel import sizing
 
     if hasattr(config, "workerinput"):
@@ -123,7 +126,12 @@ def choose_workers(config: pytest.Config) -> int | None:
 
 
 class Standby:
-    """Stands in for the controller of a parallel session, which collects no tests, until a worker uses the plugin."""
+    """Stands in for the controller of a parallel session, which collects no tests, until a worker uses the plugin.
+
+    1. Each worker gets a channel when it starts.
+    2. A worker that collects a test of this plugin asks for a shard on its channel, and waits (``worker.join``).
+    3. The first such request activates the plugin here too, and the real controller answers all workers.
+    """
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
@@ -140,9 +148,9 @@ class Standby:
         channel = node.gateway.newchannel()
         node.workerinput[STANDBY] = channel
         self._channels[node] = channel
-        channel.setcallback(self._notify)
+        channel.setcallback(self._queue_request)
 
-    def _notify(self, _message: object) -> None:
+    def _queue_request(self, _message: object) -> None:
         """Pass a worker's request from execnet's thread to the main one, as an event of pytest-xdist."""
         xdist: Any = self._config.pluginmanager.getplugin("dsession")
         # For an event named X in its queue, pytest-xdist calls its own method worker_X.
@@ -151,6 +159,7 @@ class Standby:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
+        """Provide the context in which a controller that takes over supervises the rest of the loop."""
         self._session = session
         with self._cleanup:
             return (yield)

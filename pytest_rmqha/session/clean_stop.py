@@ -25,8 +25,12 @@ SIGNALS = (signal.SIGTERM, signal.SIGINT)
 class CleanStop:
     """The signal handler of a session. ``install`` and ``restore`` do nothing outside the main thread.
 
-    The first signal or the deadline interrupts the session. A later SIGTERM lets the teardown finish; a second Ctrl-C
-    aborts it, and sets ``is_impatient``, as does the end of the grace period.
+    - The first signal, or the deadline, raises KeyboardInterrupt. If ``defers`` is set, the next ``check`` raises it.
+    - If no ``check`` comes within the grace period, a timer signals the main thread, which then raises it at once.
+    - A later SIGTERM only prints a message, so that the teardown finishes.
+    - A later Ctrl-C raises KeyboardInterrupt again, which aborts the teardown.
+
+    The end of the grace period and a later Ctrl-C also set ``is_impatient``.
     """
 
     def __init__(self, grace: float = GRACE) -> None:
@@ -89,34 +93,34 @@ class CleanStop:
             self._raise_deferred()
 
     def _raise_deferred(self) -> None:
-        name = self._deferred_reason
+        reason = self._deferred_reason
         self._deferred_reason = None
         self._is_grace_over = False
-        raise KeyboardInterrupt(name)
+        raise KeyboardInterrupt(reason)
 
     def _handle_signal(self, number: int, _frame: FrameType | None) -> None:
-        name = self.ended_by or signal.Signals(number).name
-        if self._is_grace_over and self._deferred_reason is not None:
+        reason = self.ended_by or signal.Signals(number).name
+        if self._is_grace_over and self._deferred_reason is not None:  # the signal comes from _end_grace
             self._raise_deferred()
 
         self.signal_count += 1
-        is_repeated = self.signal_count > 1
-        if is_repeated and number != signal.SIGINT:
-            print(f"rmqha: {name} again: already cleaning up", file=sys.stderr)
-        elif not is_repeated and self.defers:
-            self._defer(name)
-        else:
+        is_first = self.signal_count == 1
+        if is_first and self.defers:
+            self._defer(reason)
+        elif is_first or number == signal.SIGINT:
             self._deferred_reason = None
-            self.is_impatient = is_repeated
-            raise KeyboardInterrupt(name)
+            self.is_impatient = not is_first
+            raise KeyboardInterrupt(reason)
+        else:
+            print(f"rmqha: {reason} again: already cleaning up", file=sys.stderr)
 
-    def _defer(self, name: str) -> None:
+    def _defer(self, reason: str) -> None:
         """Keep the interrupt for the next safe point, and start the grace period."""
-        self._deferred_reason = name
+        self._deferred_reason = reason
         timer = threading.Timer(self._grace, self._end_grace)
         timer.daemon = True
         timer.start()
-        self._on_stop(name)
+        self._on_stop(reason)
 
     def _end_grace(self) -> None:
         """Interrupt the main thread, because it has not reached a safe point within the grace period."""

@@ -42,15 +42,15 @@ def finish(session: pytest.Session) -> None:
         config.stash[CLEAN_STOP].forget_deadline()
     if resumed_run.has_failed(config) and not is_dry_run(config):
         fail_if_successful(session)
-    if ACCEPTED not in config.stash:
+    if ACCEPTED not in config.stash:  # no scenario was collected, or the run was refused
         return
 
-    chosen = [item.nodeid for item in config.stash.get(CHOSEN, [])]
+    selected_nodeids = [item.nodeid for item in config.stash.get(CHOSEN, [])]
     if is_dry_run(config):
-        if chosen:
+        if selected_nodeids:
             _check_planned_files(session)
     elif not hasattr(config, "workerinput"):
-        _finish_run(session, chosen)
+        _finish_run(session, selected_nodeids)
 
 
 def fail_if_successful(session: pytest.Session) -> None:
@@ -59,7 +59,7 @@ def fail_if_successful(session: pytest.Session) -> None:
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
-def _finish_run(session: pytest.Session, chosen: list[str]) -> None:
+def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
     config = session.config
     if any(record.outcome not in SUCCESSFUL for record in config.stash.get(RECORDS, [])):
         fail_if_successful(session)
@@ -69,13 +69,14 @@ def _finish_run(session: pytest.Session, chosen: list[str]) -> None:
         run.facts["ended_by"] = ended_by
     if uncollected := list_collection_errors(config):
         run.facts["uncollected"] = uncollected
-    config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
-    if not chosen:
+    config.stash[MANIFEST] = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
+    if not selected_nodeids:
         return
 
-    if session.exitstatus == pytest.ExitCode.OK and _servers_prevent_success(config.stash[MANIFEST], chosen):
+    if session.exitstatus == pytest.ExitCode.OK and _servers_prevent_success(config.stash[MANIFEST], selected_nodeids):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
-        config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
+        # The manifest records the exit status, so it is built again.
+        config.stash[MANIFEST] = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
     _write_manifest(session)
     _write_document(config, run.folder)
 
@@ -108,9 +109,9 @@ def _check_planned_files(session: pytest.Session) -> None:
         session.exitstatus = pytest.ExitCode.USAGE_ERROR
 
 
-def _servers_prevent_success(result: Manifest, chosen: list[str]) -> bool:
+def _servers_prevent_success(result: Manifest, selected_nodeids: list[str]) -> bool:
     """Return whether the final audit has findings, or a fault was withheld, which pytest counts as a mere skip."""
-    was_withheld = any(test.code == WITHHELD and test.nodeid in chosen for test in result.left_out)
+    was_withheld = any(test.code == WITHHELD and test.nodeid in selected_nodeids for test in result.left_out)
     return was_withheld or result.has_audit_findings
 
 

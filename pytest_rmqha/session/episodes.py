@@ -31,10 +31,11 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import CampaignResult, FaultPair, Measured
 from pytest_rmqha.session.notes import CAMPAIGN, add_notes
+from pytest_rmqha.session.observations import report_observation
 from pytest_rmqha.session.output.failure_evidence import save_for_experiment
 from pytest_rmqha.session.parallel.worker import send_evidence
 from pytest_rmqha.session.recorder import save_failures
-from pytest_rmqha.session.stage_fixture import open_lease, show
+from pytest_rmqha.session.stage_fixture import open_lease
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
 from pytest_rmqha.waiting import format_error
 from pytest_rmqha.workload.history import History
@@ -52,8 +53,36 @@ class EpisodeRank(NamedTuple):
     longest_outage: float
 
 
+class _EpisodeMeasurements:
+    """The messages that all episodes have lost, and the worst episode, which the report charts."""
+
+    def __init__(self) -> None:
+        self.lost = 0
+        self.worst: Observed | None = None
+        self._worst_rank: EpisodeRank | None = None
+
+    def add(self, episode: Episode, observed: Observed) -> None:
+        """Count the episode's lost messages, and choose it for the chart if it is the worst so far."""
+        history = observed.history or History(())
+        rank = EpisodeRank(
+            lost=sum(stream.lost.count() for stream in history.streams),
+            has_problems=bool(episode.problems),
+            longest_outage=max((gap.seconds for gap in history.gaps), default=0.0),
+        )
+        self.lost += rank.lost
+        if self._worst_rank is None or rank > self._worst_rank:
+            self.worst = observed
+            self._worst_rank = rank
+
+
 class Episodes:
-    """The episodes of one test. ``experiment(stage, episode, repertoire)`` runs one, and records its observations."""
+    """The episodes of one test. ``experiment(stage, episode, repertoire)`` runs one, and records its observations.
+
+    ``run`` collects failed checks in ``problems`` instead of raising them. They are raised when this block ends::
+
+        with episodes.judging():
+            episodes.run("first", schedule)
+    """
 
     def __init__(
         self, item: pytest.Item, stack: ManagedStack, experiment: Callable[[Stage, Episode, Repertoire], None]
@@ -70,9 +99,7 @@ class Episodes:
         self._notes: list[Note] = []
         self._pairs: Counter[tuple[str, str]] = Counter()
         self._result = CampaignResult(offered=self.repertoire.faults)
-        self._charted: Observed | None = None
-        self._charted_rank: EpisodeRank | None = None
-        self._lost = 0
+        self._measurements = _EpisodeMeasurements()
 
     @property
     def has_failed(self) -> bool:
@@ -90,31 +117,35 @@ class Episodes:
         that no earlier episode has failed.
         """
         episode = Episode(name, schedule)
+        observed = self._run_under_lease(episode, is_trial=is_trial)
+
+        if isinstance(observed.error, pytest.exit.Exception):
+            raise observed.error
+        episode.conclude(observed)
+        self._add_to_totals(episode)
+        if not is_trial or self._has_new_safety_failure(episode):
+            self._record(episode, observed)
+        self.stack.timeline.archive()
+        return episode
+
+    def _run_under_lease(self, episode: Episode, *, is_trial: bool) -> Observed:
+        """Run the episode. A trial saves no logs. A new safety failure is reported even after an interrupt."""
         load = self.item.config.stash[AGREEMENT].load
         usual_dump_policy = self.stack.dump_policy
         if is_trial:
             self.stack.dump_policy = "never"
         try:
-            observed = run_experiment(
-                name,
+            return run_experiment(
+                episode.name,
                 lambda stage: self.experiment(stage, episode, self.repertoire),
-                lambda: open_lease(self.item, self.stack, name, load),
+                lambda: open_lease(self.item, self.stack, episode.name, load),
             )
         except KeyboardInterrupt:
-            if self._has_new_failure(episode):
-                self._report(episode)
+            if self._has_new_safety_failure(episode):
+                self._report_unsuccessful(episode)
             raise
         finally:
             self.stack.dump_policy = usual_dump_policy
-
-        if isinstance(observed.error, pytest.exit.Exception):
-            raise observed.error
-        episode.conclude(observed)
-        self._count(episode)
-        if not is_trial or self._has_new_failure(episode):
-            self._record(episode, observed)
-        self.stack.timeline.archive()
-        return episode
 
     def require_check(self, episode: Episode) -> bool:
         """Return whether the episode's result counts. If it does not, make the test undecided.
@@ -125,11 +156,11 @@ class Episodes:
         if not required or episode.problems:
             return True
 
-        made = {name_check(verdict) for verdict in episode.verdicts}
-        made |= {RECOVERS, LOGS}  # every lease makes these
-        if required in made:
+        checks_made = {name_check(verdict) for verdict in episode.verdicts}
+        checks_made |= {RECOVERS, LOGS}  # every lease makes these
+        if required in checks_made:
             return True
-        names = ", ".join(sorted(made))
+        names = ", ".join(sorted(checks_made))
         self.leave_undecided(f"the schedule names the check {required}, but only these were made: {names}")
         return False
 
@@ -173,9 +204,9 @@ class Episodes:
         pairs = tuple(FaultPair(*pair, count) for pair, count in sorted(self._pairs.items()))
         seconds = round(time.monotonic() - self._began, 1)
         self.item.stash[CAMPAIGN] = replace(self._result, pairs=pairs, seconds=seconds)
-        if self._charted:
-            show(self.item, self._charted)
-            self.item.stash[MEASURED] = replace(self.item.stash.get(MEASURED, Measured()), lost=self._lost)
+        if self._measurements.worst:
+            report_observation(self.item, self._measurements.worst)
+            self.item.stash[MEASURED] = replace(self.item.stash.get(MEASURED, Measured()), lost=self._measurements.lost)
 
     def _note_unjudged_metrics(self) -> None:
         """Add a note that lists the measures of availability which no episode could judge."""
@@ -188,14 +219,14 @@ class Episodes:
             )
             self._notes.append(Note(NOT_TESTED, text, unjudged))
 
-    def _count(self, episode: Episode) -> None:
+    def _add_to_totals(self, episode: Episode) -> None:
         """Add the episode's faults, pairs of faults and notes to the totals."""
         self._pairs.update(list_pairs(episode.injections))
         self._notes = merge_notes([*self._notes, *episode.notes])
         faults = len([injection for injection in episode.injections if not injection.is_masked])
         self.add_result(episodes=self._result.episodes + 1, faults=self._result.faults + faults)
 
-    def _has_new_failure(self, episode: Episode) -> bool:
+    def _has_new_safety_failure(self, episode: Episode) -> bool:
         """Return whether the episode failed a safety check that no earlier one has."""
         known = {verdict.checker for verdict in self.problems if verdict.outcome is Outcome.BROKEN}
         failed = (verdict for verdict in episode.problems if verdict.outcome is Outcome.BROKEN)
@@ -207,22 +238,9 @@ class Episodes:
         if episode.problems:
             error = InvariantNotUpheld("\n".join(map(str, episode.problems)))
             bugs = save_for_experiment(self.stack, self._folder, episode.name, error, observed.began, observed.ended)
-            self._report(episode, bugs)
+            self._report_unsuccessful(episode, bugs)
             present(observed, self._folder)
-        self._measure(episode, observed)
-
-    def _measure(self, episode: Episode, observed: Observed) -> None:
-        """Count the episode's lost messages, and choose it for the chart if it is the worst so far."""
-        history = observed.history or History(())
-        rank = EpisodeRank(
-            lost=sum(stream.lost.count() for stream in history.streams),
-            has_problems=bool(episode.problems),
-            longest_outage=max((gap.seconds for gap in history.gaps), default=0.0),
-        )
-        self._lost += rank.lost
-        if self._charted_rank is None or rank > self._charted_rank:
-            self._charted = observed
-            self._charted_rank = rank
+        self._measurements.add(episode, observed)
 
     def _keep_worst_passes(self, episode: Episode) -> None:
         """Keep, for each check, the passed or accepted verdict with the highest measurement."""
@@ -231,7 +249,7 @@ class Episodes:
             if _is_worse(verdict, worst) and _counts_as_pass(verdict):
                 self._worst_passes[verdict.checker] = replace(verdict, reason=f"{episode.name}: {verdict.reason}")
 
-    def _report(self, episode: Episode, bugs: tuple[str, ...] = ()) -> None:
+    def _report_unsuccessful(self, episode: Episode, bugs: tuple[str, ...] = ()) -> None:
         """Record an unsuccessful episode at once, so that it counts even if the process is killed."""
         self._keep_problems(episode, bugs)
         file = self._save_for_replay(episode)

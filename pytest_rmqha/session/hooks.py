@@ -6,31 +6,22 @@ Where one hook has several jobs, each has its own function, and ``specname`` nam
 
 from __future__ import annotations
 
-import itertools
-import os
 import random
-import secrets
-import time
 from collections.abc import Generator
-from datetime import UTC, datetime
 
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
-from pytest_rmqha.config.deployment.describe import format_description
-from pytest_rmqha.config.lint.peers import describe_two_node_cluster
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
 from pytest_rmqha.results.model import PASSED
-from pytest_rmqha.runs.records import Run, ScenarioRecord
-from pytest_rmqha.runs.settings import CONSENT, OF_IMAGE, OPTIONS, Option, Settings, list_compose_images, resolve
-from pytest_rmqha.session import config_base, ending, inapplicable, recorder, resumed_run
-from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
-from pytest_rmqha.session.notes import describe_series_assumptions
+from pytest_rmqha.runs.records import ScenarioRecord
+from pytest_rmqha.session import ending, inapplicable, recorder
+from pytest_rmqha.session.beginning import IS_LATE, is_worker
+from pytest_rmqha.session.beginning import read_settings as read_settings  # released as plugin.read_settings
+from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.output import allure_view, live, server_reports
-from pytest_rmqha.session.parallel import controller
+from pytest_rmqha.session.output.header import describe_tested_stack
 from pytest_rmqha.session.recorder import (
     build_record,
     is_scenario,
@@ -44,10 +35,6 @@ from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
     CONFIGURATION,
-    DESELECTED,
-    ENGINE,
-    NOT_CHOSEN,
-    RECORDS,
     RUN,
     SETTINGS,
     is_dry_run,
@@ -61,108 +48,6 @@ pytest_plugins = (
     "pytest_rmqha.session.stage_fixture",
     "pytest_rmqha.session.output.terminal_summary",
 )
-IS_LATE: pytest.StashKey[bool] = pytest.StashKey()
-"""Whether pytest had printed its header when the plugin was activated."""
-
-
-def read_settings(config: pytest.Config) -> Settings:
-    """Read and validate the settings from the command line, the environment and the ini file."""
-
-    def from_command_line(option: Option) -> str | None:
-        value = config.getoption(option.ini)
-        return None if value is None else str(value)
-
-    def from_ini(option: Option) -> str | None:
-        return str(config.getini(option.ini)) or None
-
-    beside_ini = config.inipath.parent if config.inipath else config.rootpath
-    return resolve(from_command_line, os.environ, from_ini, here=config.invocation_params.dir, beside_ini=beside_ini)
-
-
-def begin(config: pytest.Config, *, is_late: bool) -> None:
-    """Read the settings and prepare the run. Raise UsageError, before anything is changed, for an invalid setting."""
-    try:
-        settings = resumed_run.begin(config, read_settings(config))
-        _check_consent(config, settings)
-        _refuse_workers_on_servers(config, settings)
-    except UserInputError as error:
-        raise pytest.UsageError(str(error)) from None
-    if not is_disposable(settings):
-        server_reports.begin_private_session(config)
-
-    run = _create_run(config, settings)
-    scale_budgets(settings.budget_scale)
-    config.stash[SETTINGS] = settings
-    config.stash[RUN] = run
-    config.stash[RECORDS] = []
-    config.stash[DESELECTED] = []
-    config.stash[NOT_CHOSEN] = {}
-    config.stash[IS_LATE] = is_late
-
-    _ignore_expected_warnings(config)
-    if not _is_worker(config):
-        _prepare_main_process(config, settings, is_late=is_late)
-
-
-def _create_run(config: pytest.Config, settings: Settings) -> Run:
-    """Return a run that starts now, with a name such as ``20250131-142500-9f3a``."""
-    started = time.time()
-    timestamp = datetime.fromtimestamp(started, UTC).strftime("%Y%m%d-%H%M%S")
-    name = f"{timestamp}-{secrets.token_hex(2)}"
-    rerun = settings.rerun_command([str(argument) for argument in config.invocation_params.args])
-    return Run(name=name, folder=settings.reports / name, started=started, rerun=rerun)
-
-
-def _is_worker(config: pytest.Config) -> bool:
-    return hasattr(config, "workerinput")
-
-
-def _ignore_expected_warnings(config: pytest.Config) -> None:
-    # The replacement that pika 1.5 suggests does not exist in the older supported versions.
-    config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated:DeprecationWarning")
-    # adapters/http does not verify the certificates of the stack's own members.
-    config.addinivalue_line(
-        "filterwarnings", "ignore:Unverified HTTPS request:urllib3.exceptions.InsecureRequestWarning"
-    )
-
-
-def _prepare_main_process(config: pytest.Config, settings: Settings, *, is_late: bool) -> None:
-    """Take charge of the workers, the signals and the terminal."""
-    if not is_late:
-        controller.register(config)
-
-    config.stash[CLEAN_STOP] = CleanStop()
-    config.stash[CLEAN_STOP].install()
-    if settings.deadline is not None and not is_dry_run(config):
-        config.stash[CLEAN_STOP].end_after(settings.deadline)
-
-    capture = config.pluginmanager.get_plugin("capturemanager")
-    if is_late and capture:  # pytest is already capturing, and the status line needs the real terminal
-        with capture.global_and_fixture_disabled():
-            live.prepare(config)
-    else:
-        live.prepare(config)
-
-
-def _check_consent(config: pytest.Config, settings: Settings) -> None:
-    """Refuse consent that was not typed: pytest also reads options from addopts, PYTEST_ADDOPTS and ``@FILE``."""
-    words = [str(word) for word in config.invocation_params.args]
-    typed = set(words)
-    typed.update(f"{word}={following}" for word, following in itertools.pairwise(words))  # "--option value"
-    for option in OPTIONS:
-        if option.name not in CONSENT or not getattr(settings, option.name):
-            continue
-        expected = option.option if option.is_flag else f"{option.option}={config.getoption(option.ini)}"
-        if expected not in typed:
-            raise UserInputError(
-                option.option, "it from a file or a variable", "consent on the command line", "type it there"
-            )
-
-
-def _refuse_workers_on_servers(config: pytest.Config, settings: Settings) -> None:
-    has_workers = config.getoption("numprocesses", None) or config.getoption("tx", None)
-    if has_workers and not is_disposable(settings):
-        raise UserInputError("--rmq-servers", "parallel workers", "one session, as there is one cluster", "omit -n")
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -184,40 +69,7 @@ def pytest_report_late_header(config: pytest.Config) -> list[str]:
 
 
 def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
-    """Report the engine, images and configuration under test, which are known only after collection."""
-    settings = config.stash[SETTINGS]
-    if CONFIGURATION not in config.stash:
-        return []
-    files = config.stash[CONFIGURATION]
-    lines = [config.stash[ENGINE]] if ENGINE in config.stash else []
-    lines += _describe_images(settings, files)
-    lines += _describe_files(settings, files)
-    lines += describe_two_node_cluster(files.brokers, settings.series)
-    if settings.own_files is not None:
-        lines += config_base.format_header(config)
-    return lines
-
-
-def _describe_images(settings: Settings, files: Configuration) -> list[str]:
-    origin = "the deployment" if files.deployment else "the Compose file"
-    lines = [f"{role} image: {tag} (from {origin})" for role, tag in list_compose_images(settings, files.topology)]
-    source = settings.sources["version"]
-    if source.startswith(OF_IMAGE):
-        series = settings.unknown_series or settings.series
-        lines.append(f"RabbitMQ series: {series}, {source}")
-    lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
-    return lines
-
-
-def _describe_files(settings: Settings, files: Configuration) -> list[str]:
-    if settings.own_files is None:
-        hint = "configuration: reference files only; use --rmq-deployment to test yours"
-        return [] if settings.is_reference else [hint]
-    lines = []
-    if files.deployment:
-        description = get_backend(settings).describe_deployment(files.deployment, settings)
-        lines = [clean(line) for line in format_description(description)]
-    return [*lines, *files.origin()]
+    return describe_tested_stack(config)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -257,7 +109,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         server_reports.require_private(config)
     chosen = [item for item in session.items if is_scenario(item)]
     config.stash[CHOSEN] = chosen
-    if chosen and not is_dry_run(config) and not _is_worker(config):
+    if chosen and not is_dry_run(config) and not is_worker(config):
         _start_run(config, chosen)
 
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import pytest
 
@@ -14,20 +13,10 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.selection import sort_by_chapter
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
-SHORT = 30.0
-"""The limit in seconds for a short experiment. Longer ones stay in chapter order."""
-
+SHORT_SECONDS = 30.0
+"""The limit for a short experiment. Longer ones stay in chapter order."""
 RUNS_FIRST = "G10"
 """The promise that checks the stack before any fault."""
-BEGIN, BETWEEN, END = range(3)
-"""The parts of a run."""
-ASCENDING = 1
-DESCENDING = -1
-BY_DURATION = 0
-"""The directions of the sort within a rank. The first two are factors for the chapter."""
-
-Rank = Callable[[ExperimentGroup], int]
-"""How closely an experiment relates to the configuration change; 0 is the closest."""
 
 
 def sort_for_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pytest.Item]:
@@ -35,55 +24,71 @@ def sort_for_session(config: pytest.Config, items: Sequence[pytest.Item]) -> lis
     by_chapter = sort_by_chapter(items)
     changes = record_changes(config)
     settings = config.stash[SETTINGS]
-    rank: Rank = Relevance(changes, config.stash[CONFIGURATION]) if settings.own_files else lambda _: 0
-    is_worker = hasattr(config, "workerinput")
-    if is_worker and settings.shard and settings.shard.count > 1:
-        # Booting brokers takes the CPU, while balancer faults mostly wait.
-        # Neighbouring workers therefore do these at different times.
-        direction = ASCENDING if settings.shard.index % 2 else DESCENDING
-        return sort_short_first(by_chapter, rank, direction)
-    return sort_short_first(by_chapter, rank) if settings.own_files else by_chapter
+    worker_number = _get_worker_number(config)
+    if worker_number is None and not settings.own_files:
+        return by_chapter
 
-
-def sort_short_first(items: Sequence[pytest.Item], rank: Rank, direction: int = BY_DURATION) -> list[pytest.Item]:
-    """Reorder items that are sorted by chapter: G10 first, then by ``rank``, and within a rank short ones first.
-
-    Variants, fresh clusters and the promises about the entire run stay at the end. Short balancer and whole-cluster
-    experiments come first because they disconnect every client. The idle clients of G1 can then complete their 90 s
-    during the faults of single brokers, instead of delaying the end of the run. With a ``direction``, the
-    faults of each rank run in ascending or descending chapter order instead.
-    """
-    position = {item: number for number, item in enumerate(items)}
-
-    def key(experiment: ExperimentGroup) -> tuple[Any, ...]:
-        original_position = position[experiment.items[0]]
+    first = []
+    middle = []
+    last = []
+    for experiment in group_by_experiment(by_chapter):
         if RUNS_FIRST in experiment.ids:
-            return BEGIN, original_position
-        if _runs_last(experiment):
-            return END, original_position
-        return BETWEEN, rank(experiment), _key_within_rank(experiment, direction), original_position
+            first.append(experiment)
+        elif _runs_last(experiment):
+            last.append(experiment)
+        else:
+            middle.append(experiment)
+
+    middle = _sort_short_first(middle) if worker_number is None else _sort_for_worker(middle, worker_number)
+    if settings.own_files:
+        # What relates most to the user's change runs first. The sort is stable, so ties keep the order above.
+        middle.sort(key=Relevance(changes, config.stash[CONFIGURATION]))
 
     ordered: list[pytest.Item] = []
-    for experiment in sorted(group_by_experiment(items), key=key):
+    for experiment in first + middle + last:
         ordered += experiment.items
     return ordered
 
 
+def _get_worker_number(config: pytest.Config) -> int | None:
+    """Return the number of this pytest-xdist worker, or None unless the session is one of several."""
+    shard = config.stash[SETTINGS].shard
+    if hasattr(config, "workerinput") and shard and shard.count > 1:
+        return shard.index
+    return None
+
+
 def _runs_last(experiment: ExperimentGroup) -> bool:
+    """Return whether the experiment replaces the cluster, or checks the entire run."""
     marks = experiment.items[0].stash[MARKS]
     if marks.variant or marks.fresh_cluster:
         return True
     return all(scenario.runs_with == AT_THE_END for scenario in experiment.scenarios)
 
 
-def _key_within_rank(experiment: ExperimentGroup, direction: int) -> tuple[float, ...]:
-    """Return the sort key among experiments of one rank. False sorts before True."""
-    has_faults = bool(experiment.faults)
-    if direction != BY_DURATION:
-        return has_faults, direction * experiment.turn
+def _sort_short_first(experiments: Sequence[ExperimentGroup]) -> list[ExperimentGroup]:
+    """Return the short experiments, followed by the long ones in their given order."""
+    short = [experiment for experiment in experiments if experiment.estimate.seconds <= SHORT_SECONDS]
+    long = [experiment for experiment in experiments if experiment.estimate.seconds > SHORT_SECONDS]
+    return sorted(short, key=_rank_short_experiment) + long
 
-    is_long = experiment.estimate.seconds > SHORT
-    if is_long:
-        return (is_long,)
+
+def _rank_short_experiment(experiment: ExperimentGroup) -> tuple[bool, bool, float]:
+    """Return a sort key that puts experiments without faults first, and then those that disconnect every client.
+
+    Promise G1 needs clients that stay connected and idle for 90 s. In this order, that time can pass during the faults
+    of single brokers, instead of delaying the end of the run.
+    """
+    has_faults = bool(experiment.faults)
     keeps_some_clients = experiment.turn not in (BALANCERS, WHOLE_CLUSTER)
-    return is_long, has_faults, keeps_some_clients, experiment.estimate.seconds
+    return has_faults, keeps_some_clients, experiment.estimate.seconds
+
+
+def _sort_for_worker(experiments: Sequence[ExperimentGroup], worker_number: int) -> list[ExperimentGroup]:
+    """Return the experiments by chapter, backwards on every second worker. Those without faults come first.
+
+    Booting brokers takes the CPU, while balancer faults mostly wait. Neighbouring workers therefore do these at
+    different times.
+    """
+    by_chapter = sorted(experiments, key=lambda experiment: experiment.turn, reverse=worker_number % 2 == 0)
+    return sorted(by_chapter, key=lambda experiment: bool(experiment.faults))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import sys
 from collections.abc import Sequence
@@ -13,6 +12,7 @@ from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.runs import identity, resume
+from pytest_rmqha.runs.digests import compute_code_digests, compute_config_digest
 from pytest_rmqha.runs.resume import Resumed
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.config_base import read_deployed
@@ -21,6 +21,7 @@ from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS, TOPOLOGY
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
 """The manifest of the run to resume, or None without ``--rmq-resume``."""
 RESUMED: pytest.StashKey[Resumed] = pytest.StashKey()
+MAX_NAMED_TESTS = 5
 ALL_PENDING = "a session that selects every test without a verdict in that run"
 SAME_SELECTION = "use the same paths, -k, -m and --rmq-shard as that run"
 
@@ -32,17 +33,12 @@ def begin(config: pytest.Config, settings: Settings) -> Settings:
 
 
 def load_settled(config: pytest.Config) -> Resumed:
-    """Return what the earlier run has settled, if any, and record the digests that a later run will compare."""
+    """Return the verdicts of the earlier run, if any, and record the digests that a later run will compare."""
     settings = config.stash[SETTINGS]
     earlier = config.stash[EARLIER]
-    digest = identity.config_digest(settings, config.stash[CONFIGURATION])
-    if settings.rollout:  # its verdicts depend on the deployed files too
-        with contextlib.suppress(UserInputError):
-            deployed = identity.config_digest(settings, read_deployed(settings, config.stash[CONFIGURATION]))
-            digest = hashlib.sha256(f"{digest} {deployed}".encode()).hexdigest()
-
+    digest = _compute_input_digest(config)
     # sys.modules holds only the last of several conftest files.
-    code = identity.code_digest([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
+    code = compute_code_digests([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
     images = identity.requested_images(settings, config.stash[TOPOLOGY])
     facts = config.stash[RUN].facts
     facts |= {"config_digest": digest, "code_sha256": code, "images_asked": images}
@@ -55,6 +51,20 @@ def load_settled(config: pytest.Config) -> Resumed:
     return resumed
 
 
+def _compute_input_digest(config: pytest.Config) -> str:
+    """Return the digest of the tested files. That of a rollout covers the deployed files too, if they can be read."""
+    settings = config.stash[SETTINGS]
+    files = config.stash[CONFIGURATION]
+    digest = compute_config_digest(settings, files)
+    if not settings.rollout:
+        return digest
+    try:
+        deployed_digest = compute_config_digest(settings, read_deployed(settings, files))
+    except UserInputError:  # the rollout itself reports unusable files
+        return digest
+    return hashlib.sha256(f"{digest} {deployed_digest}".encode()).hexdigest()
+
+
 def refuse_another_stack(config: pytest.Config) -> None:
     """Raise UserInputError if the stack that has just started differs from that of the earlier run."""
     earlier = config.stash[EARLIER]
@@ -64,6 +74,7 @@ def refuse_another_stack(config: pytest.Config) -> None:
     try:
         resume.check_same_stack(earlier, StackIdentity.model_validate(facts))
     except UserInputError:
+        # No test ran on the refused stack, so a later run must not be compared with it.
         for key in identity.STACK_FIELDS:
             facts.pop(key, None)  # type: ignore[misc]  # the keys are not literals
         raise
@@ -86,11 +97,11 @@ def has_failed(config: pytest.Config) -> bool:
     return RESUMED in config.stash and bool(config.stash[RESUMED].failed)
 
 
-def refuse_partial_selection(config: pytest.Config, runs: Sequence[pytest.Item]) -> None:
+def refuse_partial_selection(config: pytest.Config, selected: Sequence[pytest.Item]) -> None:
     """Raise UserInputError if this session omits a test that the earlier run left without a verdict."""
     resumed = config.stash[RESUMED]
-    if omitted := sorted(resumed.pending - {item.nodeid for item in runs}):
-        got = f"{resumed.run}, without {format_list(omitted, 5)}"
+    if omitted := sorted(resumed.pending - {item.nodeid for item in selected}):
+        got = f"{resumed.run}, without {format_list(omitted, MAX_NAMED_TESTS)}"
         raise UserInputError(resume.OPTION, got, ALL_PENDING, SAME_SELECTION)
 
 

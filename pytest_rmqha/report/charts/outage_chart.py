@@ -10,18 +10,25 @@ from pytest_rmqha.report.document import Document
 from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import FaultOutage, Manifest, Phase, ScenarioRecord
 
-GROUPS: Mapping[str, tuple[str, tuple[PhaseKind, ...]]] = {
-    "notice": ("#56b4e9", (PhaseKind.BROKERS_NOTICE, PhaseKind.BALANCER_NOTICES, PhaseKind.CLIENT_NOTICES)),
-    "move": ("#0072b2", (PhaseKind.NEW_LEADER, PhaseKind.VIP_MOVES)),
-    "back": ("#e69f00", (PhaseKind.PUBLISHER_RECONNECTS, PhaseKind.CONSUMER_RECONNECTS)),
-    "served": ("#009e73", (PhaseKind.FIRST_CONFIRM, PhaseKind.FIRST_DELIVERY)),
-    "fault": ("#cc79a7", (PhaseKind.FAULT_LASTS, PhaseKind.HEALING)),
-    "restart": ("#d55e00", (PhaseKind.BROKERS_DOWN, PhaseKind.BROKERS_START)),
-    "missing": ("#f0e442", (PhaseKind.MISSING_MESSAGES,)),
-    "never": ("#333333", (PhaseKind.UNFINISHED,)),
+
+class LegendEntry(NamedTuple):
+    """A colour from the Okabe-Ito palette, and the phases that are drawn in it."""
+
+    colour: str
+    phases: tuple[PhaseKind, ...]
+
+
+GROUPS: Mapping[str, LegendEntry] = {
+    "notice": LegendEntry("#56b4e9", (PhaseKind.BROKERS_NOTICE, PhaseKind.BALANCER_NOTICES, PhaseKind.CLIENT_NOTICES)),
+    "move": LegendEntry("#0072b2", (PhaseKind.NEW_LEADER, PhaseKind.VIP_MOVES)),
+    "back": LegendEntry("#e69f00", (PhaseKind.PUBLISHER_RECONNECTS, PhaseKind.CONSUMER_RECONNECTS)),
+    "served": LegendEntry("#009e73", (PhaseKind.FIRST_CONFIRM, PhaseKind.FIRST_DELIVERY)),
+    "fault": LegendEntry("#cc79a7", (PhaseKind.FAULT_LASTS, PhaseKind.HEALING)),
+    "restart": LegendEntry("#d55e00", (PhaseKind.BROKERS_DOWN, PhaseKind.BROKERS_START)),
+    "missing": LegendEntry("#f0e442", (PhaseKind.MISSING_MESSAGES,)),
+    "never": LegendEntry("#333333", (PhaseKind.UNFINISHED,)),
 }
-"""Legend entry -> its colour (from the Okabe-Ito palette) and its phases."""
-COLOURS: Mapping[str, str] = {phase: colour for colour, phases in GROUPS.values() for phase in phases}
+"""The entries of the legend. The locales have the wording of each under ``group_KEY``."""
 
 UNKNOWN_PHASE_COLOUR = "#999999"
 MIN_WIDTH_PERCENT = 0.15
@@ -67,7 +74,7 @@ def build_outage_chart(doc: Document) -> OutageChart:
     unmeasured = []
     for experiment, outage in outages:
         if outage.seconds:
-            bars.append(Bar(outage, _format_scenarios(doc, experiment), list(_divide(outage, longest))))
+            bars.append(Bar(outage, _format_scenarios(doc, experiment), list(_divide_into_phases(outage, longest))))
         elif experiment not in under_load and outage.fault not in unmeasured:
             unmeasured.append(outage.fault)
 
@@ -85,7 +92,7 @@ def _list_outages(manifest: Manifest) -> Iterator[tuple[str, FaultOutage]]:
 
 def _build_legend(bars: list[Bar]) -> dict[str, str]:
     shown_phases = {phase.label for bar in bars for phase in bar.outage.phases}
-    return {group: colour for group, (colour, phases) in GROUPS.items() if shown_phases.intersection(phases)}
+    return {group: entry.colour for group, entry in GROUPS.items() if shown_phases.intersection(entry.phases)}
 
 
 def _format_scenarios(doc: Document, experiment: str) -> str:
@@ -105,7 +112,7 @@ def _format_ids(records: list[ScenarioRecord], experiment: str) -> str:
     return " ".join(dict.fromkeys(ids))
 
 
-def _divide(outage: FaultOutage, longest: float) -> Iterator[BarSegment]:
+def _divide_into_phases(outage: FaultOutage, longest: float) -> Iterator[BarSegment]:
     left = 0.0
     for phase in outage.phases:
         width = phase.seconds / longest * 100
@@ -113,6 +120,13 @@ def _divide(outage: FaultOutage, longest: float) -> Iterator[BarSegment]:
             phase=phase,
             left=round(left, 2),
             width=round(max(width, MIN_WIDTH_PERCENT), 2),
-            colour=COLOURS.get(phase.label, UNKNOWN_PHASE_COLOUR),
+            colour=_find_colour(phase),
         )
         left += width
+
+
+def _find_colour(phase: Phase) -> str:
+    for entry in GROUPS.values():
+        if phase.label in entry.phases:
+            return entry.colour
+    return UNKNOWN_PHASE_COLOUR

@@ -64,15 +64,15 @@ class RatePanel:
         self._axis = axis
         self._top = top
         self._bottom = top + HEIGHT
-        self._bins = rates(history, kind, axis)
-        self._highest, self._peak = scale([rate_bin.rate for rate_bin in self._bins])
+        self._bins = compute_rates(history, kind, axis)
+        self._axis_maximum, self._peak = choose_scale([rate_bin.rate for rate_bin in self._bins])
 
     def draw(self) -> Iterator[str]:
         """Yield the shapes, from the back to the front."""
         axis = self._axis
         yield self._draw_title()
         yield self._draw_caption(1, "of all clients")
-        for rate in (0, self._highest / 2, self._highest):
+        for rate in (0, self._axis_maximum / 2, self._axis_maximum):
             yield svg.line(axis.left, self._y(rate), axis.right, self._y(rate), svg.RULE)
 
         yield from self._draw_gaps()
@@ -80,14 +80,14 @@ class RatePanel:
         yield svg.line(axis.left, self._bottom, axis.right, self._bottom, svg.SOFT)
 
         if self._bins:
-            yield self._draw_scale_label(self._highest / 2)
-            yield self._draw_scale_label(self._highest)
-        if self._peak > self._highest:
+            yield self._draw_scale_label(self._axis_maximum / 2)
+            yield self._draw_scale_label(self._axis_maximum)
+        if self._peak > self._axis_maximum:
             yield self._draw_caption(2, f"clipped, peak {self._peak:,.0f}")
         yield from self._mark_longest_gap()
 
     def _y(self, rate: float) -> float:
-        return self._bottom - min(rate / self._highest, 1) * (HEIGHT - HEADROOM)
+        return self._bottom - min(rate / self._axis_maximum, 1) * (HEIGHT - HEADROOM)
 
     def _draw_title(self) -> str:
         x = self._axis.left - CAPTION_MARGIN
@@ -148,7 +148,7 @@ class RatePanel:
         yield svg.text(middle, y - BRACKET_LABEL_RISE, label, anchor="middle", bold=True, halo=True)
 
 
-def rates(history: History, kind: str, axis: svg.Axis) -> list[RateBin]:
+def compute_rates(history: History, kind: str, axis: svg.Axis) -> list[RateBin]:
     """Return bins of equal length that cover the workload."""
     counts: Counter[int] = Counter()
     for at, count in history.rates.get(kind, ()):
@@ -169,7 +169,7 @@ def rates(history: History, kind: str, axis: svg.Axis) -> list[RateBin]:
     return bins
 
 
-def scale(values: Sequence[float]) -> tuple[float, float]:
+def choose_scale(values: Sequence[float]) -> tuple[float, float]:
     """Return the top of the vertical axis, and the peak. A peak far above the usual rate is clipped."""
     non_zero = sorted(value for value in values if value)
     if not non_zero:

@@ -94,10 +94,9 @@ def _describe_change(change: ResultChange) -> str:
 
 def _list_times(comparison: Comparison) -> Iterator[str]:
     for time, phases in comparison.times.items():
-        old_limit, new_limit = time.limits
-        limits = f"limit {old_limit:g} s"
-        if new_limit != old_limit:
-            limits += f", now {new_limit:g} s"
+        limits = f"limit {time.limit_before:g} s"
+        if time.limit_now != time.limit_before:
+            limits += f", now {time.limit_now:g} s"
         ids = " ".join(time.ids)
         yield f"{ENGLISH.check(time.name)}: {time.before:.1f} s, now {time.now:.1f} s, {limits} ({ids})"
         for phase in phases:

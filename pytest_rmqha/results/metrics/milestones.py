@@ -26,13 +26,13 @@ from pytest_rmqha.results.metrics.events import (
 )
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at, find_fault_intervals
 from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open
-from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes
+from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes, StallInterval
 from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 WATCHED = (EventKind.BACKEND, EventKind.VIP, EventKind.PEER)
 """The kinds of event that come from a watcher."""
-NEED_A_BROKER = (
+SIGNS_OF_RUNNING_BROKER = (
     MilestoneKind.NEW_LEADER,
     MilestoneKind.PUBLISHER_RECONNECTED,
     MilestoneKind.CONSUMER_RECONNECTED,
@@ -174,7 +174,7 @@ class _MilestoneFinder:
                 kind=observation.kind,
                 after=observation.at - fault.injected,
                 detail=observation.detail,
-                counts=observation.ends_phase and self._is_waited_for(observation, observations),
+                ends_phase=observation.ends_phase and self._is_waited_for(observation, observations),
             )
             milestones.append(milestone)
 
@@ -186,13 +186,13 @@ class _MilestoneFinder:
             restart=_find_restart(fault, milestones) if fault.stops_cluster else None,
         )
 
-    def _measure_stall(self) -> tuple[float, float] | None:
+    def _measure_stall(self) -> StallInterval | None:
         """Return the start and end of the stalls, in seconds after the injection."""
         if not self._stalls:
             return None
         start = min(stall.start for stall in self._stalls) - self._fault.injected
         end = max(stall.end for stall in self._stalls) - self._fault.injected
-        return max(start, 0.0), end
+        return StallInterval(max(start, 0.0), end)
 
     def _is_waited_for(self, observation: _Observation, observations: Sequence[_Observation]) -> bool:
         """Return whether a stalled client waited for this. Only a reconnecting one waits for HAProxy or the VIP.
@@ -327,8 +327,9 @@ def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> Rest
     """
     started = fault.healed - fault.injected
     gone = fault.gone - fault.injected
-    while_starting = [milestone for milestone in milestones if milestone.counts and started < milestone.after < gone]
-    signs_of_life = [milestone.after for milestone in while_starting if milestone.kind in NEED_A_BROKER]
+    waited_for = [milestone for milestone in milestones if milestone.ends_phase]
+    while_starting = [milestone for milestone in waited_for if started < milestone.after < gone]
+    signs_of_life = [milestone.after for milestone in while_starting if milestone.kind in SIGNS_OF_RUNNING_BROKER]
     rejoins = [milestone.after for milestone in while_starting if milestone.kind is MilestoneKind.PEER_BACK]
     first_sign = min(signs_of_life, default=gone)
     return RestartTimes(started, running=max([first_sign, *rejoins]))

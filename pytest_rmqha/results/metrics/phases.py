@@ -75,12 +75,12 @@ PHASE_ENDED_BY: Mapping[MilestoneKind, PhaseKind] = {
 
 @dataclass(frozen=True)
 class Milestone:
-    """An event ``after`` seconds from the start of the injection. It ends a phase if ``counts`` is set."""
+    """An event ``after`` seconds from the start of the injection. It ends a phase if a client waited for it."""
 
     kind: MilestoneKind
     after: float
     detail: str = ""
-    counts: bool = True
+    ends_phase: bool = True
 
 
 @dataclass(frozen=True)
@@ -104,6 +104,13 @@ class RestartTimes:
     running: float
 
 
+class StallInterval(NamedTuple):
+    """When clients stopped being served and when their wait ended, in seconds after the injection."""
+
+    start: float
+    end: float
+
+
 class _PhaseEnd(NamedTuple):
     kind: PhaseKind
     after: float
@@ -121,7 +128,7 @@ class OutageMilestones:
     fault: str
     struck: float
     milestones: tuple[Milestone, ...]
-    stall: tuple[float, float] | None = None
+    stall: StallInterval | None = None
     restart: RestartTimes | None = None
 
     @property
@@ -154,7 +161,7 @@ class OutageMilestones:
             yield _PhaseEnd(PhaseKind.BROKERS_DOWN, min(self.restart.started, stall_end), self.fault)
             yield _PhaseEnd(PhaseKind.BROKERS_START, min(self.restart.running, stall_end), self.fault)
         for milestone in self.milestones:
-            if milestone.counts:
+            if milestone.ends_phase:
                 yield _PhaseEnd(PHASE_ENDED_BY[milestone.kind], milestone.after, milestone.detail)
 
     @property

@@ -78,7 +78,9 @@ def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) 
         columns += [Column(name, missing=reason) for name, reason in missing.items()]
     columns.sort(key=_order_by_series)
 
-    tested, never_run = _split_promises(columns)
+    results_by_id = _group_results(columns)
+    tested = tuple(name for name, results in results_by_id.items() if _was_tested(results))
+    never_run = _group_untested(results_by_id)
     titles: dict[str, str] = {}
     for run in runs:
         titles.update(run.manifest.own_scenarios)
@@ -90,19 +92,27 @@ def _order_by_series(column: Column) -> tuple[tuple[int, ...], str]:
     return parse_version(series), column.name
 
 
-def _split_promises(columns: Sequence[Column]) -> tuple[tuple[str, ...], dict[str, tuple[str, ...]]]:
-    """Return the ids that any column tested, and the others by the reasons why none did."""
-    ids = {name for column in columns for name in column.results}
-    tested = []
-    never_run: dict[str, tuple[str, ...]] = {}
-    for name in sorted(ids, key=catalogue.place):
-        results = [column.results[name] for column in columns if name in column.results]
-        if any(result.was_run for result in results):
-            tested.append(name)
-        else:
+def _group_results(columns: Sequence[Column]) -> dict[str, list[Result]]:
+    """Return the results of each promise in all columns that know it, in catalogue order."""
+    results_by_id: dict[str, list[Result]] = {}
+    for column in columns:
+        for name, result in column.results.items():
+            results_by_id.setdefault(name, []).append(result)
+    return {name: results_by_id[name] for name in sorted(results_by_id, key=catalogue.place)}
+
+
+def _was_tested(results: Sequence[Result]) -> bool:
+    return any(result.was_run for result in results)
+
+
+def _group_untested(results_by_id: Mapping[str, Sequence[Result]]) -> dict[str, tuple[str, ...]]:
+    """Return the promises that no column tested, by the reasons why."""
+    ids_by_reasons: dict[str, list[str]] = {}
+    for name, results in results_by_id.items():
+        if not _was_tested(results):
             reasons = "; ".join(dict.fromkeys(result.reason for result in results))
-            never_run[reasons] = (*never_run.get(reasons, ()), name)
-    return tuple(tested), never_run
+            ids_by_reasons.setdefault(reasons, []).append(name)
+    return {reasons: tuple(ids) for reasons, ids in ids_by_reasons.items()}
 
 
 def format_column_name(manifest: Manifest) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.catalogue import PROMISE
-from pytest_rmqha.results.model import STALL_CHECKS, Check, FaultOutage, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import STALL_CHECKS, FaultOutage, Manifest, ScenarioRecord
 
 NOISE_SECONDS = 1.0
 """A time must move by more than this, because brokers and balancers are polled once a second."""
@@ -49,15 +49,25 @@ class Time:
     name: str
     before: float
     now: float
-    limits: tuple[float, float]
+    limit_before: float
+    limit_now: float
     experiment: str = ""
 
     @property
     def is_change(self) -> bool:
-        limit = min(self.limits)
+        limit = min(self.limit_before, self.limit_now)
         has_moved = abs(self.now - self.before) > max(NOISE_SECONDS, NOISE_SHARE * limit)
         is_near_limit = max(self.before, self.now) >= NEAR_LIMIT * limit
         return has_moved and is_near_limit
+
+
+@dataclass(frozen=True)
+class _TimedCheck:
+    """A time that one run measured, and its upper limit."""
+
+    name: str
+    seconds: float
+    limit: float
 
 
 def pair_times(earlier: Manifest, later: Manifest) -> list[Time]:
@@ -79,20 +89,21 @@ def _pair_checks(earlier: ScenarioRecord, later: ScenarioRecord) -> Iterator[Tim
             yield Time(
                 ids=(),
                 name=now.name,
-                before=before.value or 0.0,
-                now=now.value or 0.0,
-                limits=(before.limit or 0.0, now.limit or 0.0),
+                before=before.seconds,
+                now=now.seconds,
+                limit_before=before.limit,
+                limit_now=now.limit,
                 experiment=later.measured.play,
             )
 
 
-def _index_timed_checks(record: ScenarioRecord) -> dict[tuple[str, int], Check]:
+def _index_timed_checks(record: ScenarioRecord) -> dict[tuple[str, int], _TimedCheck]:
     """Return the checks of a time against an upper limit, by name and occurrence."""
     checks = {}
     occurrences: Counter[str] = Counter()
     for check in record.checks:
         if check.unit == "s" and check.value is not None and check.limit and not check.is_minimum:
-            checks[check.name, occurrences[check.name]] = check
+            checks[check.name, occurrences[check.name]] = _TimedCheck(check.name, check.value, check.limit)
             occurrences[check.name] += 1
     return checks
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from typing import TypedDict
 
 import pytest
 
@@ -17,15 +18,34 @@ CAUSES = "rmqha_causes"
 """An attribute of a test's report. It holds only plain values, so that it travels from a pytest-xdist worker."""
 
 
+DETAIL_INDENT = "  "
+CONTINUATION_INDENT = "    "
+
+
+class _PrintedCause(TypedDict):
+    """One problem of a test. ``ids`` are its scenarios, such as "N1 V11"."""
+
+    ids: str
+    outcome: str
+    message: str
+    details: list[str]
+
+
 def attach_causes(report: pytest.TestReport, record: ScenarioRecord) -> None:
     """Attach each problem's message, findings and first suspect, masked: only this process may know the secrets."""
     causes = []
     for problem in list_problems(record):
-        texts = [describe_problem(problem), *problem.findings]
+        details = list(problem.findings)
         if problem.locations:
-            texts.append(f"see {problem.locations[0]}")
-        causes.append([clean(text) for text in texts])
-    setattr(report, CAUSES, (" ".join(record.ids), name_outcome(record.outcome), causes))
+            details.append(f"see {problem.locations[0]}")
+        cause = _PrintedCause(
+            ids=" ".join(record.ids),
+            outcome=name_outcome(record.outcome),
+            message=clean(describe_problem(problem)),
+            details=[clean(detail) for detail in details],
+        )
+        causes.append(cause)
+    setattr(report, CAUSES, causes)
 
 
 class CausePrinter:
@@ -39,28 +59,32 @@ class CausePrinter:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if not hasattr(report, CAUSES):
-            return
-        ids, outcome, causes = getattr(report, CAUSES)
-        indent_by_text: dict[str, str] = {}
+        """Print the causes that no earlier phase of the test has reported."""
+        causes: list[_PrintedCause] = getattr(report, CAUSES, [])
+        indent_by_text: dict[str, str] = {}  # a text that several causes share is printed once
         for cause in causes:
-            message, *details = cause
-            if (report.nodeid, message) in self._printed:  # in an earlier phase of the test
-                continue
-            self._printed.add((report.nodeid, message))
-            if earlier := self._first_ids.get(tuple(cause)):
-                indent_by_text[f"{ids} {outcome}: same cause as {earlier}"] = ""
-                continue
-            self._first_ids[tuple(cause)] = ids
-            indent_by_text[f"{ids} {outcome}: {message}"] = ""
-            for detail in details:
-                indent_by_text[detail] = "  "
+            key = (report.nodeid, cause["message"])
+            if key not in self._printed:
+                self._printed.add(key)
+                indent_by_text |= self._describe_once(cause)
 
         lines: list[str] = []
         for text, indent in indent_by_text.items():
-            lines += wrap(text, get_width(), indent, "    ")
+            lines += wrap(text, get_width(), first=indent, rest=CONTINUATION_INDENT)
         if lines:
             self._write(lines)
+
+    def _describe_once(self, cause: _PrintedCause) -> dict[str, str]:
+        """Return the texts of a cause with their indents. If it was described before, only refer to that."""
+        heading = f"{cause['ids']} {cause['outcome']}"
+        content = (cause["message"], *cause["details"])
+        if earlier_ids := self._first_ids.get(content):
+            return {f"{heading}: same cause as {earlier_ids}": ""}
+        self._first_ids[content] = cause["ids"]
+        indent_by_text = {f"{heading}: {cause['message']}": ""}
+        for detail in cause["details"]:
+            indent_by_text[detail] = DETAIL_INDENT
+        return indent_by_text
 
     def _write(self, lines: list[str]) -> None:
         reporter = self._config.pluginmanager.getplugin("terminalreporter")

@@ -120,7 +120,11 @@ class LoadRates:
 
 
 class Status:
-    """The thread-safe state behind the status line. ``rates`` is called in the display thread."""
+    """The thread-safe state behind the status line.
+
+    ``bring_up`` is the estimated time for starting the stack, in seconds. ``awaits`` returns the condition for which
+    the test is waiting, and ``rates`` those of its workload. Both are called in the display thread.
+    """
 
     def __init__(
         self,
@@ -142,7 +146,7 @@ class Status:
         self._session_began = clock()
         self._current_began = self._session_began
         self._current: PlannedTest | None = None
-        self._has_leased = False  # whether the current test has begun its first experiment
+        self._has_begun_experiment = False  # whether the current test has begun its first experiment
         self._finished_experiments: set[str] = set()
         self._is_stack_up = False
         self._phase = "bring-up"
@@ -154,7 +158,7 @@ class Status:
         with self._lock:
             self._current = self._tests[nodeid]
             self._current_began = self._clock()
-            self._has_leased = False
+            self._has_begun_experiment = False
             if self._is_stack_up:
                 self._phase = "steady state"
 
@@ -176,14 +180,14 @@ class Status:
             elif event.kind == EventKind.SCENARIO_END:
                 self._phase = "scenario finished"
             elif event.kind == EventKind.SCENARIO_BEGIN:
-                self._begin_lease(event.at)
+                self._begin_experiment(event.at)
 
-    def _begin_lease(self, at: float) -> None:
-        """Time the current test from its first lease, so that bring-up does not count. The caller holds the lock."""
+    def _begin_experiment(self, at: float) -> None:
+        """Time the current test from its first experiment, without the bring-up. The caller holds the lock."""
         self._phase = "no fault yet"
-        if not self._has_leased:  # a campaign has many leases
+        if not self._has_begun_experiment:  # a campaign has many experiments
             self._is_stack_up = True
-            self._has_leased = True
+            self._has_begun_experiment = True
             self._current_began = at
 
     def left(self) -> float:

@@ -7,38 +7,34 @@ command line does not show that this is a scenario run, it stays out of the way 
 from __future__ import annotations
 
 import contextlib
-import json
 import threading
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NoReturn, cast
 
 import pytest
 
-from pytest_rmqha.backends.choice import remove_worker_stack
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import clean, learn
+from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import Gap, Manifest
-from pytest_rmqha.runs import merge, mirror, shards
-from pytest_rmqha.runs.manifest import parse_manifest, read_manifest
+from pytest_rmqha.runs import shards
+from pytest_rmqha.runs.merge_workers import compare_with_worker, merge_workers, move_evidence
 from pytest_rmqha.runs.parsers import ShardSelection
-from pytest_rmqha.runs.records import Facts, Run
+from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import ending, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.output import live
 from pytest_rmqha.session.output.status import WorkerProgress
 from pytest_rmqha.session.parallel import ORDERS, remote
+from pytest_rmqha.session.parallel.messages import WorkerOrders
+from pytest_rmqha.session.parallel.peer import STOP_TIMEOUT, Peer
+from pytest_rmqha.session.parallel.scheduling import ShardScheduling
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
-from pytest_rmqha.session.parallel.worker import ALLURE, RESULTS
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, DESELECTED, RECORDS, RUN, SETTINGS, is_dry_run
 
-STOP_TIMEOUT = 120.0
-"""The seconds that interrupted workers have to save their evidence and remove their stacks."""
 SAME_FILES_REMEDY = "install the same pytest-rmqha there, and copy your files to the folder of //chdir="
-WORKERS = "workers"
 
 
 def register(config: pytest.Config) -> None:
@@ -110,8 +106,11 @@ def _refuse_options(config: pytest.Config, settings: Settings) -> None:
 class Controller:
     """Gives each worker a shard, checks that all test the same thing, and gathers their results.
 
-    It works in three steps: ``_collect`` finds the scenarios, ``_begin`` checks the workers and assigns their tests,
-    and ``_finish_run`` gathers the results.
+    It works in three steps:
+
+    1. ``_collect`` finds the scenarios. Without any, pytest-xdist schedules the tests as usual.
+    2. ``_begin_run`` checks the workers and assigns their tests. The scheduler calls it once all have collected.
+    3. ``_finish_run`` gathers the results.
 
     ``expects_scenarios`` means that the command line shows this to be a scenario run. A ``node`` is pytest-xdist's
     handle of a worker.
@@ -125,7 +124,7 @@ class Controller:
         self._worker_count = 0
         self._stack_count = 0  # fewer than the workers if the machine is too small
         self._has_collected = False
-        self._has_scenarios = False  # without any, pytest-xdist schedules the tests as usual
+        self._has_scenarios = False
         self._has_begun = False  # the workers have been checked and given their tests
         self._is_stopping = False
         self._interrupted_peer: Peer | None = None
@@ -133,6 +132,7 @@ class Controller:
 
     @property
     def _xdist(self) -> Any:
+        """The plugin of pytest-xdist that drives the workers."""
         return self._config.pluginmanager.getplugin("dsession")
 
     @pytest.hookimpl(tryfirst=True)
@@ -149,16 +149,16 @@ class Controller:
         run = self._config.stash[RUN]
         peer = Peer(node, len(self._peers) + 1, run, config.getoption("allure_report_dir", None))
         self._peers[node] = peer
-        node.workerinput[ORDERS] = {
-            "channel": peer.channel,
-            "shard": (peer.index, self._stack_count),
-            "seed": config.stash[SETTINGS].seed,
-            "run": peer.run_name,
-            "started": run.started,
-            "rerun": run.rerun,
-            "folder": peer.folder_on_worker,
-            "is_remote": peer.is_remote,
-        }
+        node.workerinput[ORDERS] = WorkerOrders(
+            channel=peer.channel,
+            shard=(peer.index, self._stack_count),
+            seed=config.stash[SETTINGS].seed,
+            run=peer.run_name,
+            started=run.started,
+            rerun=run.rerun,
+            folder=peer.folder_on_worker,
+            is_remote=peer.is_remote,
+        )
 
     @pytest.hookimpl(wrapper=True)
     def pytest_collection(self) -> Generator[None, object, object]:
@@ -182,9 +182,9 @@ class Controller:
         return ShardScheduling(
             config=self._config,
             nodes=list(nodes),
-            count=self._worker_count,
+            worker_count=self._worker_count,
             collections=self._collections,
-            begin=self._begin,
+            assign_tests=self._begin_run,
         )
 
     def _collect(self) -> None:
@@ -218,11 +218,11 @@ class Controller:
         """Drop the shard that ``_collect`` has set, so that the controller selects the tests of all shards."""
         self._config.stash[SETTINGS] = replace(self._config.stash[SETTINGS], shard=None)
 
-    def _begin(self) -> dict[Any, list[int]]:
+    def _begin_run(self) -> dict[Any, list[int]]:
         """Begin the run, and return the indices of the tests that each worker runs."""
         config = self._config
         self._scenario_nodeids = [item.nodeid for item in config.stash[CHOSEN]]
-        self._require_same_subject()
+        self._require_same_input()
         plan = {node: self._choose_tests(node) for node in self._collections}
 
         self._session.testscollected = len(self._session.items)
@@ -230,7 +230,7 @@ class Controller:
         recorder.write_progress(config, self._scenario_nodeids)
 
         self._print_test_counts(plan)
-        config.stash[CLEAN_STOP].delegate(self._stop, STOP_TIMEOUT)
+        config.stash[CLEAN_STOP].delegate(self._stop_workers, STOP_TIMEOUT)
         live.begin_for_workers(config, self._list_progress)
         return plan
 
@@ -239,15 +239,16 @@ class Controller:
         for peer in self._peers.values():
             count = len(plan[peer.node])
             counts.append(f"{peer.id} {count}" if count else f"{peer.id} idle")
-        self._write(f"tests per worker: {', '.join(counts)}", is_detail=True)
+        if self._config.get_verbosity() >= 0:
+            self._write(f"tests per worker: {', '.join(counts)}", red=False)
 
-    def _require_same_subject(self) -> None:
+    def _require_same_input(self) -> None:
         """Raise UsageError unless every worker has the controller's package, files, settings and scenarios."""
         own = recorder.build_manifest(self._config, self._scenario_nodeids, exit_status=None)
         for peer in self._peers.values():
             if peer.initial_manifest is None:
-                peer.refuse()
-            differences = merge.compare_with_worker(own, peer.initial_manifest)
+                peer.raise_start_error()
+            differences = compare_with_worker(own, peer.initial_manifest)
             shard = peer.initial_manifest.shard
             has_same_scenarios = shard is not None and shard.of == shards.digest(self._scenario_nodeids)
             if not differences and not has_same_scenarios:
@@ -271,14 +272,12 @@ class Controller:
                 progress.append(WorkerProgress(peer.id, peer.status_line, peer.seconds_left))
         return progress
 
-    def _write(self, line: str, *, is_detail: bool = False) -> None:
-        reporter = self._config.pluginmanager.get_plugin("terminalreporter")
-        is_suppressed = is_detail and self._config.get_verbosity() < 0
-        if reporter and not is_suppressed:
+    def _write(self, line: str, *, red: bool) -> None:
+        if reporter := self._config.pluginmanager.get_plugin("terminalreporter"):
             with live.hidden(self._config):
-                reporter.write_line(clean(line), red=not is_detail)
+                reporter.write_line(clean(line), red=red)
 
-    def _stop(self, reason: str) -> None:
+    def _stop_workers(self, reason: str) -> None:
         """Interrupt all workers. A signal handler calls this, so it must not write to a channel itself."""
         if not self._is_stopping:
             self._is_stopping = True
@@ -288,12 +287,13 @@ class Controller:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Save a failure at once, so that it counts even if this process is killed."""
         if self._has_begun and report.failed:
-            self._adopt_results()
+            self._merge_results()
             recorder.write_progress(self._config, self._scenario_nodeids)
 
     def pytest_runtest_logfinish(self) -> None:
+        """Stop all workers once the session is to end early, as after a failure with ``-x``."""
         if self._has_begun and self._session.shouldfail:
-            self._stop(str(self._session.shouldfail))
+            self._stop_workers(str(self._session.shouldfail))
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_testnodedown(self, node: Any, error: object) -> None:
@@ -301,16 +301,16 @@ class Controller:
         peer = self._peers[node]
         if not self._has_begun:
             if self._has_scenarios:
-                peer.refuse(error)
+                peer.raise_start_error(error)
             return
 
         if peer.exit_status is None:
-            self._write(f"rmqha: {peer.name} died; its remaining tests are not run")
+            self._write(f"rmqha: {peer.name} died; its remaining tests are not run", red=True)
             with contextlib.suppress(Exception):  # _remove_stacks_again reports a lasting failure
                 peer.remove_stack()  # at once, because the other stacks need the cores
         elif peer.interrupt_reason and not self._is_stopping:
             self._interrupted_peer = peer
-            self._stop(peer.interrupt_reason)
+            self._stop_workers(peer.interrupt_reason)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
@@ -378,15 +378,15 @@ class Controller:
                 problem = remote.describe_error(error)
                 warnings.append(f"the stack of {peer.name} could not be removed ({problem})")
         for warning in warnings:
-            self._write(f"rmqha: {warning}; run rmqha clean on its machine")
+            self._write(f"rmqha: {warning}; run rmqha clean on its machine", red=True)
 
     def _gather_evidence(self) -> list[str]:
-        """Adopt the workers' results, and move their files to the run's folder. Return what is missing or differs."""
-        gaps = list(self._adopt_results())
+        """Merge the workers' results, and move their files to the run's folder. Return what is missing or differs."""
+        gaps = list(self._merge_results())
         for peer in self._peers.values():
             gaps += peer.problems
         try:
-            merge.move_evidence([peer.folder for peer in self._peers.values()], self._config.stash[RUN].folder)
+            move_evidence([peer.folder for peer in self._peers.values()], self._config.stash[RUN].folder)
         except OSError as error:
             gaps.append(f"the evidence of the workers could not be gathered: {error}")
         return gaps
@@ -399,27 +399,27 @@ class Controller:
 
     def _await_workers(self) -> None:
         """Stop the workers that still run, as after an error. A second Ctrl-C has asked not to wait for them."""
-        self._stop("the controller has ended")
+        self._stop_workers("the controller has ended")
         timeout = 0 if self._config.stash[CLEAN_STOP].is_impatient else STOP_TIMEOUT
         deadline = now() + timeout
         for peer in self._peers.values():
             peer.await_end(max(0.0, deadline - now()))
 
-    def _adopt_results(self) -> list[str]:
-        """Adopt the workers' records and facts. Return the ways in which their stacks differ."""
+    def _merge_results(self) -> list[str]:
+        """Make the workers' results so far those of this session. Return the ways in which their stacks differ."""
         stash = self._config.stash
         chosen = self._scenario_nodeids
         manifests = []
         for peer in self._peers.values():
             if manifest := peer.read_manifest():
                 manifests.append(manifest)
-        records, facts, differences = merge.merge_workers(manifests)
+        records, facts, differences = merge_workers(manifests)
         stash[RECORDS][:] = sorted(records, key=lambda record: chosen.index(record.nodeid))
-        self._adopt_inapplicable_tests(manifests)
+        self._merge_inapplicable_tests(manifests)
         stash[RUN].facts |= cast("Facts", facts)  # with the keys that users' hooks have added
         return differences
 
-    def _adopt_inapplicable_tests(self, manifests: Sequence[Manifest]) -> None:
+    def _merge_inapplicable_tests(self, manifests: Sequence[Manifest]) -> None:
         """List as deselected, once each, the tests that turned out not to apply when a worker reached them."""
         deselected = self._config.stash[DESELECTED].copy()
         for manifest in manifests:
@@ -427,150 +427,3 @@ class Controller:
                 if test.nodeid in self._scenario_nodeids and test.code == "not_applicable":
                     deselected.append(test)
         self._config.stash[DESELECTED][:] = dict.fromkeys(deselected)
-
-
-class Peer:
-    """A worker as the controller sees it. Its messages are received in a thread of execnet."""
-
-    def __init__(self, node: Any, index: int, run: Run, allure_folder: str | None) -> None:
-        self.node = node
-        self.index = index
-        self.id = str(node.gateway.id)
-        spec = node.gateway.spec
-        self.name = f"worker {self.id}"
-        if spec.ssh:
-            host = spec.ssh.split()[-1]
-            self.name += f" ({host})"
-        self.is_remote = remote.is_remote(spec)
-        self.run_name = f"{run.name}-w{index}"
-        self.folder = run.folder / WORKERS / str(index)
-        self.folder_on_worker = f".rmqha-{self.run_name}" if self.is_remote else str(self.folder)
-
-        self.initial_manifest: Manifest | None = None  # sent before the first test, if it has collected scenarios
-        self.exit_status: int | None = None  # stays None if it dies
-        self.interrupt_reason = ""
-        self.status_line = ""  # empty while it is idle
-        self.seconds_left = 0.0
-        self.has_stack = False
-        self.problems: list[str] = []  # the ways in which its evidence is incomplete
-
-        folders = {RESULTS: self.folder}
-        if allure_folder:
-            folders[ALLURE] = Path(allure_folder).absolute()
-        self._receiver = mirror.Receiver(folders)
-        self.channel = node.gateway.newchannel()
-        self.channel.setcallback(self._receive)
-
-    def _receive(self, message: tuple[Any, ...]) -> None:
-        try:
-            match message:
-                case "manifest", text:
-                    self.initial_manifest = parse_manifest(json.loads(text))
-                case "secrets", values:
-                    learn(values)
-                case "status", line, left:
-                    self.status_line = line
-                    self.seconds_left = left
-                case ("stack",):
-                    self.has_stack = True
-                case "file", name, offset, content:
-                    self._receiver.apply(name, offset, content)
-                case "end", status, reason:
-                    self.exit_status = status
-                    self.interrupt_reason = reason
-                    self._clear_status()
-        except Exception as error:  # execnet would close the channel, and the worker could not be stopped
-            if not self.problems:
-                self.problems = [f"the evidence of {self.name} is incomplete: {error}"]
-
-    def read_manifest(self) -> Manifest | None:
-        """Return the worker's results so far."""
-        try:
-            return read_manifest(self.folder, asked_by=self.name, with_ledgers=False)
-        except UserInputError:
-            return self.initial_manifest
-
-    def stop(self, reason: str) -> None:
-        """Interrupt the worker as SIGTERM would: it removes its stack and keeps its evidence."""
-        with contextlib.suppress(OSError):
-            self.channel.send(reason)
-
-    def await_end(self, timeout: float) -> None:
-        self.node.shutdown()
-        with contextlib.suppress(Exception):
-            self.node.channel.waitclose(timeout)
-
-    def refuse(self, error: object = None) -> NoReturn:
-        """Raise UsageError with the reason why the worker has no scenarios."""
-        if error:
-            problem = remote.describe_error(error)
-        else:
-            self.await_end(STOP_TIMEOUT)  # it reports its collection before its usage error
-            usage_errors = getattr(self.node, "workeroutput", {}).get("usage_error")
-            problem = "; ".join(usage_errors) if usage_errors else "no scenarios"
-        raise pytest.UsageError(clean(f"{self.name} could not start: {problem}"))
-
-    def remove_stack(self) -> None:
-        """Remove what a dead worker has left: its status line, its stack and, on another machine, its folder."""
-        self._clear_status()
-        if self.is_remote:
-            remote.clean_up(self.node, self.run_name if self.has_stack else "", self.folder_on_worker)
-        elif self.has_stack:
-            remove_worker_stack(self.run_name)
-
-    def _clear_status(self) -> None:
-        self.status_line = ""
-        self.seconds_left = 0.0
-
-
-@dataclass(eq=False)
-class ShardScheduling:
-    """Makes pytest-xdist run a fixed list of tests on each worker. Those of a dead worker are not run elsewhere.
-
-    ``collections`` holds the node ids that each of the ``count`` workers has collected so far. Once all have, ``begin``
-    returns the indices that each is to run.
-    """
-
-    config: pytest.Config  # other plugins read this and ``nodes``
-    nodes: list[Any]
-    count: int
-    collections: Mapping[Any, Sequence[str]]
-    begin: Callable[[], dict[Any, list[int]]]
-    _pending: dict[Any, list[int]] = field(default_factory=dict)
-
-    @property
-    def collection_is_completed(self) -> bool:
-        return len(self.collections) >= self.count
-
-    @property
-    def tests_finished(self) -> bool:
-        return self.collection_is_completed and not self.has_pending
-
-    @property
-    def has_pending(self) -> bool:
-        return any(self._pending.values())
-
-    def add_node(self, node: Any) -> None:
-        self.nodes.append(node)
-
-    def add_node_collection(self, *_: object) -> None:
-        """Do nothing: the controller has noted the collection."""
-
-    def schedule(self) -> None:
-        self._pending = self.begin()
-        for node, indices in self._pending.items():
-            node.send_runtest_some(indices)
-            node.shutdown()
-
-    def mark_test_complete(self, node: Any, item_index: int, _duration: float = 0) -> None:
-        self._pending[node].remove(item_index)
-
-    def remove_node(self, node: Any) -> str | None:
-        """Return the test during which the worker died, if it did."""
-        self.nodes = [known for known in self.nodes if known is not node]
-        pending = self._pending.pop(node, [])
-        has_ended_normally = hasattr(node, "workeroutput")
-        if has_ended_normally or not pending:
-            return None
-        running_index = pending[0]
-        return self.collections[node][running_index]

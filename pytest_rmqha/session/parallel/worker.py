@@ -1,14 +1,4 @@
-"""The plugin of a pytest-xdist worker. It runs one shard, and reports to the controller on a channel of its own.
-
-A message is a tuple: its kind, then the arguments. ``controller.Peer`` receives them.
-
-- ``manifest``: what the worker is about to test, as JSON.
-- ``secrets``: the values that the controller must mask.
-- ``status``: the status line, and the seconds left.
-- ``stack``: a stack is starting, and must be removed if the worker dies.
-- ``file``: the name, offset and new content of a remote worker's file.
-- ``end``: the exit status, and the reason for an interrupt if there was one.
-"""
+"""The plugin of a pytest-xdist worker. It runs one shard, and reports to the controller on a channel of its own."""
 
 from __future__ import annotations
 
@@ -18,7 +8,6 @@ import shutil
 from collections.abc import Generator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -30,12 +19,10 @@ from pytest_rmqha.session import ending, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.output import live
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
+from pytest_rmqha.session.parallel.messages import ALLURE, RESULTS, WorkerMessage, WorkerOrders
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
 
 PLUGIN = "rmqha-worker"
-# The subfolders of a remote worker's folder.
-RESULTS = "run"
-ALLURE = "allure"
 
 
 def register(config: pytest.Config) -> None:
@@ -65,7 +52,7 @@ def send_evidence(config: pytest.Config) -> None:
 class Worker:
     """Runs a shard. A local worker writes into the controller's run folder; a remote one sends its files there."""
 
-    def __init__(self, config: pytest.Config, orders: dict[str, Any]) -> None:
+    def __init__(self, config: pytest.Config, orders: WorkerOrders) -> None:
         self._config = config
         self._orders = orders
         self._folder = Path(orders["folder"]).absolute()
@@ -75,17 +62,17 @@ class Worker:
         self._interrupt_reason = ""
         if self._remote_sender and config.getoption("allure_report_dir", None):
             config.option.allure_report_dir = str(self._folder / ALLURE)
-        config.option.clean_alluredir = False
+        config.option.clean_alluredir = False  # other workers may be writing there
 
-    def _send(self, *message: object) -> None:
+    def _send(self, kind: WorkerMessage, *arguments: object) -> None:
         with contextlib.suppress(OSError):  # without a controller, the stack must still be removed
-            self._orders["channel"].send(message)
+            self._orders["channel"].send((kind.value, *arguments))
 
     def send_evidence(self) -> None:
-        self._send("secrets", list_known())
+        self._send(WorkerMessage.SECRETS, list_known())
         if self._remote_sender:
             for change in self._remote_sender.list_changes():
-                self._send("file", *change)
+                self._send(WorkerMessage.FILE, *change)
 
     def _stop(self, reason: str) -> None:
         if not self._is_ending:
@@ -93,6 +80,7 @@ class Worker:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self) -> None:
+        """Replace the seed, the shard and the run of this session with those that the controller has assigned."""
         stash = self._config.stash
         orders = self._orders
         stash[SETTINGS] = replace(stash[SETTINGS], seed=orders["seed"], shard=ShardSelection(*orders["shard"]))
@@ -112,10 +100,10 @@ class Worker:
 
     def _send_manifest(self, chosen: list[pytest.Item]) -> None:
         manifest = recorder.build_manifest(self._config, [item.nodeid for item in chosen], exit_status=None)
-        self._send("manifest", json.dumps(masked_data(manifest.as_dict()), default=str))
+        self._send(WorkerMessage.MANIFEST, json.dumps(masked_data(manifest.as_dict()), default=str))
 
     def _send_status(self, line: str, seconds_left: float) -> None:
-        self._send("status", line, seconds_left)
+        self._send(WorkerMessage.STATUS, line, seconds_left)
 
     def _begin_run(self, chosen: list[pytest.Item]) -> None:
         """Handle signals, relay the status line, and stop when the controller says so or disappears."""
@@ -128,7 +116,7 @@ class Worker:
     @pytest.hookimpl(tryfirst=True)
     def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[object]) -> None:
         if fixturedef.argname == "rmq_stack":
-            self._send("stack")
+            self._send(WorkerMessage.STACK)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -136,7 +124,7 @@ class Worker:
         if self._has_scenarios and report.failed:
             self.send_evidence()
         elif self._has_scenarios:
-            self._send("secrets", list_known())
+            self._send(WorkerMessage.SECRETS, list_known())
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_logfinish(self) -> Generator[None, None, None]:
@@ -160,6 +148,6 @@ class Worker:
             if self._interrupt_reason:  # pytest-xdist would treat an interrupt as a crash
                 getattr(config, "workeroutput", {})["exitstatus"] = 0
         self.send_evidence()
-        self._send("end", status, self._interrupt_reason)
+        self._send(WorkerMessage.END, status, self._interrupt_reason)
         if self._remote_sender and not self._orders["channel"].isclosed():
             shutil.rmtree(self._folder, ignore_errors=True)

@@ -39,7 +39,7 @@ def test_next(): holds()
 
 def test_other(): pass
 '''
-FAST = "\nfrom pytest_rmqha.session.output import live\nlive.HEARTBEAT = 0.3\n"
+FAST = "\nfrom pytest_rmqha.session.output import display, live\ndisplay.HEARTBEAT = 0.3\n"
 
 
 @pytest.fixture

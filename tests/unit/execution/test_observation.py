@@ -17,7 +17,7 @@ from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.runs.records import Measured, Run
-from pytest_rmqha.session.stage_fixture import show
+from pytest_rmqha.session.observations import report_observation
 from pytest_rmqha.session.stash import MEASURED, RUN
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
@@ -215,7 +215,7 @@ def test_the_manifest_gets_the_faults_of_every_experiment(tmp_path: Path, histor
     item = SimpleNamespace(stash=pytest.Stash(), config=config, user_properties=[], add_report_section=print)
     events = (Event(100, "scenario.begin", "p"), Event(102, "fault.injected", "a"), Event(106, "fault.healed", "a"))
 
-    show(item, dataclasses.replace(observed(history), events=events))  # type: ignore[arg-type]
+    report_observation(item, dataclasses.replace(observed(history), events=events))  # type: ignore[arg-type]
 
     [fault] = run.facts["outages"]["p"]  # type: ignore[index]
     assert (fault.fault, fault.lasted, fault.seconds) == ("a", 4.0, 0.0)

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.report.charts import lanes, svg
 from pytest_rmqha.report.charts.lanes import phase_lanes
 from pytest_rmqha.report.charts.plot import plot
-from pytest_rmqha.report.charts.rate_panel import MAX_BINS, rates, scale
+from pytest_rmqha.report.charts.rate_panel import MAX_BINS, choose_scale, compute_rates
 from pytest_rmqha.results.metrics.fault_intervals import find_fault_intervals
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones
 from pytest_rmqha.timeline import Event
@@ -196,7 +196,7 @@ def test_more_clients_than_fit_are_counted() -> None:
 
 
 def test_rates_are_per_second_and_count_every_message_once() -> None:
-    bins = rates(HISTORY, "publish", AXIS)
+    bins = compute_rates(HISTORY, "publish", AXIS)
 
     assert bins[0][2] == 100
     assert sum((end - start) * rate for start, end, rate in bins) == pytest.approx(250 * 20)
@@ -205,11 +205,11 @@ def test_rates_are_per_second_and_count_every_message_once() -> None:
 def test_long_loads_are_drawn_in_few_bins() -> None:
     history = History((), rates={"publish": ((0.0, 5), (7200.0, 5))}, window=(0, 7200))
 
-    assert len(rates(history, "publish", svg.Axis(0, 7200, 0, 1000))) <= MAX_BINS + 1
+    assert len(compute_rates(history, "publish", svg.Axis(0, 7200, 0, 1000))) <= MAX_BINS + 1
 
 
 def test_a_rare_peak_does_not_flatten_the_rest() -> None:
-    top, peak = scale([300.0] * 100 + [5000.0])
+    top, peak = choose_scale([300.0] * 100 + [5000.0])
 
     assert peak == 5000
     assert 300 < top < 900

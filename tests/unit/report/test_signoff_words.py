@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.masking.words import sanitise
-from pytest_rmqha.report.charts.outage_chart import COLOURS, GROUPS
+from pytest_rmqha.report.charts.outage_chart import GROUPS
 from pytest_rmqha.report.html.content import TRANSLATED_REASONS, translate_reason
 from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
@@ -83,7 +83,7 @@ def test_built_in_reasons_are_translated() -> None:
 
 def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:
     phases = set(PhaseKind)
-    assert phases == texts_en.PHASES.keys() == COLOURS.keys()
+    assert phases == texts_en.PHASES.keys() == {phase for entry in GROUPS.values() for phase in entry.phases}
 
 
 @pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)

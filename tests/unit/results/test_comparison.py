@@ -38,7 +38,7 @@ def compare(capsys: pytest.CaptureFixture[str], *folders: Path) -> tuple[int, li
     ],
 )
 def test_small_changes_count_as_noise(before: float, now: float, limit: float, counts: bool) -> None:
-    assert Time((), "recovery", before, now, (limit, limit)).is_change is counts
+    assert Time((), "recovery", before, now, limit, limit).is_change is counts
 
 
 def test_manual_quotes_the_noise_rule_exactly() -> None:

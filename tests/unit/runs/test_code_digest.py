@@ -10,8 +10,9 @@ from types import ModuleType
 import pytest
 
 from pytest_rmqha import plugin
-from pytest_rmqha.runs import identity as digests
-from pytest_rmqha.runs.identity import changed_files, code_digest
+from pytest_rmqha.runs import digests
+from pytest_rmqha.runs.digests import compute_code_digests
+from pytest_rmqha.runs.identity import list_changed_files
 
 
 def loaded(file: Path, text: str = "") -> ModuleType:
@@ -29,7 +30,7 @@ def test_every_file_beside_one_that_was_imported_counts(tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
     (tmp_path / "other" / "script.py").write_text("")
 
-    assert sorted(code_digest(modules, tmp_path)) == [
+    assert sorted(compute_code_digests(modules, tmp_path)) == [
         "pytest-rmqha",
         "suites/plays/kill.py",
         "suites/plays/lazy.py",
@@ -38,7 +39,7 @@ def test_every_file_beside_one_that_was_imported_counts(tmp_path: Path) -> None:
 
 
 def test_tests_beside_the_root_are_named_as_their_node_ids_are(tmp_path: Path) -> None:
-    digest = code_digest([loaded(tmp_path / "tests" / "test_a.py")], tmp_path / "ini")
+    digest = compute_code_digests([loaded(tmp_path / "tests" / "test_a.py")], tmp_path / "ini")
     assert "../tests/test_a.py" in digest
 
 
@@ -48,26 +49,26 @@ def test_installed_standard_and_deleted_modules_are_ignored(tmp_path: Path) -> N
     built_in = ModuleType("sys")
     modules = [json, pytest, plugin, gone, built_in, object(), loaded(tmp_path / "site-packages" / "x" / "x.py")]
 
-    assert list(code_digest(modules, tmp_path)) == ["pytest-rmqha"]
+    assert list(compute_code_digests(modules, tmp_path)) == ["pytest-rmqha"]
 
 
 def test_edits_to_an_experiment_or_the_plugin_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     modules = [loaded(tmp_path / "suites" / "test_a.py"), loaded(tmp_path / "suites" / "plays" / "kill.py")]
     package = tmp_path / "package"
     loaded(package / "faults" / "node.py")
-    monkeypatch.setattr(digests, "_package", lambda: package)
-    was = code_digest(modules, tmp_path)
-    assert changed_files(was, code_digest(modules, tmp_path)) == []
+    monkeypatch.setattr(digests, "_get_package_folder", lambda: package)
+    was = compute_code_digests(modules, tmp_path)
+    assert list_changed_files(was, compute_code_digests(modules, tmp_path)) == []
 
     (tmp_path / "suites" / "plays" / "kill.py").write_text("pass\n")
     (package / "faults" / "node.py").write_text("pass\n")
 
-    assert changed_files(was, code_digest(modules, tmp_path)) == ["pytest-rmqha", "suites/plays/kill.py"]
+    assert list_changed_files(was, compute_code_digests(modules, tmp_path)) == ["pytest-rmqha", "suites/plays/kill.py"]
 
 
 def test_digest_is_computed_quickly(tmp_path: Path) -> None:
     began = time.process_time()
-    code_digest([], tmp_path)
+    compute_code_digests([], tmp_path)
     assert time.process_time() - began < 1, "some 10 ms on a machine that does nothing else"
 
 
@@ -85,4 +86,4 @@ def test_digest_is_computed_quickly(tmp_path: Path) -> None:
 def test_only_shared_files_and_conftests_are_compared(
     was: dict[str, str], here: dict[str, str], names: list[str]
 ) -> None:
-    assert changed_files(was, here) == names
+    assert list_changed_files(was, here) == names

@@ -13,8 +13,8 @@ from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Manifest, Reason
 from pytest_rmqha.runs import identity
+from pytest_rmqha.runs.digests import compute_config_digest
 from pytest_rmqha.runs.folder import find_run_folder
-from pytest_rmqha.runs.identity import config_digest
 from pytest_rmqha.runs.parsers import BadValue, read_run
 from pytest_rmqha.runs.resume import find_differences, inherit_seed, resume
 from tests.support import manifests
@@ -130,10 +130,12 @@ def test_the_digest_follows_the_files_that_members_read(tmp_path: Path) -> None:
     own = make_settings(config=str(tmp_path))
     shape = declared_topology(own, with_docker=False)
 
-    digest = config_digest(own, load_configuration(own, shape))
-    assert digest == config_digest(own, load_configuration(own, shape))
-    assert digest != config_digest(make_settings(), load_configuration(make_settings(), shape))
+    digest = compute_config_digest(own, load_configuration(own, shape))
+    assert digest == compute_config_digest(own, load_configuration(own, shape))
+    assert digest != compute_config_digest(make_settings(), load_configuration(make_settings(), shape))
     (tmp_path / "haproxy.cfg").write_text("global\n  daemon\n")
-    assert digest != config_digest(own, load_configuration(own, shape))
+    assert digest != compute_config_digest(own, load_configuration(own, shape))
     four = dataclasses.replace(own, version="4.3")
-    assert config_digest(four, load_configuration(four, shape)) != config_digest(own, load_configuration(own, shape))
+    assert compute_config_digest(four, load_configuration(four, shape)) != compute_config_digest(
+        own, load_configuration(own, shape)
+    )

@@ -18,8 +18,9 @@ from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.session import experiments
-from pytest_rmqha.session.experiments import find_experiments, find_faults, group_by_experiment, is_experiment
+from pytest_rmqha.session import code_inspection
+from pytest_rmqha.session.code_inspection import find_experiments, find_faults, is_experiment
+from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks
 
 SUITES = Path(__file__).resolve().parents[3] / "suites"
@@ -90,7 +91,7 @@ class Given:
 @pytest.fixture(autouse=True)
 def given_counts_as_a_function(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        experiments, "pytest", types.SimpleNamespace(Function=(Given, pytest.Function), Item=pytest.Item)
+        code_inspection, "pytest", types.SimpleNamespace(Function=(Given, pytest.Function), Item=pytest.Item)
     )
 
 
@@ -221,8 +222,11 @@ def _flat(value: Any) -> Iterator[Any]:
 
 
 def injects(function: Any) -> bool:
-    reached = [function, *(one for one in experiments._find_reachable(function) if not experiments._is_in_package(one))]
-    return any("inject" in code.co_names for one in reached for code in experiments._walk_code(one.__code__))
+    reached = [
+        function,
+        *(one for one in code_inspection._find_reachable(function) if not code_inspection._is_in_package(one)),
+    ]
+    return any("inject" in code.co_names for one in reached for code in code_inspection._walk_code(one.__code__))
 
 
 def test_every_scenario_that_observes_has_its_experiment_and_its_fault(monkeypatch: pytest.MonkeyPatch) -> None:

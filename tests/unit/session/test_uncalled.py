@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
-from pytest_rmqha.session.stage_fixture import CALL_ENDS_LEASE, STAGE, _leave_uncalled
+from pytest_rmqha.session.own_lease import CALL_ENDS_LEASE, STAGE, end_lease_if_uncalled
 from tests.support.fakes import FakeStack, World
 
 
@@ -36,14 +36,14 @@ def make_request(signals: int | None) -> Any:
 @pytest.mark.parametrize("signals", [0, None])
 def test_lease_ends_normally_if_another_fixture_fails(signals: int | None) -> None:
     request, leased = make_request(signals), Leased()
-    _leave_uncalled(request, leased)
+    end_lease_if_uncalled(request, leased)
     assert leased.left == [(None, None)]
     assert request.node.stash[STAGE].is_broken_off
 
 
 def test_session_end_releases_the_lease_like_an_interrupt() -> None:
     leased = Leased()
-    _leave_uncalled(make_request(1), leased)
+    end_lease_if_uncalled(make_request(1), leased)
     [(kind, error)] = leased.left
     assert kind is KeyboardInterrupt
     assert isinstance(error, KeyboardInterrupt)
@@ -53,7 +53,7 @@ def test_session_end_releases_the_lease_like_an_interrupt() -> None:
 def test_lease_is_not_released_twice(signals: int) -> None:
     request, leased = make_request(signals), Leased()
     request.node.stash[CALL_ENDS_LEASE] = True
-    _leave_uncalled(request, leased)
+    end_lease_if_uncalled(request, leased)
     assert leased.left == []
 
 
@@ -61,6 +61,6 @@ def test_session_end_does_not_wait_for_steady_state() -> None:
     stack = FakeStack(World())
     leased = lease(stack, "s", lambda: Chaos(stack.timeline))
     leased.__enter__()
-    _leave_uncalled(make_request(1), leased)
+    end_lease_if_uncalled(make_request(1), leased)
     assert stack.needs_rebuild
     assert not [event for event in stack.timeline.events if event.kind == "scenario.end"]

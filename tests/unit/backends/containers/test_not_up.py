@@ -18,7 +18,7 @@ from pytest_rmqha.config.source.findings import WARNING, Finding
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.expectations.problems import Problem, Symptom, blaming
 from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.session.stack_fixture import blame_configuration
+from pytest_rmqha.session.start_failure import blame_configuration
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.waiting import seconds
 from tests.mutation.blame import THE_LINE, classify_first_suspect

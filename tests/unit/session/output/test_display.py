@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.session.output.live import WIPE, Display, is_terminal
+from pytest_rmqha.session.output.display import WIPE, Display, is_terminal
 from tests.support.waits import wait_until
 
 

@@ -1,0 +1,128 @@
+"""Merges the results and the files of the workers of a parallel run into those of their controller."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from itertools import combinations
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.results.model import (
+    SUCCESSFUL,
+    Manifest,
+    ScenarioRecord,
+)
+from pytest_rmqha.runs import identity
+from pytest_rmqha.runs.folder import MANIFEST
+from pytest_rmqha.runs.merge import describe_differences, merge_outages, select_worst_per_test
+
+CONTROLLER_FIELDS = frozenset(
+    {
+        "format",
+        "run",
+        "started",
+        "finished",
+        "exit_status",
+        "unfinished",
+        "seed",
+        "again",
+        "settings",
+        "versions",
+        "promises",
+        "scenarios",
+        "left_out",
+        "not_reached",
+        "shard",
+        "code_sha256",
+        "config_changes",
+        "agreement",
+    }
+)
+"""The fields that the controller of a parallel run does not take from its workers."""
+
+
+class MergedWorkers(NamedTuple):
+    """The records and the further manifest fields of a parallel run, and the differences between its stacks."""
+
+    records: list[ScenarioRecord]
+    facts: dict[str, Any]
+    differences: list[str]
+
+
+def merge_workers(manifests: Sequence[Manifest]) -> MergedWorkers:
+    """Merge the results of the workers of a parallel run."""
+    all_records = []
+    not_reached: set[str] = set()
+    for manifest in manifests:
+        all_records += manifest.scenarios
+        not_reached.update(manifest.not_reached)
+
+    records = []
+    for record in select_worst_per_test(all_records):
+        # A test that runs on every stack has not passed until it has passed on all.
+        is_partial_pass = record.outcome in SUCCESSFUL and record.nodeid in not_reached
+        if not is_partial_pass:
+            records.append(record)
+
+    differences = []
+    for first, other in combinations(manifests, 2):
+        differences += describe_differences(identity.compare_stacks(first, other), first.run, other.run)
+    return MergedWorkers(records, _merge_facts(manifests), differences)
+
+
+def _merge_facts(workers: Sequence[Manifest]) -> dict[str, Any]:
+    """Return the manifest fields that the controller takes from its workers."""
+    facts: dict[str, Any] = {}
+    for manifest in workers:
+        for key, value in manifest.model_dump(exclude_unset=True, exclude=set(CONTROLLER_FIELDS)).items():
+            facts[key] = _merge_fact(facts[key], value) if key in facts else value
+    facts["outages"] = merge_outages(workers)
+    return facts
+
+
+def _merge_fact(earlier: object, later: object) -> object:
+    """Join two lists or two mappings. In any conflict, the earlier value wins."""
+    if isinstance(earlier, dict) and isinstance(later, dict):
+        return later | earlier
+    if isinstance(earlier, list) and isinstance(later, list):
+        return earlier + [entry for entry in later if entry not in earlier]
+    return earlier
+
+
+def compare_with_worker(own: Manifest, worker: Manifest) -> list[str]:
+    """Describe how a worker's input differs from the controller's."""
+    differences = []
+    for what, here, there in identity.compare_runs(own, worker):
+        # The topology can be a path, which differs between machines. The digest stands for it.
+        if here != there and what != "topology":
+            differences.append(f"{what} is {there} there and {here} here")
+    if edited := identity.find_changed_code(own, worker):
+        differences.append(f"the code differs: {format_list(edited, identity.MAX_NAMED_FILES)}")
+    return differences
+
+
+def move_evidence(workers: Sequence[Path], into: Path) -> None:
+    """Move the workers' files to where a serial run has them. A file stays if its name is taken there."""
+    for folder in workers:
+        for path in _list_evidence(folder):
+            target = into / path.relative_to(folder)
+            if not target.exists():
+                target.parent.mkdir(exist_ok=True)
+                path.rename(target)
+        _remove_empty_subfolders(folder)
+
+
+def _list_evidence(folder: Path) -> list[Path]:
+    """Return a worker's files and the entries of its subfolders, without its own manifest and timeline."""
+    top_files = [path for path in folder.glob("*") if path.is_file()]
+    evidence = [path for path in top_files if not path.name.startswith((MANIFEST, "timeline."))]
+    evidence.extend(folder.glob("*/*"))
+    return evidence
+
+
+def _remove_empty_subfolders(folder: Path) -> None:
+    for subfolder in list(folder.glob("*/")):
+        with contextlib.suppress(OSError):  # it is not empty
+            subfolder.rmdir()

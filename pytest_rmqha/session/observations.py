@@ -1,0 +1,52 @@
+"""Applies an observation to a test. An *observation* is the record of one experiment: its histories and events.
+
+The test may have run the experiment itself (``rmq_stage``), or share it with other tests (``rmq_observe``).
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.adapters import allure
+from pytest_rmqha.errors import (
+    FaultWithheld,
+    NoVerdict,
+)
+from pytest_rmqha.execution.observation import Observed, present, to_fault_outages
+from pytest_rmqha.execution.stated_load import judge_load
+from pytest_rmqha.session.stash import MEASURED, RUN
+
+OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
+"""The observation of the test's own lease, or of the last experiment that it observed."""
+
+
+def report_observation(item: pytest.Item, observed: Observed) -> None:
+    """Add an experiment's chart, ledger and figures to the test's reports."""
+    run = item.config.stash[RUN]
+    try:
+        achieved = observed.load.achieved if observed.load else None
+        item.stash[MEASURED] = replace(present(observed, run.folder), play=observed.name, load=achieved)
+        run.facts.setdefault("outages", {})[observed.name] = to_fault_outages(observed.outages())
+        item.user_properties += observed.properties()
+        allure.write_performance(
+            item.config.getoption("allure_report_dir", None), observed.name, observed.performance()
+        )
+    except Exception as error:  # a charting error must not hide the verdict
+        problem = f"could not write the chart and ledger of {observed.name}: {type(error).__name__}: {error}"
+        item.add_report_section("call", "rmqha", problem)
+
+
+def judge_stated_load(observed: Observed, error: BaseException | None) -> None:
+    """Judge the background load that the user's agreement states, if the experiment ran under it.
+
+    ``error`` is what ended the experiment. If a fault was withheld to protect the servers, only a loss counts.
+    """
+    if not observed.load:
+        return
+    try:
+        judge_load(observed.load, observed.histories)
+    except NoVerdict:
+        if not isinstance(error, FaultWithheld):
+            raise

@@ -1,0 +1,56 @@
+"""The part of the session's header that is known only after collection."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.config.deployment.describe import format_description
+from pytest_rmqha.config.lint.peers import describe_two_node_cluster
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.runs.settings import OF_IMAGE, Settings, list_compose_images
+from pytest_rmqha.session import config_base
+from pytest_rmqha.session.notes import describe_series_assumptions
+from pytest_rmqha.session.stash import (
+    CONFIGURATION,
+    ENGINE,
+    SETTINGS,
+)
+
+
+def describe_tested_stack(config: pytest.Config) -> list[str]:
+    """Return the lines about the engine, the images and the configuration, or none if no test needs them."""
+    settings = config.stash[SETTINGS]
+    if CONFIGURATION not in config.stash:
+        return []
+    files = config.stash[CONFIGURATION]
+    lines = [config.stash[ENGINE]] if ENGINE in config.stash else []
+    lines += _describe_images(settings, files)
+    lines += _describe_files(settings, files)
+    lines += describe_two_node_cluster(files.brokers, settings.series)
+    if settings.own_files is not None:
+        lines += config_base.format_header(config)
+    return lines
+
+
+def _describe_images(settings: Settings, files: Configuration) -> list[str]:
+    origin = "the deployment" if files.deployment else "the Compose file"
+    lines = [f"{role} image: {tag} (from {origin})" for role, tag in list_compose_images(settings, files.topology)]
+    source = settings.sources["version"]
+    if source.startswith(OF_IMAGE):
+        series = settings.unknown_series or settings.series
+        lines.append(f"RabbitMQ series: {series}, {source}")
+    lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
+    return lines
+
+
+def _describe_files(settings: Settings, files: Configuration) -> list[str]:
+    if settings.own_files is None:
+        hint = "configuration: reference files only; use --rmq-deployment to test yours"
+        return [] if settings.is_reference else [hint]
+    lines = []
+    if files.deployment:
+        description = get_backend(settings).describe_deployment(files.deployment, settings)
+        lines = [clean(line) for line in format_description(description)]
+    return [*lines, *files.origin()]

@@ -61,10 +61,13 @@ CHECK_VARIABLE = b"${BROKER_CHECK}"
 COOKIE_SUFFIX = "/.erlang.cookie"
 # Erlang that adds the administrator. It reads the password from a file, so that no command line holds it.
 ADD_ADMIN = (
-    '{ok, P} = file:read_file("/run/rmqha/admin"), U = <<"' + ADMIN + '">>, '
-    "M = rabbit_password_hashing_sha256, H = base64:encode(rabbit_password:hash(M, string:trim(P))), "
-    'A = #{name => U, password_hash => H, hashing_algorithm => M, tags => <<"administrator">>}, '
-    'rabbit_auth_backend_internal:put_user(A, <<"rmqha">>), ok.'
+    '{ok, Password} = file:read_file("/run/rmqha/admin"), '
+    f'Name = <<"{ADMIN}">>, '
+    "Algorithm = rabbit_password_hashing_sha256, "
+    "Hash = base64:encode(rabbit_password:hash(Algorithm, string:trim(Password))), "
+    'User = #{name => Name, password_hash => Hash, hashing_algorithm => Algorithm, tags => <<"administrator">>}, '
+    'rabbit_auth_backend_internal:put_user(User, <<"rmqha">>), '
+    "ok."
 )
 
 

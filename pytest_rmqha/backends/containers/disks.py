@@ -17,23 +17,31 @@ from pytest_rmqha.node import Node
 from pytest_rmqha.workload.load import Load
 
 TURNED_OFF = "disks are turned off (--rmq-disks=off)"
-ROOM = 2 << 30
+GIB = 2**30
+ROOM = 2 * GIB
 """Bytes that a broker may write before its disk alarm, without a stated load. Two write-ahead logs take half of it."""
 UNCONSUMED_SECONDS = 120
 """For so long, a stated load may be published without being consumed."""
 
 HIGHEST_LIMIT = "lists:max([rpc:call(N, rabbit_disk_monitor, get_disk_free_limit, []) || N <- [node() | nodes()]])."
 """Erlang that returns the highest ``disk_free_limit`` in the cluster, in bytes."""
-LIST_STRAY_FOLDERS = (
-    # Device returns the device of a path (element 10 of its file information), or none if the path does not exist.
-    "Device = fun(Path) -> case file:read_file_info(Path) of {ok, I} -> element(10, I); _ -> none end end, "
-    # Take each folder that one of these settings names,
-    "[rabbit_data_coercion:to_list(Folder) || {App, Key} <- [{mnesia, dir}, {rabbit, data_dir}, {ra, data_dir}, "
-    "{ra, wal_data_dir}, {osiris, data_dir}], {ok, Folder} <- [application:get_env(App, Key)], "
-    # unless it does not exist, or is on the marker's device.
-    "not lists:member(Device(Folder), [none, Device(<<MARKER>>)])]."
-)
-"""Erlang that lists the broker's data folders on another device than the file MARKER."""
+LIST_STRAY_FOLDERS = """\
+FindDevice = fun(Path) ->
+  case file:read_file_info(Path) of
+    {ok, FileInfo} -> element(10, FileInfo);
+    _ -> none
+  end
+end,
+[
+  rabbit_data_coercion:to_list(Folder)
+  || {App, Key} <- [{mnesia, dir}, {rabbit, data_dir}, {ra, data_dir}, {ra, wal_data_dir}, {osiris, data_dir}],
+     {ok, Folder} <- [application:get_env(App, Key)],
+     not lists:member(FindDevice(Folder), [none, FindDevice(<<MARKER>>)])
+]."""
+"""Erlang that lists the broker's data folders which exist, and are on another device than the file MARKER.
+
+Element 10 of a file's information is the number of its device.
+"""
 QUOTED_FOLDER = re.compile(r'"([^"]+)"')
 """Captures each folder in ``["/data/quorum","/data/stream"]``."""
 

@@ -9,13 +9,22 @@ from __future__ import annotations
 import shlex
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import replace
+from enum import StrEnum
 from typing import Any, NamedTuple
 
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.backends.containers.member_setup import Member, PreflightContainer, hosts_file
-from pytest_rmqha.backends.containers.preflight_scripts import BALANCER, BROKER, ESCRIPT, LOOK, MARK, PARSE, STEP
+from pytest_rmqha.backends.containers.preflight_scripts import (
+    BALANCER,
+    BROKER,
+    DEFINE_CHECK_PATHS,
+    DEFINE_CHECK_SYNTAX,
+    DEFINE_STEP,
+    ESCRIPT,
+    MARK,
+)
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
 from pytest_rmqha.config.lint.consistency import check_stack
@@ -27,15 +36,23 @@ from pytest_rmqha.config.source.references import find_required_paths
 from pytest_rmqha.topology import HAPROXY, Topology
 from pytest_rmqha.waiting import truncate
 
-CHECKS: Mapping[str, tuple[str, ...]] = {
-    "broker": ("paths", "scripts", "broker"),
-    "balancer": ("paths", "scripts", "files", "haproxy", "keepalived"),
-}
-"""The steps of each role's script.
 
-"paths" looks for the files that the configuration names, "scripts" parses the shell scripts, and "files" reads the
-limit of open files. The others run the program's own check.
-"""
+class _Step(StrEnum):
+    """A step of the script. Its value names the step in the script's output, and in messages."""
+
+    PATHS = "paths"  # looks for the files that the configuration names
+    SCRIPTS = "scripts"  # checks the syntax of the shell scripts
+    OPEN_FILES = "files"  # reads the limit of open files
+    BROKER = "broker"  # this and the next two run a program's own check
+    HAPROXY = "haproxy"
+    KEEPALIVED = "keepalived"
+    KEEPALIVED_VERSION = "version"  # is needed to interpret keepalived's output
+
+
+CHECKS_BY_ROLE = {
+    "broker": (_Step.PATHS, _Step.SCRIPTS, _Step.BROKER),
+    "balancer": (_Step.PATHS, _Step.SCRIPTS, _Step.OPEN_FILES, _Step.HAPROXY, _Step.KEEPALIVED),
+}
 PLACEHOLDER_SECRETS = (
     FileToPut("/etc/keepalived/auth_pass.conf", b"auth_pass preflig\n", 0o600),
     FileToPut(
@@ -159,49 +176,49 @@ def _make_check_key(role: str, member: Member, files: Files) -> _CheckKey:
 def read(role: str, member: str, output: str, files: Files) -> list[Finding]:
     """Parse the script's output into findings, located in the user's files rather than in the container."""
     outputs = sections(output)
-    keepalived_version = outputs.get("version", NO_OUTPUT).text
+    keepalived_version = outputs.get(_Step.KEEPALIVED_VERSION, NO_OUTPUT).text
     findings = []
-    for name in CHECKS[role]:
-        if name == "keepalived" and find_file(files, "keepalived.conf") is None:
+    for step in CHECKS_BY_ROLE[role]:
+        if step is _Step.KEEPALIVED and find_file(files, "keepalived.conf") is None:
             continue
-        check = outputs.get(name, NO_OUTPUT)
-        if _is_incomplete(name, check):
-            findings.append(_report_incomplete(member, name, check))
-        findings += _parse_check(name, check, files, keepalived_version)
+        check = outputs.get(step, NO_OUTPUT)
+        if _is_incomplete(step, check):
+            findings.append(_report_incomplete(member, step, check))
+        findings += _parse_check(step, check, files, keepalived_version)
 
     files_by_target = {file.target: file for file in files}
     return [_relocate(finding, files_by_target) for finding in findings]
 
 
-def _is_incomplete(name: str, check: CheckOutput) -> bool:
-    if name == "broker":  # it reports mistakes as rows, so any other exit code is a failure of its own
+def _is_incomplete(step: _Step, check: CheckOutput) -> bool:
+    if step is _Step.BROKER:  # it reports mistakes as rows, so any other exit code is a failure of its own
         return check.code != 0
     return check.code is None or check.code >= COULD_NOT_RUN
 
 
-def _report_incomplete(member: str, name: str, check: CheckOutput) -> Finding:
+def _report_incomplete(member: str, step: _Step, check: CheckOutput) -> Finding:
     lines = check.text.strip().splitlines()
     last_line = lines[-1] if lines else "no output"
     outcome = "did not finish" if check.code is None else f"exited with code {check.code}"
-    message = f"the {name} check {outcome}: {truncate(last_line, 200)}"
-    return Finding(file=member, line=0, severity=UNCHECKED, text=message, source=name)
+    message = f"the {step} check {outcome}: {truncate(last_line, 200)}"
+    return Finding(file=member, line=0, severity=UNCHECKED, text=message, source=step.value)
 
 
-def _parse_check(name: str, check: CheckOutput, files: Files, keepalived_version: str) -> list[Finding]:
+def _parse_check(step: _Step, check: CheckOutput, files: Files, keepalived_version: str) -> list[Finding]:
     if check.code is None:  # of an unfinished check, only the rows about paths are used
         return _parse_path_rows(check, files)
-    if name == "paths":
+    if step is _Step.PATHS:
         return _parse_path_rows(check, files)
-    if name == "scripts":
+    if step is _Step.SCRIPTS:
         return parse_shell_output(check.text) + check_shebangs(files)
-    if name == "files":
+    if step is _Step.OPEN_FILES:
         return check_file_limit(check.text.strip(), files)
-    if name == "broker":
+    if step is _Step.BROKER:
         return parse_broker_output(check.rows, files)
 
     if check.code >= COULD_NOT_RUN:  # the output is the shell's, not that of HAProxy or keepalived
         return []
-    if name == "haproxy":
+    if step is _Step.HAPROXY:
         return parse_haproxy_output(check.code, check.text)
     return parse_keepalived_output(check.code, check.text, keepalived_version)
 
@@ -232,14 +249,14 @@ def script(role: str, files: Files) -> str:
     haproxy_path = haproxy_file.target if haproxy_file else BALANCER_TARGETS["haproxy.cfg"]
     drop_in_options = " ".join(build_drop_in_options(files))
     parts = [
-        STEP,  # defines "step NAME COMMAND", which frames the output for ``sections``
+        DEFINE_STEP,  # defines "step NAME COMMAND", which frames the output for ``sections``
         'printf "%s" "$RMQHA_HOSTS" >> /etc/hosts 2>/dev/null',
         f"config={shlex.quote(haproxy_path)}",
         f"further='{drop_in_options}'",
-        LOOK.replace("PATHS", shlex.join(required_paths)),  # defines "look"
-        PARSE.replace("PATHS", shlex.join(script_paths)),  # defines "parse"
-        "step paths look",
-        "step scripts parse",
+        DEFINE_CHECK_PATHS.replace("PATHS", shlex.join(required_paths)),
+        DEFINE_CHECK_SYNTAX.replace("PATHS", shlex.join(script_paths)),
+        "step paths check_paths",
+        "step scripts check_syntax",
         BROKER if role == "broker" else BALANCER,
     ]
     return "\n".join(parts)

@@ -6,50 +6,75 @@ MARK = "@@rmqha"
 """This prefixes the scripts' own output: ``MARK begin NAME``, ``MARK end NAME CODE``, or a tab-separated row."""
 
 # ``step NAME COMMAND...`` runs a command between a begin mark and an end mark.
-STEP = (
-    "step() { name=$1; shift; "
-    'echo "@@rmqha begin $name"; '
-    '"$@" 2>&1 </dev/null; code=$?; '
-    'echo; echo "@@rmqha end $name $code"; }'
-)
+DEFINE_STEP = """\
+step() {
+  name=$1
+  shift
+  echo "@@rmqha begin $name"
+  "$@" 2>&1 </dev/null
+  code=$?
+  echo
+  echo "@@rmqha end $name $code"
+}"""
 
-# ``look`` prints a row for each of PATHS that is missing ("absent") or not executable ("plain").
-LOOK = (
-    "look() { for at in PATHS; do "
-    r'if [ ! -e "$at" ]; then printf "@@rmqha\tabsent\t%s\n" "$at"; '
-    r'elif [ ! -x "$at" ]; then printf "@@rmqha\tplain\t%s\n" "$at"; '
-    "fi; done; }"
-)
+# Prints a row for each path that is missing ("absent") or not executable ("plain"). The caller replaces PATHS.
+DEFINE_CHECK_PATHS = r"""
+check_paths() {
+  for file in PATHS; do
+    if [ ! -e "$file" ]; then
+      printf "@@rmqha\tabsent\t%s\n" "$file"
+    elif [ ! -x "$file" ]; then
+      printf "@@rmqha\tplain\t%s\n" "$file"
+    fi
+  done
+}"""
 
-# ``parse`` checks the syntax of each of PATHS with the shell that its first line names.
-PARSE = (
-    'parse() { for at in PATHS; do case "$(head -n1 "$at")" in '
-    r'*/bash*|*\ bash*) bash -n "$at";; '
-    r'*/sh|*/sh\ *|*/dash*|*\ sh) sh -n "$at";; '
-    "esac; done; true; }"
-)
+# Checks the syntax of each script with the shell that its first line names. The caller replaces PATHS.
+DEFINE_CHECK_SYNTAX = r"""
+check_syntax() {
+  for file in PATHS; do
+    case "$(head -n1 "$file")" in
+      */bash* | *\ bash*) bash -n "$file" ;;
+      */sh | */sh\ * | */dash* | *\ sh) sh -n "$file" ;;
+    esac
+  done
+  true
+}"""
 
-# Gives the container the member's interface and address, which keepalived looks for, and runs both programs' checks.
-# $config is the path of haproxy.cfg, and $further has the options for its drop-in files.
+# The caller sets $config to the path of haproxy.cfg, and $further to the options for its drop-in files.
 BALANCER = """\
-haproxy_check() { if [ -r /etc/default/haproxy ]; then set -a; . /etc/default/haproxy; set +a; fi
-  haproxy -c -f "$config" $further; }
+check_haproxy() {
+  # Export the variables to which haproxy.cfg may refer.
+  if [ -r /etc/default/haproxy ]; then
+    set -a
+    . /etc/default/haproxy
+    set +a
+  fi
+  haproxy -c -f "$config" $further
+}
 mkdir -p /run/haproxy
-at=${RMQHA_INTERFACE:-eth0}
-ip link show "$at" >/dev/null 2>&1 || ip link add "$at" type dummy 2>/dev/null || \
-ip link add "$at" type veth peer name rmqha0
-ip link set "$at" up 2>/dev/null; ip addr add "$RMQHA_ADDRESS" dev "$at" 2>/dev/null
+
+# keepalived looks for the interface and address of its host. A kernel may lack dummy interfaces.
+interface=${RMQHA_INTERFACE:-eth0}
+ip link show "$interface" >/dev/null 2>&1 ||
+  ip link add "$interface" type dummy 2>/dev/null ||
+  ip link add "$interface" type veth peer name rmqha0
+ip link set "$interface" up 2>/dev/null
+ip addr add "$RMQHA_ADDRESS" dev "$interface" 2>/dev/null
+
 step version keepalived --version
 step files ulimit -Hn
-step haproxy haproxy_check
+step haproxy check_haproxy
 step keepalived keepalived -t -f /etc/keepalived/keepalived.conf
 """
 
 # Finds the plugin folders of the official image or of Debian's package, and runs ESCRIPT with their code.
 BROKER = """\
 plugins=
-for at in /opt/rabbitmq/plugins /usr/lib/rabbitmq/lib/rabbitmq_server-*/plugins /usr/lib/rabbitmq/plugins; do
-  if [ -d "$at" ]; then plugins="$plugins:$at"; fi
+for folder in /opt/rabbitmq/plugins /usr/lib/rabbitmq/lib/rabbitmq_server-*/plugins /usr/lib/rabbitmq/plugins; do
+  if [ -d "$folder" ]; then
+    plugins="$plugins:$folder"
+  fi
 done
 export ERL_LIBS="${plugins#:}"
 step broker escript /run/rmqha/preflight.escript "${plugins#:}"

@@ -18,35 +18,66 @@ MAX_RESTARTS = 10
 
 # FORWARD_SIGNAL and SIGNAL_THE_BROKER each define ``stop``, which LOOP calls on SIGTERM.
 FORWARD_SIGNAL = "stop() { stopping=yes; kill -TERM $child 2>/dev/null; }\n"
-# A start script rarely forwards SIGTERM, so a clean stop must signal the Erlang VM itself. ``running`` takes
-# /proc/PID/stat files, and prints the ids of the live Erlang VMs among them.
+
+# A start script rarely forwards SIGTERM, so a clean stop must signal the Erlang VM itself. ``list_brokers`` takes
+# /proc/PID/stat files, which begin like "512 (beam.smp) S". It prints the ids of the VMs that are not zombies (Z).
 SIGNAL_THE_BROKER = """\
-running() { for stat; do read -r pid name state _ <$stat && \
-[ "$name" = "(beam.smp)" ] && [ $state != Z ] && echo $pid; done 2>/dev/null; }
+list_brokers() {
+  for stat; do
+    read -r pid name state _ <$stat &&
+      [ "$name" = "(beam.smp)" ] &&
+      [ $state != Z ] &&
+      echo $pid
+  done 2>/dev/null
+}
 stop() {
-  brokers=$(running /proc/[0-9]*/stat)
-  for pid in $brokers; do kill -TERM $pid; done
-  for pid in $brokers; do while [ -n "$(running /proc/$pid/stat)" ]; do sleep 0.2; done; done
+  brokers=$(list_brokers /proc/[0-9]*/stat)
+  for pid in $brokers; do
+    kill -TERM $pid
+  done
+  for pid in $brokers; do
+    while [ -n "$(list_brokers /proc/$pid/stat)" ]; do
+      sleep 0.2
+    done
+  done
   exit 0
 }
 """
-# Runs its arguments, and again 10 s after each failure, up to $limit times. A signal interrupts ``wait``, so that is
-# repeated until the child has gone. Without RUNNING_UNDER_SYSTEMD, rabbitmq-server exits with 0 even after a failed
-# boot. The log audit matches the messages (ENDED).
+
+# Runs its arguments, and again 10 s after each failure, up to $limit times.
+# ``checkers.logs.ENDED`` recognises a failure by the message in $ended.
 LOOP = """\
+# Without this variable, the broker exits with 0 even after a failed boot.
 export RUNNING_UNDER_SYSTEMD=true
 stopping= child= restarts=0
 trap stop TERM INT
 while [ -z "$stopping" ]; do
-  "$@" & child=$!
+  "$@" &
+  child=$!
+  # The signal may have arrived before the child was known.
   [ -n "$stopping" ] && kill -TERM $child
-  wait $child; code=$?
-  while kill -0 $child 2>/dev/null; do wait $child; code=$?; done
-  if [ -n "$stopping" ] || [ $code = 0 ]; then exit $code; fi
+
+  # A signal interrupts the wait, so repeat it until the child has gone.
+  wait $child
+  code=$?
+  while kill -0 $child 2>/dev/null; do
+    wait $child
+    code=$?
+  done
+  if [ -n "$stopping" ] || [ $code = 0 ]; then
+    exit $code
+  fi
+
   ended="start-broker: the broker ended with $code by itself"
-  if [ $restarts = $limit ]; then echo "$ended; giving up after $restarts restarts"; exit $code; fi
+  if [ $restarts = $limit ]; then
+    echo "$ended; giving up after $restarts restarts"
+    exit $code
+  fi
   restarts=$((restarts + 1))
-  sleep 10 & child=$!
+
+  # Sleep in the background, because a command in the foreground would delay the trap.
+  sleep 10 &
+  child=$!
   echo "$ended; restart $restarts of $limit in 10 s"
   [ -n "$stopping" ] || wait $child
 done

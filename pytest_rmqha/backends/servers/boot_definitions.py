@@ -19,17 +19,39 @@ from pytest_rmqha.backends.servers.survey import Survey, query_broker
 from pytest_rmqha.config.rabbitmq.definitions import parse_lenient_json
 from pytest_rmqha.errors import ToolFailed
 
-BOOT_FILES = """
-Source = rabbit_data_coercion:to_map(application:get_env(rabbit, definitions, [])),
-Paths = [application:get_env(rabbit, load_definitions, none), maps:get(local_path, Source, none),
-  application:get_env(rabbitmq_management, load_definitions, none)],
-Files = fun(P) -> case file:list_dir(P) of {ok, L} -> [filename:join(P, F) || F <- lists:sort(L)]; _ -> [P] end end,
-#{has_url => maps:is_key(url, Source),
-  skips_unchanged => maps:get(skip_if_unchanged, Source, false) =:= true
-    andalso rabbit_runtime_parameters:lookup_global(imported_definition_hash_value) =/= not_found,
-  files => [[unicode:characters_to_binary(F), case file:read_file(F) of {ok, B} -> base64:encode(B); _ -> null end]
-    || P <- lists:usort(Paths), not is_atom(P), F <- Files(P), not filelib:is_dir(F)]}
+# Three settings can name the definitions, and each of them may name a file or a folder.
+_LOCATIONS = """
+Settings = rabbit_data_coercion:to_map(application:get_env(rabbit, definitions, [])),
+Paths = [
+  application:get_env(rabbit, load_definitions, none),
+  maps:get(local_path, Settings, none),
+  application:get_env(rabbitmq_management, load_definitions, none)
+],
+ListFiles = fun(Path) ->
+  case file:list_dir(Path) of
+    {ok, Names} -> [filename:join(Path, Name) || Name <- lists:sort(Names)];
+    _ -> [Path]
+  end
+end,
 """
+_RESULT = """\
+#{
+  has_url => maps:is_key(url, Settings),
+  skips_unchanged => maps:get(skip_if_unchanged, Settings, false) =:= true
+    andalso rabbit_runtime_parameters:lookup_global(imported_definition_hash_value) =/= not_found,
+  files => [
+    [
+      unicode:characters_to_binary(File),
+      case file:read_file(File) of {ok, Content} -> base64:encode(Content); _ -> null end
+    ]
+    || Path <- lists:usort(Paths),
+       not is_atom(Path),
+       File <- ListFiles(Path),
+       not filelib:is_dir(File)
+  ]
+}
+"""
+BOOT_FILES = _LOCATIONS + _RESULT
 """Erlang that reports the definitions which a broker imports at boot.
 
 ``files`` has each path with its content in Base64, or null if it is unreadable. ``skips_unchanged`` says that the

@@ -70,17 +70,23 @@ TOOL_NODE = re.compile(r"rabbitmqcli|rabbitmq_?prelaunch|c\d+$|epmd-starter")
 """Matches the short-lived Erlang nodes of RabbitMQ's own tools, such as ``rabbitmqcli-512-rabbit``."""
 UNSAFE_IN_NAME = re.compile(r"[^A-Za-z0-9_.@:-]")
 """Matches a character that would break a list on a command line, such as a comma or a space."""
-ADDRESSES_SCRIPT = r"""
-ip -4 -o addr show | awk 'seen[$2]++ && !/ dynamic / && / scope global / {sub(/\/.*/, "", $4); print $4}' |
+
+# Reads lines such as "2: eth0 inet 192.0.2.9/24 scope global eth0", and prints "192.0.2.9".
+# It skips the first address of each interface ($2), and those from DHCP.
+_SELECT_FURTHER_ADDRESSES = r"""awk 'seen[$2]++ && !/ dynamic / && / scope global / {sub(/\/.*/, "", $4); print $4}'"""
+_ESCAPED_ADDRESS = r"""$(echo "$address" | sed 's/\./[.]/g')"""  # 192[.]0[.]2[.]9
+# Matches "address 192.0.2.9/24", but neither 192.0.2.90 nor a comment.
+_LINE_WITH_ADDRESS = rf"^[^#]*(^|[^0-9.]){_ESCAPED_ADDRESS}([^0-9]|\$)"
+_NETWORK_SETTINGS = (
+    "/etc/network /etc/netplan /etc/systemd/network /run/systemd/network /etc/NetworkManager /etc/sysconfig/network*"
+)
+ADDRESSES_SCRIPT = f"""
+ip -4 -o addr show | {_SELECT_FURTHER_ADDRESSES} |
 while read -r address; do
-  grep -RqsE "^[^#]*(^|[^0-9.])$(echo "$address" | sed 's/\./[.]/g')([^0-9]|\$)" /etc/network /etc/netplan \
-    /etc/systemd/network /run/systemd/network /etc/NetworkManager /etc/sysconfig/network* || echo "$address"
+  grep -RqsE "{_LINE_WITH_ADDRESS}" {_NETWORK_SETTINGS} || echo "$address"
 done
 """
-"""Prints the further addresses of an interface that neither DHCP nor a file of the network configuration has added.
-
-awk skips each interface's first address, and the dynamic ones. grep then looks for the whole address, outside comments.
-"""
+"""Prints the further addresses of an interface that neither DHCP nor a file of the network configuration has added."""
 
 
 @dataclass(frozen=True, order=True)
@@ -108,8 +114,8 @@ class FootprintReader:
 
     server: Server
     files: Configuration
-    balancer: str
-    """The host's service among the balancers. It is empty if the host is not a balancer."""
+    balancer: str | None
+    """The host's service among the balancers. It is None if the host is not a balancer."""
     brokers: BrokerEndpoints
 
     def read_routers(self) -> VirtualRouters | None:
@@ -145,7 +151,7 @@ class FootprintReader:
             footprint[FaultKind.LINKS] = erlang_nodes
             footprint[FaultKind.BROKER] = erlang_nodes.union(self._list_stopping_with(RABBITMQ, processes))
         if self.balancer:
-            footprint |= self._read_balancer(processes, listeners)
+            footprint |= self._read_balancer(self.balancer, processes, listeners)
 
         # A supervisor such as Pacemaker may react to a fault of any kind.
         managers = frozenset(_list_managers(processes))
@@ -166,10 +172,10 @@ class FootprintReader:
             affected.add(name_address(address, "an address that no file explains"))
         return frozenset(affected)
 
-    def _read_balancer(self, processes: Processes, listeners: Sequence[Socket]) -> Footprint:
+    def _read_balancer(self, service: str, processes: Processes, listeners: Sequence[Socket]) -> Footprint:
         """Return what the faults of HAProxy, keepalived and VRRP would reach."""
         haproxy = self.server.haproxy
-        files = self.files.members[self.balancer]
+        files = self.files.members[service]
         frontends = find_foreign_frontends(haproxy.read_frontends(), files, haproxy.addresses(), self.brokers)
         haproxy_footprint = {_name_frontend(frontend) for frontend in frontends}
         haproxy_footprint.update(self._list_stopping_with(HAPROXY, processes))

@@ -12,45 +12,85 @@ from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.steady import VHOST_PREFIX
 
 Entry = Mapping[str, Any]
+"""One queue, as the Erlang in ``QUEUES`` reports it."""
 LONGEST_ABSENCE = 900
 """The seconds for which a fault may keep consumers away: a reboot and the start of the programs, at their limits."""
 LONGEST_RUN = 3600
 """The seconds that a run is assumed to take at most."""
 MILLISECONDS_PER_SECOND = 1000
 
-# Defines Erlang functions that read a queue Q. Try gives an empty list if a call fails. Info asks the queue's Home
-# node, because only the leader of a quorum queue has its counts. Counts and Replicas drop the unknown values.
+# Only the leader of a quorum queue has its counts, so ReadInfo asks the leader's node.
+# ReadCounts and ReadReplicas omit the values that the queue does not report.
 _READERS = """
-Try = fun(F) -> try F() of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
-Home = fun(Q) -> case amqqueue:get_pid(Q) of {_, Leader} -> Leader; P when is_pid(P) -> node(P); _ -> node() end end,
-Info = fun(Q, Keys) -> Try(fun() -> rpc:call(Home(Q), rabbit_amqqueue, info, [Q, Keys], 10000) end) end,
-Counts = fun(Q, Keys) -> [{K, N} || {K, N} <- Info(Q, Keys), is_integer(N)] end,
-Nodes = fun(F) -> [node(P) || P <- Try(F)] end,
-Replicas = fun(Q) -> [{K, L} || {K, L} <- Info(Q, [members, online]), is_list(L)] end,
+ListOrEmpty = fun(Read) ->
+  try Read() of
+    List when is_list(List) -> List;
+    _ -> []
+  catch _:_ -> []
+  end
+end,
+FindLeader = fun(Queue) ->
+  case amqqueue:get_pid(Queue) of
+    {_, Leader} -> Leader;
+    Pid when is_pid(Pid) -> node(Pid);
+    _ -> node()
+  end
+end,
+ReadInfo = fun(Queue, Keys) ->
+  ListOrEmpty(fun() -> rpc:call(FindLeader(Queue), rabbit_amqqueue, info, [Queue, Keys], 10000) end)
+end,
+ReadCounts = fun(Queue, Keys) ->
+  [{Key, Count} || {Key, Count} <- ReadInfo(Queue, Keys), is_integer(Count)]
+end,
+ListNodes = fun(ReadPids) ->
+  [node(Pid) || Pid <- ListOrEmpty(ReadPids)]
+end,
+ReadReplicas = fun(Queue) ->
+  [{Key, Nodes} || {Key, Nodes} <- ReadInfo(Queue, [members, online]), is_list(Nodes)]
+end,
 """
 
-# Defines ByType, which gives the replicas and counts that each type of queue has.
+# Each type of queue reports its replicas and counts in different fields.
 _FIELDS_BY_TYPE = """\
-ByType = fun
-  (rabbit_classic_queue, Q) -> [{type, classic}, {node, Home(Q)},
-    {slave_nodes, Nodes(fun() -> amqqueue:get_slave_pids(Q) end)},
-    {synchronised_slave_nodes, Nodes(fun() -> amqqueue:get_sync_slave_pids(Q) end)}
-    | Counts(Q, [messages, messages_persistent])];
-  (rabbit_quorum_queue, Q) -> [{type, quorum} | Replicas(Q) ++ Counts(Q, [messages, messages_unacknowledged])];
-  (rabbit_stream_queue, Q) -> [{type, stream} | Replicas(Q)];
-  (Other, _) -> [{type, Other}] end,
+ReadFieldsOfType = fun
+  (rabbit_classic_queue, Queue) ->
+    [
+      {type, classic},
+      {node, FindLeader(Queue)},
+      {slave_nodes, ListNodes(fun() -> amqqueue:get_slave_pids(Queue) end)},
+      {synchronised_slave_nodes, ListNodes(fun() -> amqqueue:get_sync_slave_pids(Queue) end)}
+      | ReadCounts(Queue, [messages, messages_persistent])
+    ];
+  (rabbit_quorum_queue, Queue) ->
+    [{type, quorum} | ReadReplicas(Queue) ++ ReadCounts(Queue, [messages, messages_unacknowledged])];
+  (rabbit_stream_queue, Queue) ->
+    [{type, stream} | ReadReplicas(Queue)];
+  (OtherType, _) ->
+    [{type, OtherType}]
+end,
 """
 
-# Builds a map for each queue whose virtual host does not begin with the prefix.
+# Builds a map for each queue whose virtual host does not begin with the run's prefix.
 _RESULT = """\
-[maps:from_list([{vhost, V}, {name, N}, {durable, amqqueue:is_durable(Q)}, {auto_delete, amqqueue:is_auto_delete(Q)},
-  {exclusive, is_pid(amqqueue:get_exclusive_owner(Q))},
-  {arguments, maps:from_list([{K, X} || {K, _, X} <- amqqueue:get_arguments(Q), is_integer(X)])},
-  {effective_policy_definition,
-    case rabbit_policy:effective_definition(Q) of undefined -> #{}; D -> rabbit_data_coercion:to_map(D) end}
-  | ByType(amqqueue:get_type(Q), Q)])
- || Q <- rabbit_amqqueue:list(), {resource, V, queue, N} <- [amqqueue:get_name(Q)],
-    string:prefix(V, "PREFIX") =:= nomatch]
+[
+  maps:from_list([
+    {vhost, Vhost},
+    {name, Name},
+    {durable, amqqueue:is_durable(Queue)},
+    {auto_delete, amqqueue:is_auto_delete(Queue)},
+    {exclusive, is_pid(amqqueue:get_exclusive_owner(Queue))},
+    {arguments, maps:from_list([{Key, Value} || {Key, _, Value} <- amqqueue:get_arguments(Queue), is_integer(Value)])},
+    {effective_policy_definition,
+      case rabbit_policy:effective_definition(Queue) of
+        undefined -> #{};
+        Definition -> rabbit_data_coercion:to_map(Definition)
+      end}
+    | ReadFieldsOfType(amqqueue:get_type(Queue), Queue)
+  ])
+  || Queue <- rabbit_amqqueue:list(),
+     {resource, Vhost, queue, Name} <- [amqqueue:get_name(Queue)],
+     string:prefix(Vhost, "PREFIX") =:= nomatch
+]
 """.replace("PREFIX", VHOST_PREFIX)
 
 QUEUES = _READERS + _FIELDS_BY_TYPE + _RESULT
@@ -97,12 +137,13 @@ def explain_danger(
     """
     queue = Queue.from_api(entry)
     if is_in_use:
-        danger = _explain_limits(queue, entry, limits_deliveries)
+        danger = _explain_limits(queue, entry, limits_deliveries=limits_deliveries)
         if danger:
             return danger
     if queue.type == "classic":
-        return _explain_classic(queue, entry, nodes, is_in_use)
+        return _explain_classic(queue, entry, nodes, is_in_use=is_in_use)
 
+    # A quorum queue or a stream keeps its messages, but serves its clients only with a majority.
     members = queue.replicas.members
     remaining = queue.replicas.in_sync - set(nodes)
     keeps_majority = 2 * len(remaining) > len(members)
@@ -111,7 +152,7 @@ def explain_danger(
     return ""
 
 
-def _explain_limits(queue: Queue, entry: Entry, limits_deliveries: bool) -> str:
+def _explain_limits(queue: Queue, entry: Entry, *, limits_deliveries: bool) -> str:
     """Return the limit that drops messages while consumers are away, or because they were disconnected."""
     if queue.limit("expires") < LONGEST_ABSENCE * MILLISECONDS_PER_SECOND:
         return "expires while its consumers are away"
@@ -131,7 +172,7 @@ def _explain_limits(queue: Queue, entry: Entry, limits_deliveries: bool) -> str:
     return ""
 
 
-def _explain_classic(queue: Queue, entry: Entry, nodes: Collection[str], is_in_use: bool) -> str:
+def _explain_classic(queue: Queue, entry: Entry, nodes: Collection[str], *, is_in_use: bool) -> str:
     """Return how the fault could make a classic queue lose messages, or ""."""
     replicas = queue.replicas
     if replicas.messages == 0 and not is_in_use:

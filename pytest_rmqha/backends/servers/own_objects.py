@@ -11,7 +11,10 @@ from pytest_rmqha.steady import VHOST_PREFIX
 
 OWN_USER = r"rmqha-(?:admin|load|during\.\d+)"
 """Matches the users that a run creates, such as ``rmqha-load`` and ``rmqha-during.2``."""
-OWN_PATH = re.compile(rf"users/{OWN_USER}|(?:parameters/[\w-]+|(?!users/|parameters/)[a-z-]+)/rmqha\.[^/]+(?:/.*)?")
+_OWN_VHOST = r"rmqha\.[^/]+"  # rmqha.1
+_PARAMETER_COLLECTION = r"parameters/[\w-]+"  # parameters/shovel
+_OTHER_COLLECTION = r"(?!users/|parameters/)[a-z-]+"  # queues; after the two excluded words comes no vhost
+OWN_PATH = re.compile(rf"users/{OWN_USER}|(?:{_PARAMETER_COLLECTION}|{_OTHER_COLLECTION})/{_OWN_VHOST}(?:/.*)?")
 """Matches the API path of a run's user, or of anything in one of its virtual hosts.
 
 Examples are ``users/rmqha-load``, ``queues/rmqha.1/orders`` and ``parameters/shovel/rmqha.1/move``.

@@ -88,7 +88,7 @@ class FaultPolicy:
         endpoints = BrokerEndpoints(hosts, ports)
         balancers = {self.servers[balancer.service]: balancer.service for balancer in self.topology.balancers}
         return {
-            server: FootprintReader(server=server, files=files, balancer=balancers.get(server, ""), brokers=endpoints)
+            server: FootprintReader(server=server, files=files, balancer=balancers.get(server), brokers=endpoints)
             for server in self.servers.values()
         }
 

@@ -15,21 +15,36 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 KEY_REMOVED = b"@rmqha: private key@"
-REDACT = rf"""
+
+# The sed programs from which REDACT is built, quoted for the shell.
+_PRINT_CERTIFICATES = "'/^-----BEGIN CERTIFICATE-----[[:space:]]*$/,/^-----END /p'"
+
+# The next three turn the Erlang cookie into a further sed program, so that it is in no argument and no variable.
+# A cookie of fewer than ten characters gives no program, because it may be an ordinary word.
+_SKIP_SHORT_COOKIE = r"'s/[[:space:]]*$//; /.\{10\}/!q'"
+# "SECRET.COOKIE" becomes "SECRET[.]COOKIE". A "^" cannot stand alone in brackets, so it gets a backslash.
+_ESCAPE_COOKIE = r"'s/[^[:alnum:]]/[&]/g; s/\[^]/\\^/g'"
+# That becomes "s/SECRET[.]COOKIE/rmqha-substitute/g".
+_PRINT_AS_PROGRAM = "'s,.*,s/&/rmqha-substitute/g,p; q'"
+
+# A cookie of any length is replaced where it is assigned, as in RABBITMQ_ERLANG_COOKIE="abc" or -setcookie abc.
+_QUOTES = "\"'\\''"  # both quotation marks, as they are written within the shell's single quotes
+_ASSIGNMENT = rf"(ERLANG_COOKIE *[=:]|-setcookie|--erlang-cookie)[ =]*\\?[{_QUOTES}]?"
+_VALUE = rf"[^ {_QUOTES}\\]+"
+_REPLACE_ASSIGNED_COOKIE = rf"'s/({_ASSIGNMENT}){_VALUE}/\1rmqha-substitute/g'"
+
+REDACT = f"""
 if grep -q -e '-----BEGIN .*PRIVATE KEY' "$1"; then
-  sed -n '/^-----BEGIN CERTIFICATE-----[[:space:]]*$/,/^-----END /p' "$1"; echo '{KEY_REMOVED.decode()}'
+  sed -n {_PRINT_CERTIFICATES} "$1"
+  echo '{KEY_REMOVED.decode()}'
 else
-  sed -n -e 's/[[:space:]]*$//; /.\{{10\}}/!q' -e 's/[^[:alnum:]]/[&]/g; s/\[^]/\\^/g' \
-    -e 's,.*,s/&/rmqha-substitute/g,p; q' "$2" 2>/dev/null | sed -E -f - \
-    -e 's/((ERLANG_COOKIE *[=:]|-setcookie|--erlang-cookie)[ =]*\\?["'\'']?)[^ "'\''\\]+/\1rmqha-substitute/g' "$1"
+  sed -n -e {_SKIP_SHORT_COOKIE} -e {_ESCAPE_COOKIE} -e {_PRINT_AS_PROGRAM} "$2" 2>/dev/null |
+    sed -E -f - -e {_REPLACE_ASSIGNED_COOKIE} "$1"
 fi
 """
 """Prints the file ``$1`` without its secrets, before it leaves its server.
 
 Of a file with a key, only the certificates are kept. In any other, the Erlang cookie from the file ``$2`` is replaced.
-The first sed escapes the cookie and turns it into the script of the second, so that it is in no argument and no
-variable. A cookie of fewer than ten characters is replaced only where it is assigned, because it may be an ordinary
-word.
 """
 CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]*-----END CERTIFICATE-----")
 """Matches one certificate in PEM format, from its BEGIN line to its END line."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
+from pytest_rmqha.backends.servers.broker_facts import BROKER_FACTS
 from pytest_rmqha.backends.servers.processes import read_processes
 from pytest_rmqha.backends.servers.programs import HAPROXY as HAPROXY
 from pytest_rmqha.backends.servers.programs import KEEPALIVED as KEEPALIVED
@@ -25,74 +26,38 @@ from pytest_rmqha.errors import ToolFailed, UserInputError
 HostT = TypeVar("HostT")
 ResultT = TypeVar("ResultT")
 
-HOST_SCRIPT = """
+HOST_SCRIPT = r"""
 echo "name $(cat /proc/sys/kernel/hostname)"
-(. /etc/os-release; echo "system $PRETTY_NAME, Linux $(uname -r), $(systemctl --version | cut -d' ' -f1,2 | head -n 1)")
-for tool in "$@"; do command -v "$tool" >/dev/null || echo "missing $tool"; done
-ip -4 -o addr show scope global | while read -r _ device _ address _; do echo "address ${address%/*} $device"; done
-ip -6 -o addr show scope global | while read -r _ _ _ address _; do echo "address6 ${address%/*}"; done
-dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null\
- | grep -Eq '^installed .*(debian\\.org|ubuntu\\.com)>' && echo debian
-[ -f /etc/keepalived/keepalived.conf ] && grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf'\
- && echo vrrp
+(
+  . /etc/os-release
+  echo "system $PRETTY_NAME, Linux $(uname -r), $(systemctl --version | cut -d' ' -f1,2 | head -n 1)"
+)
+for tool in "$@"; do
+  command -v "$tool" >/dev/null || echo "missing $tool"
+done
+
+ip -4 -o addr show scope global | while read -r _ device _ address _; do
+  echo "address ${address%/*} $device"
+done
+ip -6 -o addr show scope global | while read -r _ _ _ address _; do
+  echo "address6 ${address%/*}"
+done
+
+dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null |
+  grep -Eq '^installed .*(debian\.org|ubuntu\.com)>' &&
+  echo debian
+
+[ -f /etc/keepalived/keepalived.conf ] &&
+  grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf' &&
+  echo vrrp
 """
-"""Prints one fact about the host per line, named by its first word. The arguments are the tools to look for.
+"""Prints one fact about the host per line. The arguments are the tools to look for. For example::
 
-"debian" means that the installed package of RabbitMQ has a maintainer at Debian or Ubuntu. "vrrp" means that one of
-keepalived's files has a ``vrrp_instance`` outside a comment.
-"""
-
-# Defines two Erlang functions. Text converts a list of atoms and strings to binaries, which JSON can hold.
-# Try calls a function, and gives an empty list if this release lacks it.
-_HELPERS = """
-Text = fun(L) -> [unicode:characters_to_binary(if is_atom(X) -> atom_to_list(X); true -> X end) || X <- L] end,
-Try = fun(M, F, A) -> try apply(M, F, A) of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
-"""
-
-# Lists the clients. Seen has "USER from HOST" for each AMQP connection, or its process if it has no user yet.
-# Amqp omits the processes that end within two seconds. Other has direct connections, and those of other protocols.
-_CLIENTS = """\
-Seen = [case Try(rabbit_networking, connection_info, [P, [user, peer_host]]) of
-  [{user, U}, {peer_host, H}] when is_binary(U) -> [U, " from ",\
- if is_tuple(H) -> inet:ntoa(H); true -> io_lib:format("~s", [H]) end];
-  _ -> P end || P <- rabbit_networking:local_connections()],
-timer:sleep(case lists:any(fun erlang:is_pid/1, Seen) of true -> 2000; false -> 0 end), % a health check is gone by then
-Amqp = [if is_pid(X) -> "a connection that is being opened"; true -> X end\
- || X <- Seen, not is_pid(X) orelse is_process_alive(X)],
-Other = Try(rabbit_direct, list_local, []) ++ Try(rabbit_networking, local_non_amqp_connections, [])
-  ++ Try(pg_local, get_members, [rabbit_stream_connections]),
-"""
-
-# Flags selects feature flags by state, and Ports selects listeners by protocol. Names are the nodes that epmd knows.
-_LOOKUPS = """\
-Flags = fun(State) -> Text(maps:keys(rabbit_feature_flags:list(State, stable))) end,
-Ports = fun(Wanted) -> [element(6, L) || L <- rabbit_networking:node_listeners(node()), Wanted(element(3, L))] end,
-Names = case catch erl_epmd:names() of {ok, Registered} -> [N || {N, _} <- Registered]; _ -> [] end,
-"""
-
-_RESULT = """\
-#{
-  pid => list_to_integer(os:getpid()), erlang_nodes => Text(Names), ports => Ports(fun(_) -> true end),
-  amqp_ports => Ports(fun(P) -> lists:member(P, [amqp, 'amqp/ssl']) end),
-  cluster_ports => [list_to_integer(os:getenv("ERL_EPMD_PORT", "4369")), hd(Ports(fun(P) -> P =:= clustering end))],
-  identity => Text([node(), rabbit_nodes:cluster_name(), rabbit_misc:version(), erlang:system_info(otp_release)]),
-  members => Text(lists:usort(Try(rabbit_nodes, list_members, []) ++ Try(rabbit_mnesia, cluster_nodes, [all]))),
-  running => Text(lists:usort(Try(rabbit_nodes, list_running, []) ++ Try(rabbit_nodes, all_running, []))),
-  alarms => length(rabbit_alarm:get_alarms()), partitions => Text(Try(rabbit_node_monitor, partitions, [])),
-  files => Text(rabbit_config:config_files() ++ [application:get_env(rabbit, enabled_plugins_file, "")]),
-  logs => Text(rabbit:log_locations()), enabled => Flags(enabled), disabled => Flags(disabled),
-  khepri => lists:member(khepri_db, maps:keys(rabbit_feature_flags:list(enabled))),
-  clients => Text(Amqp ++ ["a shovel, a federation link or a client of another protocol" || _ <- Other]),
-  vhosts => rabbit_vhost:list_names(),\
- users => [proplists:get_value(user, U) || U <- rabbit_auth_backend_internal:list_users()]
-}
-"""
-
-BROKER_FACTS = _HELPERS + _CLIENTS + _LOOKUPS + _RESULT
-"""Erlang that reports a broker's view of itself and of its cluster, as the map in ``_RESULT``.
-
-In the map, ``identity`` has the node, the cluster's name, and the versions of RabbitMQ and Erlang. ``cluster_ports``
-has the ports of epmd and of the distribution. ``clients`` describes each connection.
+    name mq1.example.org
+    missing nft
+    address 192.0.2.11 eth0
+    debian                      (the installed package of RabbitMQ has a maintainer at Debian or Ubuntu)
+    vrrp                        (one of keepalived's files has a vrrp_instance outside a comment)
 """
 
 MAX_PARALLEL_HOSTS = 16
@@ -102,6 +67,7 @@ HOST_NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,200}", re.ASCII)
 ENCODED = re.compile(r'<<"([^"]+)">>')
 """Matches an Erlang binary with Base64 text, such as ``<<"e30=">>``."""
 Evaluate = Callable[[str], str]
+"""Runs an Erlang expression on a broker, and returns the printed result."""
 REMEDY = (
     "check that 'ssh HOST sudo -n true' succeeds without a prompt, and install what is missing. Host keys must be in "
     "known_hosts already"
@@ -242,6 +208,7 @@ def evaluate(ssh: SshConnection, expression: str) -> str:
 
 def query_broker(evaluate: Evaluate, statements: str, host: str = "the broker") -> Any:
     """Return the value of Erlang statements, which JSON must be able to hold. Raise ToolFailed if there is none."""
+    # Base64 spares us from parsing the escapes with which Erlang prints text.
     output = evaluate(f"base64:encode(iolist_to_binary(rabbit_json:encode(begin {statements} end))).")
     try:
         return json.loads(base64.b64decode(ENCODED.findall(output)[-1]))

@@ -9,35 +9,72 @@ from pytest_rmqha import clock
 from pytest_rmqha.backends.servers.survey import Evaluate, query_broker
 from pytest_rmqha.steady import VHOST_PREFIX
 
-COUNTERS = """
-Call = fun(N, M, F, A, Otherwise) -> case rpc:call(N, M, F, A, 10000) of {badrpc, _} -> Otherwise; R -> R end end,
-Text = fun(X) -> iolist_to_binary(io_lib:format("~w", [X])) end,
-Nodes = [N || N <- [node() | nodes()], Call(N, rabbit, is_running, [], false)],
-Vhosts = [[<<"the virtual host ", V/binary>>, Text({N, Table, Interval}), lists:sum(tuple_to_list(Last))]
-  || N <- Nodes, Table <- [vhost_stats_fine_stats, vhost_stats_deliver_stats],
-     {{V, Interval}, Slide} <- Call(N, ets, tab2list, [Table], []), string:prefix(V, "PREFIX") =:= nomatch,
-     Last <- [exometer_slide:last(Slide)], is_tuple(Last)],
-Protocols = [[<<"the protocol ", (Text(P))/binary>>, Text({N, Labels}),
-    maps:get(messages_received_total, Values, 0) + maps:get(messages_delivered_total, Values, 0)]
-  || N <- Nodes, {Labels, Values} <- maps:to_list(Call(N, rabbit_global_counters, overview, [], #{})),
-     is_list(Labels) orelse is_map(Labels), {protocol, P} <- rabbit_data_coercion:to_proplist(Labels), P =/= amqp091],
-Setting = fun(N, App, Key, Default) -> Call(N, application, get_env, [App, Key, Default], Default) end,
-#{counters => Vhosts ++ Protocols,
-  interval => lists:max([Setting(N, rabbit, collect_statistics_interval, 5000) || N <- Nodes]),
-  blind => [N || N <- Nodes, Setting(N, rabbit, collect_statistics, none) =/= fine
-    orelse not is_pid(Call(N, erlang, whereis, [channel_exchange_metrics_metrics_collector], undefined))
-    orelse not is_integer(Call(N, ets, info, [vhost_stats_fine_stats, size], undefined))]}
+_HELPERS = """
+CallOrDefault = fun(Node, Module, Function, Arguments, Default) ->
+  case rpc:call(Node, Module, Function, Arguments, 10000) of
+    {badrpc, _} -> Default;
+    Result -> Result
+  end
+end,
+ToText = fun(Term) -> iolist_to_binary(io_lib:format("~w", [Term])) end,
+RunningNodes = [Node || Node <- [node() | nodes()], CallOrDefault(Node, rabbit, is_running, [], false)],
+"""
+
+# The management plugin keeps a sliding window of samples for each virtual host, and each sample is a tuple of counts.
+# This adds up the latest sample of each virtual host that is not the run's.
+_VHOST_COUNTERS = """\
+VhostCounters = [
+  [<<"the virtual host ", Vhost/binary>>, ToText({Node, Table, Interval}), lists:sum(tuple_to_list(Sample))]
+  || Node <- RunningNodes,
+     Table <- [vhost_stats_fine_stats, vhost_stats_deliver_stats],
+     {{Vhost, Interval}, Window} <- CallOrDefault(Node, ets, tab2list, [Table], []),
+     string:prefix(Vhost, "PREFIX") =:= nomatch,
+     Sample <- [exometer_slide:last(Window)],
+     is_tuple(Sample)
+],
 """.replace("PREFIX", VHOST_PREFIX)
-"""Erlang that reads the message counters of each node.
 
-``Call`` asks a node, and gives ``Otherwise`` if that fails. ``Vhosts`` has the management plugin's latest samples for
-the virtual hosts that are not the run's. ``Protocols`` has the received and delivered messages of each other protocol.
+# A run speaks only AMQP 0-9-1, so messages of any other protocol are foreign. Those have no counters by virtual host.
+_PROTOCOL_COUNTERS = """\
+ProtocolCounters = [
+  [
+    <<"the protocol ", (ToText(Protocol))/binary>>,
+    ToText({Node, Labels}),
+    maps:get(messages_received_total, Values, 0) + maps:get(messages_delivered_total, Values, 0)
+  ]
+  || Node <- RunningNodes,
+     {Labels, Values} <- maps:to_list(CallOrDefault(Node, rabbit_global_counters, overview, [], #{})),
+     is_list(Labels) orelse is_map(Labels),
+     {protocol, Protocol} <- rabbit_data_coercion:to_proplist(Labels),
+     Protocol =/= amqp091
+],
+"""
 
-``counters`` has rows of what is counted, where, and the count. A sum over the cluster would fall with each restart, and
-hide an increase. ``interval`` is the milliseconds between a channel's reports, and ``blind`` lists the nodes that
-collect no statistics.
+# A node counts messages only if fine statistics are on, their collector is running, and their table exists.
+_RESULT = """\
+ReadSetting = fun(Node, App, Key, Default) ->
+  CallOrDefault(Node, application, get_env, [App, Key, Default], Default)
+end,
+#{
+  counters => VhostCounters ++ ProtocolCounters,
+  interval => lists:max([ReadSetting(Node, rabbit, collect_statistics_interval, 5000) || Node <- RunningNodes]),
+  blind => [
+    Node
+    || Node <- RunningNodes,
+       ReadSetting(Node, rabbit, collect_statistics, none) =/= fine
+       orelse not is_pid(CallOrDefault(Node, erlang, whereis, [channel_exchange_metrics_metrics_collector], undefined))
+       orelse not is_integer(CallOrDefault(Node, ets, info, [vhost_stats_fine_stats, size], undefined))
+  ]
+}
+"""
 
-A run speaks only AMQP 0-9-1, so messages of any other protocol are foreign. Those have no counters by virtual host.
+COUNTERS = _HELPERS + _VHOST_COUNTERS + _PROTOCOL_COUNTERS + _RESULT
+"""Erlang that reads the message counters of each node. It returns a map with these keys:
+
+- ``counters``: rows such as ``["the virtual host shop", "{rabbit@mq1,vhost_stats_fine_stats,5}", 120]``. They are not
+  added up, because a sum over the cluster would fall with each restart, and hide an increase.
+- ``interval``: the milliseconds between two reports of a channel.
+- ``blind``: the nodes that do not count messages.
 """
 AGGREGATED_WITHIN = 7.0
 """Seconds: the management plugin adds up the channels' reports every 5 s."""
@@ -45,10 +82,12 @@ AGGREGATED_WITHIN = 7.0
 
 @dataclass(frozen=True)
 class Traffic:
-    """The counters at one moment, by what they count and where. ``blind_nodes`` keep none."""
+    """The message counters of the cluster at one moment."""
 
     counters: Mapping[tuple[str, str], int]
+    """The counts by subject (a virtual host or a protocol) and place (the node and its table)."""
     blind_nodes: tuple[str, ...]
+    """The nodes that do not count messages, so that their traffic would go unnoticed."""
     comparable_at: float
     """From this time on, a second look shows the messages that were sent at the time of this one."""
 

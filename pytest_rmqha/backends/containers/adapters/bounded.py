@@ -28,32 +28,35 @@ QUOTED_CHARACTERS = 300  # of a command or its output in an error message
 
 MARKER_VARIABLE = "RMQHA_EXEC"
 # Kills the processes that carry the marker TOKEN, and their descendants.
-#
-# 1. Each round finds processes by their environment and by their parent, and stops them. They are not killed yet,
-#    because a shell whose child dies runs its next command. The parent is needed because the CLI tools switch to a
-#    user whose environment root cannot read without SYS_PTRACE.
-# 2. Another round follows ($new) if one was found, or one is still running or sleeping (state R or S).
-# 3. All ($all) are killed, children first: the death of a parent can wake them (SIGCONT to an orphaned process group).
-#
-# Alpine's grep has no -z, but the random token needs no anchors.
 KILL_SCRIPT = rf"""
-all= parents=none rounds=0 new=yes
-while [ "$new" ] && [ $rounds -lt 50 ]; do
-  rounds=$((rounds + 1)) new=
-  for pid in $all; do
-    grep -qs "^State:[[:space:]]*[RS]" /proc/$pid/task/*/status && new=yes
+stopped= parents=none rounds=0 repeat=yes
+
+# First freeze them all, because a shell whose child dies runs its next command.
+while [ "$repeat" ] && [ $rounds -lt 50 ]; do
+  rounds=$((rounds + 1)) repeat=
+
+  # A process that is still running (R) or sleeping (S) may yet start another.
+  for pid in $stopped; do
+    grep -qs "^State:[[:space:]]*[RS]" /proc/$pid/task/*/status && repeat=yes
   done
+
+  # Search by environment and by parent: the CLI tools switch to a user whose environment root cannot read without
+  # SYS_PTRACE. On Alpine, grep has no -z, but the random marker needs no anchors.
   for file in $(
     grep -ls "{MARKER_VARIABLE}=TOKEN" /proc/[0-9]*/environ
     grep -lsE "^PPid:[[:space:]]*($parents)\$" /proc/[0-9]*/status
   ); do
-    pid=${{file#/proc/}} pid=${{pid%/*}}
-    case " $all" in *" $pid "*) continue ;; esac
+    pid=${{file#/proc/}} pid=${{pid%/*}} # /proc/512/status becomes 512
+    case " $stopped" in
+      *" $pid "*) continue ;;
+    esac
     kill -s STOP "$pid"
-    all="$pid $all" parents="$parents|$pid" new=yes
+    stopped="$pid $stopped" parents="$parents|$pid" repeat=yes
   done
 done 2>/dev/null
-[ -z "$all" ] || kill -s KILL $all 2>/dev/null
+
+# The list has the children first. The death of a parent can wake them (SIGCONT to an orphaned process group).
+[ -z "$stopped" ] || kill -s KILL $stopped 2>/dev/null
 """
 
 

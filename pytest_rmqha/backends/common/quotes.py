@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
 from pytest_rmqha.balancers import Balancer
@@ -74,6 +75,11 @@ class Quote(NamedTuple):
     line: str = ""
 
 
+class _LogEntry(NamedTuple):
+    level: str  # its first four letters, such as "warn"
+    text: str
+
+
 class CheckedServer(NamedTuple):
     """A server as HAProxy reports it. ``check`` is the result of its last health check, such as L4OK."""
 
@@ -98,13 +104,15 @@ class BalancerState:
     """The servers by "backend/server"."""
     listeners: set[str] | None = None
     keepalived_runs: bool = True
-    keepalived: list[str] = field(init=False)
-    """The messages of keepalived since its last start."""
 
     def __post_init__(self) -> None:
         self.log = _DECORATION.sub("", self.log)
+
+    @cached_property
+    def keepalived_messages(self) -> list[str]:
+        """Return what keepalived has logged since its last start."""
         _, _, since_last_start = self.log.rpartition("Starting Keepalived")
-        self.keepalived = _KEEPALIVED.findall(since_last_start)
+        return _KEEPALIVED.findall(since_last_start)
 
     @classmethod
     def read(cls, balancer: Balancer, log: str) -> BalancerState:
@@ -166,10 +174,11 @@ def quote_haproxy(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]
 
 def quote_keepalived(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]:
     """Yield the first complaint that the healthy balancer does not share, the last script result and the last state."""
-    shared = {_without_numbers(line) for line in healthy.keepalived}
-    complaints = [line for line in own.keepalived if _COMPLAINT.search(line) and _without_numbers(line) not in shared]
-    results = [line for line in own.keepalived if _SCRIPT_RESULT.match(line)]
-    states = [line for line in own.keepalived if _VRRP_STATE.search(line)]
+    shared = {_strip_numbers(line) for line in healthy.keepalived_messages}
+    messages = own.keepalived_messages
+    complaints = [line for line in messages if _COMPLAINT.search(line) and _strip_numbers(line) not in shared]
+    results = [line for line in messages if _SCRIPT_RESULT.match(line)]
+    states = [line for line in messages if _VRRP_STATE.search(line)]
 
     lines = []
     if complaints:
@@ -200,22 +209,22 @@ def _list_own_problems(log: str, healthy_log: str) -> list[str]:
     shared = _read_broker_entries(healthy_log)
     errors = []
     warnings = []
-    for wording, (level, text) in _read_broker_entries(log).items():
+    for wording, entry in _read_broker_entries(log).items():
         is_shared = wording in shared and "alarm set" not in wording  # every broker logs the alarm of one
         if is_shared or _ROUTINE.search(wording):
             continue
-        if level == "warn":
-            warnings.append(text)
+        if entry.level == "warn":
+            warnings.append(entry.text)
         else:
-            errors.append(text)
+            errors.append(entry.text)
     return errors or warnings
 
 
-def _read_broker_entries(log: str) -> dict[str, tuple[str, str]]:
-    """Return the level and text of the last warning or error of each wording."""
-    return {_without_numbers(text): (level, text) for level, text in _BROKER.findall(log)}
+def _read_broker_entries(log: str) -> dict[str, _LogEntry]:
+    """Return the last warning or error of each wording, which is its text without numbers."""
+    return {_strip_numbers(text): _LogEntry(level, text) for level, text in _BROKER.findall(log)}
 
 
-def _without_numbers(line: str) -> str:
+def _strip_numbers(line: str) -> str:
     """Make lines comparable that differ only in process ids, addresses or times."""
     return _NUMBER.sub("", line)

@@ -1,6 +1,6 @@
 """Provides the steps of bring-up, from creating the containers to importing the definitions.
 
-``Stack.up`` calls them, and shows their order.
+``Stack.up`` calls them, and shows their order. The steps that handle the members' files come from ``member_files``.
 """
 
 from __future__ import annotations
@@ -9,17 +9,15 @@ import contextlib
 import functools
 import itertools
 import json
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from pytest_rmqha import dialling
-from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
 from pytest_rmqha.adapters.management import Unauthorised, extract_words
 from pytest_rmqha.backends.common.accounts import ADMIN, CHECK_USER, SECRETS_FILE
-from pytest_rmqha.backends.containers import adaptation
 from pytest_rmqha.backends.containers.adapters import podman
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
@@ -27,38 +25,32 @@ from pytest_rmqha.backends.containers.adapters.open_files import granted_limits
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.backends.containers.definitions import import_file
 from pytest_rmqha.backends.containers.disks import HIGHEST_LIMIT, find_stray_data
-from pytest_rmqha.backends.containers.member_setup import (
-    ROOT_ID,
-    Member,
-    generate_certificates,
-    list_copies,
-    read_owner,
-    read_user_ids,
-)
+from pytest_rmqha.backends.containers.member_files import copy_broker_files as copy_broker_files
+from pytest_rmqha.backends.containers.member_files import copy_files as copy_files
+from pytest_rmqha.backends.containers.member_files import find_changed_files as find_changed_files
+from pytest_rmqha.backends.containers.member_files import read_broker_ids as read_broker_ids
+from pytest_rmqha.backends.containers.member_files import require_unchanged_files as require_unchanged_files
 from pytest_rmqha.backends.containers.member_setup import parse_user_ids as parse_user_ids  # public name
+from pytest_rmqha.backends.containers.metadata_store import select_metadata_store
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.backends.containers.project import COOKIE, DATA, TOXIPROXY
+from pytest_rmqha.backends.containers.project import TOXIPROXY
 from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
-from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options, find_file
-from pytest_rmqha.config.source.deployment import ImageFile, Service
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file
+from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.expectations.problems import Symptom, blaming
-from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA
 from pytest_rmqha.faults import membership
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.timeline import EventKind
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds
 
 T = TypeVar("T")
 DISC = "disc"
-BROKER_USER = "rabbitmq"
 CHECK_VARIABLE = b"${BROKER_CHECK}"
-COOKIE_SUFFIX = "/.erlang.cookie"
 # Erlang that adds the administrator. It reads the password from a file, so that no command line holds it.
 ADD_ADMIN = (
     '{ok, Password} = file:read_file("/run/rmqha/admin"), '
@@ -148,96 +140,6 @@ def settle_disks(stack: Parts) -> None:
     else:  # a rollout follows, which may raise the limit, so the disks stay uncapped
         stack.disks.sync(None)
     stack.disks.obstacle = find_stray_data(stack.nodes, stack.disks)
-
-
-def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
-    """Copy the configuration and secrets into each member's container, or into those named in ``only``."""
-
-    def copy(member: Member) -> None:
-        files = stack.config_files[member.service]
-        if isinstance(member, BrokerSpec):
-            copy_broker_files(stack, member.service, files)
-        else:
-            secrets = _list_balancer_secrets(stack, member) if member.program == HAPROXY else []
-            _copy_member_files(stack, member, secrets, files)
-
-    members = [member for member in stack.topology.members if only is None or member.service in only]
-    with ThreadPoolExecutor(max_workers=len(stack.topology.members)) as pool:
-        list(pool.map(copy, members))
-
-
-def _list_balancer_secrets(stack: Parts, balancer: BalancerSpec) -> list[FileToPut]:
-    """Return the files with the run's passwords for VRRP, the statistics page and the health check."""
-    secrets = stack.secrets
-    variables = {"STATS_USER": "stats", "STATS_PASSWORD": secrets.statistics, "BROKER_CHECK": secrets.basic_check}
-    if stack.configuration.deployment is not None:  # its own values of these variables win
-        variables = {name: value for name, value in variables.items() if name not in dict(balancer.environment)}
-    drop_in_options = build_drop_in_options(stack.config_files[balancer.service])
-    options = " ".join([*drop_in_options, "-f", STATS_FILE])
-    variables["EXTRAOPTS"] = f"'{options}'"
-
-    defaults_file = "".join(f"{name}={value}\n" for name, value in variables.items())
-    return [
-        FileToPut("/etc/keepalived/auth_pass.conf", f"auth_pass {secrets.vrrp}\n".encode(), 0o600),
-        FileToPut("/etc/default/haproxy", defaults_file.encode(), 0o600),
-        FileToPut(STATS_FILE, render_stats_config("stats", secrets.statistics).encode()),  # HAProxy may not run as root
-    ]
-
-
-def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -> None:
-    """Copy the configuration, the Erlang cookie and the administrator's password into a broker's container."""
-    uid, gid = read_broker_ids(stack, service)
-    member = stack.topology.member(service)
-    cookie_files = [file for file in files if file.target.endswith(COOKIE_SUFFIX) and not isinstance(file, ImageFile)]
-    other_files = [file for file in files if file not in cookie_files]
-
-    secrets = [FileToPut("/run/rmqha/admin", stack.secrets.admin.encode(), 0o444)]
-    for file in cookie_files:
-        secrets.append(FileToPut(file.target, file.content, mode=0o400, uid=uid, gid=gid))
-    cookie = _choose_cookie(stack, member, files)
-    if cookie:
-        secrets.append(FileToPut(DATA + COOKIE_SUFFIX, cookie.encode(), mode=0o400, uid=uid, gid=gid))
-
-    _copy_member_files(stack, member, secrets, other_files)
-    adaptation.restore_upstream_default(stack, service, files)
-
-
-def _choose_cookie(stack: Parts, broker: Member, files: Sequence[ConfigFile]) -> str | None:
-    """Return the cookie for which the run has to create a file, if any."""
-    if stack.configuration.needs_cookie:
-        return stack.secrets.cookie
-    if any(file.target.endswith(COOKIE_SUFFIX) for file in files):
-        return None
-    # Erlang needs the file even beside the variable. If a start script's rabbitmqctl creates it first, as root,
-    # the boot fails.
-    return dict(broker.environment).get(COOKIE)
-
-
-def read_broker_ids(stack: Parts, service: str) -> tuple[int, int]:
-    """Return the UID and GID of the broker's process. An entrypoint that starts as root switches to rabbitmq."""
-    uid, gid = read_owner(stack.engine, service)
-    if uid == ROOT_ID:
-        return read_user_ids(stack.engine, service, BROKER_USER)
-    return uid, gid
-
-
-def _copy_member_files(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Sequence[ConfigFile]) -> None:
-    service = member.service
-    engine = stack.engine
-    uid, gid = read_owner(engine, service)
-    volumes: Sequence[str] = ()
-    if uid != ROOT_ID and stack.configuration.deployment:
-        volumes = stack.configuration.deployment.services[service].volumes
-
-    copies = list_copies(files, (uid, gid), volumes)
-    engine.put(service, [*secrets, *copies])  # in this order, a file of the user replaces one of the run
-    generate_certificates(
-        member,
-        files,
-        has=lambda path: engine.holds(service, path),
-        put=lambda generated: engine.put(service, generated),
-    )
-    adaptation.adapt_member(stack, service)
 
 
 def start_links(stack: Parts) -> None:
@@ -487,76 +389,6 @@ def _delete_guest(stack: Parts) -> None:
     """Delete the default user before an export is imported, which recreates it if the exporting cluster had it."""
     with contextlib.suppress(KeyError):
         stack.nodes[0].api.ask("DELETE", "users/guest", timeout=15)
-
-
-def select_metadata_store(stack: Parts) -> None:
-    """Put the formed cluster on the selected metadata store. Raise UserInputError if it ends up on the other one.
-
-    RabbitMQ 4.0 and 4.1 start on Mnesia. Enabling the Khepri flag needs ``--experimental`` and all members running
-    (enable_feature_flag_command.ex, v4.0.5).
-    """
-    series = stack.series
-    if len(series.stores) == 1:  # this series offers no choice
-        return
-    needs_khepri_flag = series.store == KHEPRI and not series.store_is_by_default
-    if needs_khepri_flag and _read_stores(stack) != {KHEPRI}:
-        first = stack.nodes[0].service
-        stack.engine.must(first, "rabbitmqctl", "enable_feature_flag", "--experimental", KHEPRI_FLAG)
-
-    store = _await_common_store(stack)
-    if store != series.store:
-        origin = "the default of" if series.store_is_by_default else "as selected for"
-        raise UserInputError(
-            "metadata store of the brokers",
-            f"{store} on the running brokers",
-            f"{series.store}, {origin} RabbitMQ {series.name}",
-            f"add --rmq-store={store}, or correct the feature flag {KHEPRI_FLAG} in the configuration or the image",
-        )
-
-
-def _await_common_store(stack: Parts) -> str:
-    stores = _await(lambda: _read_stores(stack), lambda used: len(used) == 1, "all brokers to use one metadata store")
-    return stores.pop()
-
-
-def _read_stores(stack: Parts) -> set[str]:
-    return {_read_store(node) for node in stack.nodes}
-
-
-def _read_store(node: Node) -> str:
-    """Return a broker's metadata store. It counts as Mnesia until the migration is complete."""
-    for flag in node.api.get("feature-flags"):
-        if flag.get("name") == KHEPRI_FLAG and flag.get("state") == "enabled":
-            return KHEPRI
-    return MNESIA
-
-
-def find_changed_files(stack: Parts, member: str) -> list[str]:
-    """Return the paths in a member's container whose content differs from the run's configuration."""
-    contents = {file: stack.engine.read(member, file.target) for file in stack.config_files[member]}
-    changed = []
-    for file, content in contents.items():
-        without_additions, _, _ = content.partition(adaptation.ADDED)
-        if without_additions != file.content:
-            changed.append(file.target)
-    return changed
-
-
-def require_unchanged_files(stack: Parts) -> None:
-    """Raise UserInputError if a member's entrypoint has overwritten its files. A deployment's may do so."""
-    if stack.configuration.deployment is not None:
-        return
-    members = list(stack.config_files)
-    with ThreadPoolExecutor(max_workers=len(members)) as pool:  # sequential reads take 1.3 s
-        changes = list(pool.map(lambda member: find_changed_files(stack, member), members))
-    for member, changed in zip(members, changes, strict=True):
-        if changed:
-            raise UserInputError(
-                f"configuration of {member}",
-                f"modified files after startup ({', '.join(changed)})",
-                "the supplied files, unchanged",
-                "use an image, entrypoint and command that do not rewrite them",
-            )
 
 
 class _StoppedVhost(NamedTuple):

@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 import docker
 
@@ -34,8 +35,12 @@ CREATE_CHAIN = (
 NEEDS_IMAGES = "cannot be checked until the images are built (make images)"
 INSTALL_HINT = "on Debian, run 'rmqha verify --install-engine' as root"
 
-CheckResult = tuple[bool | None, str]
-"""A result holds whether the check passed (None if unknown), and what was found."""
+
+class CheckResult(NamedTuple):
+    """The result of checking one requirement."""
+
+    passed: bool | None  # None if that could not be determined
+    detail: str  # what was found
 
 
 @dataclass(frozen=True)
@@ -53,9 +58,9 @@ def run(check: MachineRequirement) -> CheckResult:
     try:
         return check.probe()
     except UserInputError as error:
-        return None, f"could not be checked ({error.what}: {error.got})"
+        return CheckResult(passed=None, detail=f"could not be checked ({error.what}: {error.got})")
     except Exception as error:
-        return None, f"could not be checked ({type(error).__name__}: {_shorten(str(error))})"
+        return CheckResult(passed=None, detail=f"could not be checked ({type(error).__name__}: {_shorten(str(error))})")
 
 
 def _shorten(text: str) -> str:
@@ -73,24 +78,24 @@ def _find_image(role: str) -> str | None:
 def _pass_unless_raised(describe: Callable[[], str]) -> CheckResult:
     """Return the result of a check that fails by raising UserInputError."""
     try:
-        return True, describe()
+        return CheckResult(passed=True, detail=describe())
     except UserInputError as error:
-        return False, f"{error.what}: {error.got}"
+        return CheckResult(passed=False, detail=f"{error.what}: {error.got}")
 
 
 def _describe_engine() -> str:
-    version = _client().version()
+    version = _connect().version()
     return f"{version['Version']}, API {version['ApiVersion']} (1.41 required)"
 
 
 def _check_permission() -> CheckResult:
     user = f"user id {os.geteuid()}"
     if not engine_check.engine_address().startswith("unix://"):
-        return True, f"{user}, engine at {engine_check.engine_address()}"
+        return CheckResult(passed=True, detail=f"{user}, engine at {engine_check.engine_address()}")
     path = engine_check.engine_address().removeprefix("unix://")
     if not Path(path).exists():
-        return False, f"{path} does not exist"
-    return os.access(path, os.R_OK | os.W_OK), f"{user}, {path}"
+        return CheckResult(passed=False, detail=f"{path} does not exist")
+    return CheckResult(passed=os.access(path, os.R_OK | os.W_OK), detail=f"{user}, {path}")
 
 
 def _describe_shared_engine() -> str:
@@ -98,7 +103,7 @@ def _describe_shared_engine() -> str:
     return f"the docker CLI and rmqha both use {endpoint.resolve()}"
 
 
-def _client() -> docker.DockerClient:
+def _connect() -> docker.DockerClient:
     return engine_check.client(engine_check.CHECK_TIMEOUT)
 
 
@@ -106,55 +111,59 @@ def _check_nftables() -> CheckResult:
     """Create an nftables chain in a container's network namespace, as network faults do."""
     image = _find_image("balancer")
     if image is None:
-        return None, NEEDS_IMAGES
+        return CheckResult(passed=None, detail=NEEDS_IMAGES)
     options = {"entrypoint": ["sh"], "command": ["-c", CREATE_CHAIN], "cap_add": ["NET_ADMIN"], "init": True}
     code, output = run_once(endpoint.connect(timeout=30), image, within=30, **options)
     if code != 0:
-        return False, _shorten(output)
-    return True, f"a chain can be created in a container: {_shorten(output)}"
+        return CheckResult(passed=False, detail=_shorten(output))
+    return CheckResult(passed=True, detail=f"a chain can be created in a container: {_shorten(output)}")
 
 
 def _check_host_names() -> CheckResult:
-    client = _client()
+    client = _connect()
     if podman.is_podman(client):
         image = _find_image("client")
         if image is None:
-            return None, NEEDS_IMAGES
+            return CheckResult(passed=None, detail=NEEDS_IMAGES)
         labels = run_owner.build_owner_labels(f"doctor-{secrets.token_hex(4)}")
         try:
             podman.require_shared_identity(endpoint.connect(timeout=60), image, labels)
         except ToolFailed as error:
-            return False, str(error)
-    return True, "a container that joins the network of another gets its host name and /etc/hosts"
+            return CheckResult(passed=False, detail=str(error))
+    return CheckResult(
+        passed=True, detail="a container that joins the network of another gets its host name and /etc/hosts"
+    )
 
 
 def _check_power_cuts() -> CheckResult:
     """Create and remove one disk, as a run does for each broker."""
     image = _find_image("client")
     if image is None:
-        return None, NEEDS_IMAGES
+        return CheckResult(passed=None, detail=NEEDS_IMAGES)
     engine = Engine(f"doctor-{secrets.token_hex(4)}")
     engine.helper_labels = run_owner.build_owner_labels(engine.run)
     try:
         LoopDisks(engine, image, {"broker": "/"}).create(3 * ROOM)  # as much as three brokers need
     except ToolFailed as error:
-        return None, f"runs will not test them: {error}"
+        return CheckResult(passed=None, detail=f"runs will not test them: {error}")
     finally:
         leftovers.take_down(engine.run)
-    return True, "the engine allows loop devices, and a helper with SYS_ADMIN"
+    return CheckResult(passed=True, detail="the engine allows loop devices, and a helper with SYS_ADMIN")
 
 
 def _check_memory() -> CheckResult:
-    total = int(_client().info()["MemTotal"]) / GIB
-    return total >= MEMORY, f"{total:.1f} GiB on the engine's host, {MEMORY:.0f} GiB required"
+    total = int(_connect().info()["MemTotal"]) / GIB
+    return CheckResult(
+        passed=total >= MEMORY, detail=f"{total:.1f} GiB on the engine's host, {MEMORY:.0f} GiB required"
+    )
 
 
 def _check_disk() -> CheckResult:
-    root = Path(str(_client().info()["DockerRootDir"]))
+    root = Path(str(_connect().info()["DockerRootDir"]))
     if not root.is_dir():
-        return None, f"the engine's data directory {root} is not visible from here"
+        return CheckResult(passed=None, detail=f"the engine's data directory {root} is not visible from here")
     free = shutil.disk_usage(root).free / GIB
-    return free >= DISK, f"{free:.1f} GiB free in {root}, {DISK:.0f} GiB required"
+    return CheckResult(passed=free >= DISK, detail=f"{free:.1f} GiB free in {root}, {DISK:.0f} GiB required")
 
 
 CHECKS: tuple[MachineRequirement, ...] = (

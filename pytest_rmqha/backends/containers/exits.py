@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import math
 import re
 from collections.abc import Callable, Iterator, Sequence
 
@@ -33,28 +32,34 @@ class ExitMonitor:
         *,
         vip: bool = True,
     ) -> None:
-        self._programs = STARTED if vip else {}  # a proxy's own image may lack pgrep; the proxy is its main process
+        # Without a VIP, the proxy is the main process, so its container's state is enough. Its image may lack pgrep.
+        self._programs = STARTED if vip else {}
         self._nodes = nodes
         self._balancers = balancers
         self._clock = clock
-        self._checked_at = -math.inf
-        self._absent_since: dict[str, float] = {}
+        self._checked_at: float | None = None
+        self._absent_since: dict[str, float] = {}  # when each current problem was first seen
 
     def check(self) -> None:
         """Raise StackNotUp if a program has exited and nothing has restarted it."""
         checked_at = self._clock()
-        if checked_at - self._checked_at < INTERVAL:
+        if self._checked_at is not None and checked_at - self._checked_at < INTERVAL:
             return
         self._checked_at = checked_at
         with contextlib.suppress(ToolFailed):
             absent = list(self._find_absent())
-            self._absent_since = {problem: self._absent_since.get(problem, checked_at) for problem in absent}
-            longest_absence = checked_at - min(self._absent_since.values(), default=checked_at)
-            if longest_absence >= GRACE.seconds:
+            self._update_absences(absent, checked_at)
+            if any(checked_at - since >= GRACE.seconds for since in self._absent_since.values()):
                 with blaming((problem.symptom for problem in absent), find_misbehaving_hosts(absent)):
                     raise StackNotUp("; ".join(absent))
 
+    def _update_absences(self, absent: Sequence[Problem], checked_at: float) -> None:
+        """Start timing the new absences, and forget those of programs that have come back."""
+        earlier = self._absent_since
+        self._absent_since = {problem: earlier.get(problem, checked_at) for problem in absent}
+
     def _find_absent(self) -> Iterator[Problem]:
+        """Yield a problem for each container that has exited, and each program that was started and is gone."""
         for node in self._nodes:
             if node.state() == ServiceState.STOPPED:
                 yield Problem(f"RabbitMQ exited on {node}", Symptom.FORMED, [node.service])

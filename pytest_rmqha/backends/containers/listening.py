@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NoReturn
@@ -21,6 +20,8 @@ from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import await_match, format_value, seconds
 
 MAX_FAILED_BOOTS = 3
+QUOTED_LOG_LINES = 15
+PROBE_TIMEOUT = 0.5  # seconds
 LOGS_EVERY = 15
 """The logs are read once per this many polls of the ports."""
 BOOT_ERROR = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z][^\n\x1b]*)")
@@ -36,23 +37,33 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
     """
     amqp_port = stack.services.amqp.port
     management_port = stack.services.management.port
-    closed: dict[Node, list[int]] = {}
-    polls = itertools.count(1)
-
-    def poll() -> str:
-        nonlocal closed
-        check()
-        _refuse_exited_brokers(stack)
-        closed = _find_closed_ports(stack.nodes, (amqp_port, management_port))
-        if next(polls) % LOGS_EVERY == 0:
-            _refuse_failing_boots(stack, closed)
-        return _describe_pending(stack.nodes, closed)
-
+    poller = _PortPoller(stack, (amqp_port, management_port), check)
     what = f"every broker to listen on {amqp_port} and {management_port}"
     try:
-        await_match(poll, lambda pending: not pending, what=what, within=seconds(120), every=0.3)
+        await_match(poller.poll, lambda pending: not pending, what=what, within=seconds(120), every=0.3)
     except BudgetSpent as timeout:
-        _raise_for_timeout(stack, closed, timeout)
+        _raise_for_timeout(stack, poller.closed_ports, timeout)
+
+
+class _PortPoller:
+    """Polls the ports of booting brokers. ``closed_ports`` keeps the last result, which explains a time-out."""
+
+    def __init__(self, stack: Parts, ports: Sequence[int], check: Callable[[], None]) -> None:
+        self._stack = stack
+        self._ports = ports
+        self._check = check
+        self._poll_count = 0
+        self.closed_ports: dict[Node, list[int]] = {}
+
+    def poll(self) -> str:
+        """Return what remains to be waited for, if anything. Raise if a broker will never finish its boot."""
+        self._check()
+        _raise_if_broker_exited(self._stack)
+        self.closed_ports = _find_closed_ports(self._stack.nodes, self._ports)
+        self._poll_count += 1
+        if self._poll_count % LOGS_EVERY == 0:
+            _raise_if_boots_keep_failing(self._stack, self.closed_ports)
+        return _describe_pending(self._stack.nodes, self.closed_ports)
 
 
 def _find_closed_ports(nodes: Sequence[Node], ports: Sequence[int]) -> dict[Node, list[int]]:
@@ -92,29 +103,29 @@ def _raise_for_timeout(stack: Parts, closed: Mapping[Node, Sequence[int]], timeo
     ) from None
 
 
-def _refuse_exited_brokers(stack: Parts) -> None:
+def _raise_if_broker_exited(stack: Parts) -> None:
     for node in stack.nodes:
         if node.state() == ServiceState.STOPPED:
             with blaming([Symptom.FORMED], [node.service]):
-                _refuse_definitions(stack, node, "exited while booting")
-                last_lines = stack.engine.logs(node.service, 15)
+                _raise_if_definitions_rejected(stack, node, "exited while booting")
+                last_lines = stack.engine.logs(node.service, QUOTED_LOG_LINES)
                 raise StackNotUp(f"broker {node} exited while booting\n{last_lines}")
 
 
-def _refuse_failing_boots(stack: Parts, nodes: Iterable[Node]) -> None:
+def _raise_if_boots_keep_failing(stack: Parts, nodes: Iterable[Node]) -> None:
     """Raise StackNotUp for a broker that keeps failing to boot. The restart loop keeps its container running."""
     for node in nodes:
         errors = find_failed_boots(stack.engine.logs(node.service))
         with blaming([Symptom.FORMED], [node.service]):
             if len(errors) > 1 and errors[-1] == errors[-2]:
-                _refuse_definitions(stack, node, "failed to boot twice")
+                _raise_if_definitions_rejected(stack, node, "failed to boot twice")
                 raise StackNotUp(f"{node} failed to boot twice with the same error: {errors[-1]}")
             if len(errors) >= MAX_FAILED_BOOTS:
-                _refuse_definitions(stack, node, f"failed to boot {len(errors)} times")
+                _raise_if_definitions_rejected(stack, node, f"failed to boot {len(errors)} times")
                 raise StackNotUp(f"{node} failed to boot {len(errors)} times: {errors[-1]}")
 
 
-def _refuse_definitions(stack: Parts, node: Node, symptom: str) -> None:
+def _raise_if_definitions_rejected(stack: Parts, node: Node, symptom: str) -> None:
     """Raise DefinitionsRejected if the broker's last boot failed on the definitions that it loads."""
     files = find_boot_definitions(stack.config_files[node.service])
     if not files:
@@ -149,4 +160,4 @@ def _is_running(stack: Parts, service: str) -> bool:
 
 
 def _is_open(host: str, port: int) -> bool:
-    return dialling.probe(host, port, 0.5) == PortState.OPEN
+    return dialling.probe(host, port, PROBE_TIMEOUT) == PortState.OPEN

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_rmqha.config.haproxy.binds import FAMILY, list_bind_addresses, list_destinations
 from pytest_rmqha.config.haproxy.parser import Section, read_sections
@@ -31,12 +32,19 @@ class BrokerEndpoints:
         return is_broker_host and port.isdecimal() and int(port) in self.ports
 
 
+class FrontendAddress(NamedTuple):
+    """An address on which a frontend listens, as the configuration writes it: ``*`` and ``5672`` for ``*:5672``."""
+
+    host: str
+    port: str
+
+
 @dataclass(frozen=True)
 class Frontend:
-    """A frontend of another service. ``binds`` has its hosts and ports, as the configuration writes them."""
+    """A frontend of HAProxy. It has no ``binds`` if it runs, but the files do not define it."""
 
     name: str
-    binds: tuple[tuple[str, str], ...]
+    binds: tuple[FrontendAddress, ...]
 
 
 def find_foreign_frontends(
@@ -54,7 +62,7 @@ def find_foreign_frontends(
     foreign = [_to_frontend(section) for section in sections if section.kind == "log-forward"]
     for name in running:
         if name not in configured:
-            foreign.append(Frontend(name, ()))
+            foreign.append(Frontend(name, binds=()))
             continue
         frontend = _to_frontend(configured[name])
         destinations = list_destinations(configured[name], sections)
@@ -68,8 +76,11 @@ def find_foreign_frontends(
 
 
 def _to_frontend(section: Section) -> Frontend:
-    binds = [address.rpartition(":") for _, _, address in list_bind_addresses(section)]
-    return Frontend(section.name, tuple((host, port) for host, _, port in binds))
+    binds = []
+    for _, _, address in list_bind_addresses(section):
+        host, _, port = address.rpartition(":")
+        binds.append(FrontendAddress(host, port))
+    return Frontend(section.name, tuple(binds))
 
 
 def _has_status_page(frontend: Section, sections: Sequence[Section]) -> bool:
@@ -87,11 +98,12 @@ def _is_status_page(section: Section) -> bool:
 
 
 def _has_broker(backend: Section, frontend: Frontend, resolved: Mapping[str, str], brokers: BrokerEndpoints) -> bool:
+    """Return whether one of the backend's servers leads the frontend's clients to a broker."""
     for address in _list_addresses(backend, resolved):
         host, _, port = FAMILY.sub("", address).partition(":")
-        # A server without a port gets the one that the client connected to.
+        # A server without a port, or with port 0, gets the one that the client connected to.
         has_port = port.strip("0") != ""
-        ports = [port] if has_port else [bound_port for _, bound_port in frontend.binds]
+        ports = [port] if has_port else [bind.port for bind in frontend.binds]
         if ports and all(brokers.include(f"{host}:{candidate}") for candidate in ports):
             return True
     return False

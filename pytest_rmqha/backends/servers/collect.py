@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import os
 import re
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.backends.servers import host_files, substitutes
+from pytest_rmqha.backends.servers import drift, host_files, substitutes
 from pytest_rmqha.backends.servers.definitions import export_definitions, omit_transient_queues
-from pytest_rmqha.backends.servers.host_files import RemoteFile as RemoteFile
-from pytest_rmqha.backends.servers.named_files import find_paths
-from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ, Survey, on_each, require_one_cluster
+from pytest_rmqha.backends.servers.remote_files import RemoteFile as RemoteFile
+from pytest_rmqha.backends.servers.survey import HAPROXY, RABBITMQ, Survey, on_each, require_one_cluster
+from pytest_rmqha.backends.servers.unloaded_files import describe_unloaded_files
 from pytest_rmqha.config.deployment import collected, overrides
 from pytest_rmqha.config.deployment.collected import Collected, CollectedHost, SshAccess
 from pytest_rmqha.config.deployment.loader import load_deployment
@@ -26,20 +25,12 @@ from pytest_rmqha.errors import ToolFailed, UserInputError
 EXPORT = "definitions.json"
 HOST_SETTINGS = (host_files.HOSTS, host_files.HOSTNAME, host_files.SYSCTL, *host_files.HAPROXY_VARIABLES)
 """These files stay in the folder even if no program's settings name them."""
-# HAProxy's base folders, and the paths that may be relative to them
-CRT_BASE = re.compile(r"(?m)^\s*crt-base\s+(\S+)")  # crt-base /etc/ssl/private
-CRT_PATH = re.compile(r"(?m)^[^#\n]*\s(?:crt|crt-list)\s+(\S+)")  # bind :443 ssl crt site.pem
-CA_BASE = re.compile(r"(?m)^\s*ca-base\s+(\S+)")  # ca-base /etc/ssl/certs
-CA_PATH = re.compile(r"(?m)^[^#\n]*\s(?:ca-file|crl-file|ca-verify-file)\s+(\S+)")  # bind :443 ssl ca-file ca.pem
-
 SERVER_ADDRESS = re.compile(rb"(?m)^\s*server\s+\S+\s+([\d.]+)")
 """Matches HAProxy's ``server mq1 192.0.2.11``."""
 ROUTE_SOURCE = re.compile(r" src (\S+)")
 """Matches in ``192.0.2.11 dev eth0 src 192.0.2.21``, which ``ip route get`` prints."""
 VERSION_PART = re.compile(r"\d+")
 """Matches each number in ``3.13.7+2``."""
-START_TOLERANCE = 2
-"""Seconds by which a file may be newer than its program, because both times are rounded."""
 
 
 @dataclass
@@ -90,7 +81,7 @@ def _add_warnings(
 ) -> None:
     """Warn of files that may not be in effect, of brokers on two networks, and of stopped programs."""
     for host in hosts:
-        reading.unloaded += _list_unloaded(host, reading.files)
+        reading.unloaded += describe_unloaded_files(host, reading.files)
     reading.warnings += reading.unloaded
     reading.warnings += _list_second_networks(brokers, addresses, reading.files)
     for host in hosts:
@@ -155,15 +146,6 @@ def _find_address(host: Survey, brokers: Sequence[Survey]) -> str:
     return next(iter(host.addresses))
 
 
-def _list_certificates(text: str) -> Iterator[str]:
-    """Yield the files and folders that HAProxy's settings name, which may be relative to a base folder."""
-    for base_pattern, path_pattern in ((CRT_BASE, CRT_PATH), (CA_BASE, CA_PATH)):
-        base = base_pattern.search(text)
-        folder = base[1] if base else ""
-        for path in path_pattern.findall(text):
-            yield os.path.normpath(PurePosixPath(folder, path))
-
-
 def _export_definitions(host: Survey) -> bytes:
     """Return the definitions in a stable order, without what a run of ours or a connected client has declared."""
     export = omit_transient_queues(export_definitions(host.ssh))
@@ -205,44 +187,6 @@ def _describe_substitutes(
             yield f"The private key in {name} is a generated one."
         if substitutes.CERTIFICATE.search(content):
             yield f"The certificates in {name} are issued again for that key, with their own names and dates."
-
-
-def _list_unloaded(host: Survey, files: Mapping[str, RemoteFile]) -> Iterator[str]:
-    """Yield a warning for each file that has changed since its program loaded it."""
-    files_on_host = {}
-    for name, file in files.items():
-        if name.startswith(f"{host.name}/"):
-            files_on_host[name.removeprefix(host.name)] = file
-
-    for program, process in host.programs.items():
-        for path in _list_program_files(program, files_on_host):
-            file = files_on_host[path]
-            is_newer = file.changed > process.started + START_TOLERANCE
-            if is_newer and _is_read_once(program, path, file.content or b""):
-                yield f"{host.name}{path} was changed after {program} had started, which may not have loaded it"
-
-
-def _list_program_files(program: str, files: Mapping[str, RemoteFile]) -> list[str]:
-    """Return the paths of the files in the program's folder, and of the files that they name."""
-    in_program_folder = {path for path in files if program in path.split("/")}
-    contents = [files[path].content or b"" for path in in_program_folder]
-    text = b"\n".join(contents).decode(errors="replace")
-    named = {*find_paths(text), *_list_certificates(text)} - {host_files.HOSTS}
-    return sorted(in_program_folder | named.intersection(files))
-
-
-def _is_read_once(program: str, path: str, content: bytes) -> bool:
-    """Return whether a change to the file takes effect only when the program starts or reloads.
-
-    A script is read whenever it runs, keepalived watches its track files, and Erlang reloads certificates and keys.
-    ``rabbitmq-plugins`` applies the list that it writes.
-    """
-    if program == KEEPALIVED:
-        return path.endswith(".conf")
-    if content.startswith(b"#!") or path.endswith("/enabled_plugins"):
-        return False
-    is_pem = substitutes.KEY_REMOVED in content or substitutes.CERTIFICATE.search(content)
-    return not (program == RABBITMQ and is_pem)
 
 
 def _list_second_networks(
@@ -294,81 +238,6 @@ def _write_files(files: Mapping[str, RemoteFile], folder: Path) -> None:
 def list_drift(reading: CollectedFolder, folder: Path) -> Iterator[str]:
     """Yield each difference between the servers and the folder. It quotes no content, which may be secret."""
     known = collected.require_collected(folder)
-    yield from _compare_records(known, reading.record)
-    yield from _list_surplus_files(reading, known, folder)
-    yield from _list_changed_files(reading, folder)
-
-
-def _list_surplus_files(reading: CollectedFolder, known: Collected, folder: Path) -> Iterator[str]:
-    stored: set[str] = set()
-    for host in known.hosts:
-        stored.update(str(path.relative_to(folder)) for path in (folder / host).rglob("*") if path.is_file())
-    surplus = stored - reading.files.keys()
-    for name in sorted(surplus - _find_foreign_files(surplus, reading.unread, folder)):
-        yield f"{name}: only in the folder"
-
-
-def _list_changed_files(reading: CollectedFolder, folder: Path) -> Iterator[str]:
-    for name, file in sorted(reading.files.items()):
-        if not (folder / name).is_file():
-            yield f"{name}: only on the servers"
-        elif name == overrides.FILE_NAME:
-            continue  # the user may add to it; the record has the same facts
-        elif line := _find_first_difference((folder / name).read_bytes(), file.content or b""):
-            yield f"{name}: differs, first at line {line}"
-
-
-def _compare_records(known: Collected, live: Collected) -> Iterator[str]:
-    # Without a cluster_name, the name depends on which broker was asked.
-    is_unnamed = _is_default_name(known.cluster, live) and _is_default_name(live.cluster, live)
-    if known.cluster != live.cluster and not is_unnamed:
-        yield f"{collected.FILE_NAME}: cluster differs"
-    if known.members and sorted(known.members) != sorted(live.members):
-        yield f"{collected.FILE_NAME}: members differs"
-    for key in ("store", "feature_flags"):
-        if getattr(known, key) != getattr(live, key):
-            yield f"{collected.FILE_NAME}: {key} differs"
-    for name, host in live.hosts.items():
-        for key in ("address", "system", "versions"):
-            live_value = getattr(host, key)
-            known_value = getattr(known.hosts.get(name), key, "nothing")
-            if live_value != known_value:
-                yield f"{name}: {key} is {live_value}, but the folder has {known_value}"
-
-
-def _is_default_name(cluster: str, record: Collected) -> bool:
-    """Return whether this is a default cluster name, as ``rabbit@mq1.example.org`` is for the node ``rabbit@mq1``."""
-    prefix, _, domain_name = cluster.partition("@")
-    host = domain_name.partition(".")[0].lower()
-    for member in record.members:
-        member_prefix, _, member_host = member.partition("@")
-        is_own_host = host in record.hosts or host == member_host.partition(".")[0].lower()
-        if prefix == member_prefix and is_own_host:
-            return True
-    return False
-
-
-def _find_foreign_files(stored: set[str], unread: set[str], folder: Path) -> set[str]:
-    """Return the stored files that are ``unread`` on purpose, and those that they name, directly or indirectly.
-
-    They are no sign of drift: an earlier version collected them, or the user has added one that the copy needs.
-    """
-    foreign = stored & unread
-    pending = list(foreign)
-    while pending:
-        name = pending.pop()
-        host = name.partition("/")[0]
-        for path in find_paths((folder / name).read_text(errors="replace")):
-            named = {other for other in stored - foreign if PurePosixPath(other).is_relative_to(f"{host}{path}")}
-            foreign |= named
-            pending += named
-    return foreign
-
-
-def _find_first_difference(stored: bytes, live: bytes) -> int | None:
-    """Return the number of the first line that differs by more than its substitutes."""
-    pairs = itertools.zip_longest(substitutes.normalise(stored).splitlines(), substitutes.normalise(live).splitlines())
-    for number, (stored_line, live_line) in enumerate(pairs, 1):
-        if stored_line != live_line:
-            return number
-    return None
+    yield from drift.compare_records(known, reading.record)
+    yield from drift.list_surplus_files(folder, known, reading.files, reading.unread)
+    yield from drift.list_changed_files(folder, reading.files)

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import base64
 import itertools
 import os
 import re
-import stat
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.backends.servers import named_files, substitutes
+from pytest_rmqha.backends.servers import named_files
 from pytest_rmqha.backends.servers.named_files import Named
+from pytest_rmqha.backends.servers.remote_files import NEVER_READ, RemoteFile, RemoteFileSystem
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ, Survey
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, DROP_INS, ConfigFile
 from pytest_rmqha.errors import ToolFailed
@@ -22,84 +21,10 @@ HOSTNAME = "/etc/hostname"
 SYSCTL = "/etc/sysctl.conf"
 HAPROXY_VARIABLES = ("/etc/default/haproxy", "/etc/sysconfig/haproxy")
 MAIN_FILES = {HAPROXY: "/etc/haproxy/haproxy.cfg", KEEPALIVED: "/etc/keepalived/keepalived.conf"}
-MAX_FILES = 500
 MAX_ROUNDS = 12
 
-READ_SCRIPT = r"""
-export REDACT="$1" COOKIE_FILE=$(echo ~rabbitmq/.erlang.cookie); shift
-find -L "$@" -maxdepth 0 -type f -size -2048k -exec sh -c '
-  for file; do
-    case $file$(readlink -f "$file") in *erlang?cookie*) continue ;; esac
-    text=-
-    if [ ! -s "$file" ] || grep -Iq "" "$file"; then
-      text=+$(sh -ec "$REDACT" sh "$file" "$COOKIE_FILE" | base64 -w0)
-    fi
-    changed=$({ stat -c %Z "$file"; stat -Lc %Z "$file"; } | sort -n | tail -n 1)
-    echo "$(printf %s "$file" | base64 -w0) $(stat -Lc %a "$file") $changed $text"
-  done' sh {} + 2>/dev/null; true
-"""
-"""Prints a line for each file: its path in Base64, its mode, its time, and "+" with its redacted text in Base64.
-
-A binary file may be a key store, so it stays on its server and has "-" for its text. The time is that of the inode or
-of its link, because a file that was moved into place keeps its modification time.
-
-``$1`` is the script that redacts a file, and the paths follow. The Erlang cookie, links to it, and files of 2 MiB or
-more are skipped.
-"""
-LIST_SCRIPT = r"""
-IFS=
-{ for pattern; do printf '%s\n' "$pattern"; done; cat; } | while read -r pattern; do
-  for path in $pattern; do
-    if [ -f "$path" ]; then
-      printf '%s\n' "$path"
-    elif [ -d "$path" ] && [ "$(find "$path/" -maxdepth 3 | head -n 101 | wc -l)" -le 100 ]; then
-      find "$path/" -follow -maxdepth 3 -type f
-    fi
-  done
-done 2>/dev/null; true
-"""
-"""Prints the files that match the patterns in its arguments and its input, and those in small folders. It opens none.
-
-What looks like a path in a file may be a password, so it comes as input, and reaches no program unless it exists.
-"""
-DETECT_SCRIPTS = r"""
-for file; do
-  if [ -x "$file" ] && [ "$(head -c 2 "$file")" = '#!' ]; then
-    printf '%s\n' "$file"
-  else
-    case $file in *.sh | *.bash)
-      grep -Eq '^[[:space:]]*(function +[[:alnum:]_]+|[[:alnum:]_]+ *\(\))' "$file" && printf '%s\n' "$file"
-    esac
-  fi
-done 2>/dev/null; true
-"""
-"""Prints the executable scripts and the libraries of shell functions. A file that only sets variables is neither."""
-SYSTEM_PATH = re.compile(
-    r"""
-    /(?: proc | sys | dev                                              # the kernel's files,
-       | s?bin | lib\w*                                                # programs and libraries,
-       | usr/(?: s?bin | lib\w* | include | share/(?:info|man|doc) )
-       | etc/(?:init|rc)\.d                                            # init scripts,
-       | var/(?: log | lib/rabbitmq | lib/haproxy )                    # logs and data,
-    ) (?:/.*)?                                                         # with all that is below them
-    | /etc/(?:ssl|pki) (?: /(?:tls/)? (?:certs|private) )?             # the folders of keys, but not single files
-    """,
-    re.VERBOSE,
-)
-"""Matches ``/usr/bin/curl``, a log, or a folder with all of the host's keys. These are neither read nor listed."""
-NEVER_READ = re.compile(r"/(?:run|var/run|tmp|root)/.*|/etc/(?:g?shadow|ssh|sudoers).*")
-"""Matches ``/root/.my.cnf``. These stay even if a setting names them."""
 HOOK = re.compile(r"/etc/(?:keepalived|haproxy)/[^/]+/.+")
 """Matches ``/etc/keepalived/notify.d/10-log``, which a script may run by naming only its folder."""
-
-
-@dataclass(frozen=True)
-class RemoteFile:
-    """A file from a host. ``content`` is None if it is binary, and ``changed`` is a Unix time by the host's clock."""
-
-    content: bytes | None
-    is_executable: bool = False
-    changed: int = 0
 
 
 @dataclass
@@ -161,24 +86,22 @@ class _FileFetcher:
 
     def __init__(self, host: Survey) -> None:
         self.host = host
+        self._remote = RemoteFileSystem(host.ssh)
         self.settings: dict[str, list[str]] = {}  # the files that each program starts with
-        self._files: dict[str, RemoteFile] = {}  # what has been read, by path
-        self._requested: set[str] = set()  # the paths that were asked for, even if they do not exist
         self._included: dict[str, set[str]] = {RABBITMQ: set(), KEEPALIVED: set()}  # what the settings include
         self._scripts: set[str] = set()  # the paths that are known to be scripts
-        self._examined: set[str] = set()  # the paths that DETECT_SCRIPTS has tested
-        self._listings: dict[frozenset[str], list[str]] = {}  # caches the files for each set of patterns
 
     def read(self) -> FetchedFiles:
+        """Read the files that the programs start with, and then those that each round has named."""
         wanted = self._list_first_files()
         for _ in range(MAX_ROUNDS):
-            self._fetch(wanted)
+            self._remote.fetch(wanted)
             named = self._find_named()
-            mentioned_files = self._expand(named.mentioned)
+            mentioned_files = self._remote.expand(named.mentioned)
             has_new_scripts = self._add_scripts(named, mentioned_files)
 
-            needed = {*named.settings, *self._expand(named.data), *self._scripts}
-            wanted = {path for path in needed - self._requested if not NEVER_READ.fullmatch(path)}
+            needed = {*named.settings, *self._remote.expand(named.data), *self._scripts}
+            wanted = {path for path in needed - self._remote.requested if not NEVER_READ.fullmatch(path)}
             # A file that has turned out to be a script must be searched for paths, even if it was read earlier.
             if not wanted and not has_new_scripts:
                 return self._build_result(named, needed, mentioned_files)
@@ -188,15 +111,16 @@ class _FileFetcher:
         """Record the files that are named as scripts or turn out to be scripts. Return whether any is new."""
         known_count = len(self._scripts)
         candidates = [path for path in mentioned_files if path in named.mentioned or HOOK.fullmatch(path)]
-        self._scripts.update(self._expand(named.scripts))
-        self._scripts.update(self._select_scripts(candidates))
+        self._scripts.update(self._remote.expand(named.scripts))
+        self._scripts.update(self._remote.detect_new_scripts(candidates))
         return len(self._scripts) > known_count
 
     def _build_result(self, named: Named, needed: set[str], mentioned_files: Sequence[str]) -> FetchedFiles:
+        """Return the files that were read, together with the paths that were named but stayed on the host."""
         mentioned_by_name = named.mentioned.intersection(mentioned_files)  # not merely through their folder
-        withheld = (needed | mentioned_by_name) - self._files.keys()
-        unread = {*mentioned_files, *withheld, *self._list_mentioned_in_data(named)} - self._files.keys()
-        return FetchedFiles(self._files, withheld, unread)
+        withheld = (needed | mentioned_by_name) - self._remote.files.keys()
+        unread = {*mentioned_files, *withheld, *self._list_mentioned_in_data(named)} - self._remote.files.keys()
+        return FetchedFiles(self._remote.files, withheld, unread)
 
     def _list_first_files(self) -> set[str]:
         """Return the files that the programs read at startup, without included files, and fill ``settings``."""
@@ -209,7 +133,7 @@ class _FileFetcher:
             paths.update(broker_files)
         if HAPROXY in programs:
             self.settings[HAPROXY] = self._list_haproxy_settings()
-            paths.update(HAPROXY_VARIABLES, self._list_matching(DROP_INS["balancer"]))
+            paths.update(HAPROXY_VARIABLES, self._remote.list_matching(DROP_INS["balancer"]))
         if KEEPALIVED in programs:
             started_with = _list_command_line_settings(self.host, KEEPALIVED)
             main = started_with[-1] if started_with else MAIN_FILES[KEEPALIVED]  # the last option wins
@@ -219,19 +143,21 @@ class _FileFetcher:
     def _list_broker_files(self) -> list[str]:
         """Return RabbitMQ's standard files, those that the broker reports, and its drop-ins."""
         reported = [path for path in self.host.broker.get("files", ()) if path.startswith("/")]
-        return [*BROKER_TARGETS.values(), *reported, *self._list_matching(DROP_INS["broker"])]
+        return [*BROKER_TARGETS.values(), *reported, *self._remote.list_matching(DROP_INS["broker"])]
 
     def _list_haproxy_settings(self) -> list[str]:
         """Return HAProxy's files in the order in which it reads them. Each ``-f`` may name a file or a folder."""
         started_with = _list_command_line_settings(self.host, HAPROXY) or [MAIN_FILES[HAPROXY]]
         paths = []
         for path in started_with:
-            paths += [path, *self._list_matching(f"{path}/*.cfg")]
+            paths += [path, *self._remote.list_matching(f"{path}/*.cfg")]
         return paths
 
     def _find_named(self) -> Named:
         """Return what the settings and scripts name. The patterns of further settings are resolved to files."""
-        texts = {path: _to_config_file(path, file) for path, file in self._files.items() if file.content is not None}
+        texts = {
+            path: _to_config_file(path, file) for path, file in self._remote.files.items() if file.content is not None
+        }
 
         by_program = self._find_named_in_settings(texts)
         named = Named(settings=self._resolve_includes(by_program))
@@ -247,7 +173,7 @@ class _FileFetcher:
         """Record the files that each program's settings include, for the next round, and return all of them."""
         included: set[str] = set()
         for program in self._included.keys() & by_program.keys():
-            self._included[program].update(self._expand(by_program[program].settings))
+            self._included[program].update(self._remote.expand(by_program[program].settings))
             included |= self._included[program]
         return included
 
@@ -268,57 +194,17 @@ class _FileFetcher:
         """Return what a script names. A bare name counts for a file in its own folder, or in one that it mentions."""
         folder = PurePosixPath(script.target).parent
         mentioned = named_files.find_script_files(script, ()).mentioned
-        neighbours = self._expand({f"{folder}/*", f"{folder}/.[!.]*", *mentioned})
+        neighbours = self._remote.expand({f"{folder}/*", f"{folder}/.[!.]*", *mentioned})
         return named_files.find_script_files(script, neighbours)
 
     def _list_mentioned_in_data(self, named: Named) -> list[str]:
         """Return the files that a data file mentions, such as an error page. Earlier versions collected them."""
         paths: set[str] = set()
-        for path in self._expand(named.data):
-            file = self._files.get(path)
+        for path in self._remote.expand(named.data):
+            file = self._remote.files.get(path)
             if file and file.content:
                 paths |= named_files.find_paths(file.content.decode(errors="replace"))
-        return self._expand(paths)
-
-    def _list_matching(self, pattern: str) -> list[str]:
-        return sorted(self.host.ssh.must(LIST_SCRIPT, pattern).splitlines())
-
-    def _expand(self, patterns: Collection[str]) -> list[str]:
-        """Return the files on the host that these paths, patterns and folders stand for."""
-        absolute = frozenset(os.path.normpath(path) for path in patterns if _is_plain_absolute(path))
-        wanted = frozenset(path for path in absolute if not SYSTEM_PATH.fullmatch(path))
-        if not wanted:
-            return []
-        if wanted not in self._listings:
-            self._listings[wanted] = self._list_on_host(wanted)
-        # A permitted pattern may still match a system file.
-        return [path for path in self._listings[wanted] if not SYSTEM_PATH.fullmatch(path)]
-
-    def _list_on_host(self, patterns: Collection[str]) -> list[str]:
-        lines = "".join(f"{pattern}\n" for pattern in sorted(patterns))
-        result = self.host.ssh.run("sh", "-c", LIST_SCRIPT, "sh", stdin=lines.encode(), within=120)
-        listed = result.require(f"{self.host.ssh}: listing the programs' files").splitlines()
-        return [path for path in listed if _is_plain_absolute(path)]
-
-    def _select_scripts(self, paths: Collection[str]) -> list[str]:
-        """Return the scripts among the files that have not been examined yet."""
-        candidates = sorted(path for path in set(paths) - self._examined if not NEVER_READ.fullmatch(path))
-        self._examined.update(candidates)
-        if not candidates:
-            return []
-        return self.host.ssh.must(DETECT_SCRIPTS, *candidates).splitlines()
-
-    def _fetch(self, paths: Collection[str]) -> None:
-        self._requested.update(paths)
-        if len(self._requested) > MAX_FILES:
-            raise ToolFailed(f"{self.host.ssh}: the programs' settings name more than {MAX_FILES} files")
-        if paths:
-            output = self.host.ssh.must(READ_SCRIPT, substitutes.REDACT, *sorted(paths), within=120)
-            self._files.update(_parse_files(self.host, output.splitlines()))
-
-
-def _is_plain_absolute(path: str) -> bool:
-    return path.startswith("/") and path.isprintable()
+        return self._remote.expand(paths)
 
 
 def _select(texts: Mapping[str, ConfigFile], paths: Iterable[str]) -> list[ConfigFile]:
@@ -331,19 +217,3 @@ def _to_config_file(path: str, file: RemoteFile) -> ConfigFile:
     return ConfigFile(
         name=PurePosixPath(path).name, origin=Path(path), target=path, content=file.content or b"", mode=mode
     )
-
-
-def _parse_files(host: Survey, lines: Sequence[str]) -> Iterator[tuple[str, RemoteFile]]:
-    """Yield the path and the file of each line that ``READ_SCRIPT`` has printed."""
-    for line in lines:
-        try:
-            name, mode, changed, text = line.split()
-            path = base64.b64decode(name, validate=True).decode()
-            content = None if text == "-" else base64.b64decode(text[1:], validate=True)
-            is_executable = bool(int(mode, 8) & stat.S_IXUSR)
-            file = RemoteFile(content, is_executable, int(changed))
-        except ValueError:
-            raise ToolFailed(f"{host.ssh}: it listed a file whose name or content cannot be read") from None
-        if not _is_plain_absolute(path) or ".." in PurePosixPath(path).parts:
-            raise ToolFailed(f"{host.ssh}: {path!r} is not a plain absolute path")
-        yield "/" + str(PurePosixPath(path)).lstrip("/"), file

@@ -16,7 +16,8 @@ from typing import IO
 from pytest_rmqha.adapters.commands import ExecResult
 from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR, STDOUT
 from pytest_rmqha.backends.common.client_files import read_client_files
-from pytest_rmqha.backends.servers.ssh import Process, SshConnection
+from pytest_rmqha.backends.servers.shell_protocol import Process
+from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.errors import ToolFailed
 

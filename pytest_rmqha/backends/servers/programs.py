@@ -25,7 +25,11 @@ if [ $program = keepalived ] && at=$(TZ=UTC systemctl show -p StateChangeTimesta
   loaded=$(date -d "$at" +%s) # it keeps its processes in a reload
 fi
 echo "$loaded"
-[ $program = rabbitmq ] || { base64 -w0 /proc/$pid/cmdline; echo; /proc/$pid/exe -v 2>&1 | head -n 1; }
+[ $program = rabbitmq ] || {
+  base64 -w0 /proc/$pid/cmdline
+  echo
+  /proc/$pid/exe -v 2>&1 | head -n 1
+}
 """
 """Prints the Unix time at which a program loaded its settings.
 
@@ -50,6 +54,13 @@ class Program:
     obstacle: str = ""
 
 
+@dataclass(frozen=True)
+class _Details:
+    loaded_at: int
+    arguments: tuple[str, ...]
+    version: str
+
+
 def is_instance(process: Process, program: str) -> bool:
     return process.is_broker if program == RABBITMQ else process.name == program
 
@@ -69,22 +80,29 @@ def identify(ssh: SshConnection, program: str, processes: Processes) -> Program 
         instances = [process for process in instances if process.unit in own_names]
 
     oldest = instances[0]
+    # Each reload of HAProxy that succeeds starts a worker, so its youngest process shows when it loaded its settings.
     youngest_age = min(process.age for process in instances if process.unit == oldest.unit)
-    age = youngest_age if program == HAPROXY else oldest.age  # a reload that succeeds starts a worker
+    age = youngest_age if program == HAPROXY else oldest.age
 
-    output = ssh.must(DETAILS_SCRIPT, program, oldest.unit, str(oldest.pid), str(age))
-    lines = iter(output.splitlines())
-    started = next(lines, "")
-    arguments = next(lines, "")
-    banner = next(lines, "")
-    version = VERSION.search(banner)
+    details = _parse_details(ssh.must(DETAILS_SCRIPT, program, oldest.unit, str(oldest.pid), str(age)))
     return Program(
         unit=oldest.unit,
-        started=int(started),
-        arguments=tuple(base64.b64decode(arguments).decode(errors="replace").split("\0")),
-        version=version[1] if version else "unknown",
+        started=details.loaded_at,
+        arguments=details.arguments,
+        version=details.version,
         uid=oldest.uid,
         obstacle=_find_obstacle(program, oldest, own_units),
+    )
+
+
+def _parse_details(output: str) -> _Details:
+    """Parse the output of ``DETAILS_SCRIPT``. For a broker, it has only the first line."""
+    lines = iter(output.splitlines())
+    loaded_at = int(next(lines, ""))
+    command_line = base64.b64decode(next(lines, "")).decode(errors="replace")
+    version = VERSION.search(next(lines, ""))
+    return _Details(
+        loaded_at=loaded_at, arguments=tuple(command_line.split("\0")), version=version[1] if version else "unknown"
     )
 
 

@@ -5,16 +5,17 @@ from __future__ import annotations
 import re
 import shlex
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import cached_property
 from typing import NamedTuple
 
 from pytest_rmqha import clock
+from pytest_rmqha.backends.servers import unit_log
 from pytest_rmqha.backends.servers.haproxy_socket import StatisticsSocket
 from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
-from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
+from pytest_rmqha.backends.servers.survey import Survey
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.outside import UnitState
@@ -25,22 +26,18 @@ UNDO_AFTER = seconds(180)
 TIMER = "rmqha-undo"
 OWN_TIMER = re.compile(rf"{TIMER}-\w+\.timer")
 """Matches ``rmqha-undo-haproxy.timer``. Such a name needs no quotes in a command."""
-MAX_LOG_AGE = 30 * 24 * 3600
-LOG_MARGIN = 2
-"""Seconds of the journal that are read before the requested time, because the host counts in whole seconds."""
 
 # The exit code of `systemctl kill` says nothing: systemd 255 kills and then reports a failure. The probes decide.
 CRASH = "systemctl kill --signal=KILL {unit} || true"
 FREEZE = "systemctl kill --signal=STOP {unit} || true"
 THAW = "systemctl kill --signal=CONT {unit} || true"
 STOP = "systemctl stop {unit}"
-KILL = (
-    f"pid=$(systemctl show -p MainPID {{unit}} | cut -d= -f2); {CRASH}; "
-    f"timeout 10 tail --pid=$pid -s 0.01 -f /dev/null && {STOP}"
-)
+_READ_MAIN_PID = "pid=$(systemctl show -p MainPID {unit} | cut -d= -f2)"
+_AWAIT_EXIT = "timeout 10 tail --pid=$pid -s 0.01 -f /dev/null"  # tail ends when that process does
+KILL = f"{_READ_MAIN_PID}; {CRASH}; {_AWAIT_EXIT} && {STOP}"
 """Kills a unit, and then stops it to cancel the restart that systemd has scheduled.
 
-``tail --pid`` delays the stop until the process has died. Otherwise a clean stop could pass for a kill.
+The stop waits until the process has died. Otherwise a clean stop could pass for a kill.
 """
 START = "systemctl reset-failed {unit} 2>/dev/null; systemctl start --no-block {unit}"
 RESTART = f"{KILL}; {START}"
@@ -51,13 +48,6 @@ ARM = "systemd-run --quiet --collect --unit={timer} --on-active={seconds} --time
 DISARM = "systemctl stop {timer}.timer"
 LIST_TIMERS = f"systemctl list-units --plain --no-legend --state=active '{TIMER}-*.timer' | cut -d' ' -f1"
 
-LOG_SCRIPT = r"""
-unit=$1 since=$2 lines=$3; shift 3
-date '+%s.%N %z'
-journalctl --unit="$unit" --since="@$(($(date +%s) - since))" --lines="$lines" --output=short-unix --no-hostname --quiet
-for file; do [ ! -f "$file" ] || tail -n "$lines" "$file"; done
-"""
-"""Prints the host's time and zone, then the unit's journal of the last ``since`` seconds, then the end of each file."""
 UNIT_SCRIPT = r"""
 eval "$(systemctl show -p SubState,MainPID,Job "$1")"
 echo "$SubState $MainPID ${Job:-0}" $(ps -o state= -p $MainPID 2>/dev/null)
@@ -66,13 +56,6 @@ echo "$SubState $MainPID ${Job:-0}" $(ps -o state= -p $MainPID 2>/dev/null)
 
 DIAL_SCRIPT = ': <"/dev/tcp/$1/$2"'
 """Makes bash connect to the address ``$1`` and the port ``$2``, so that the host needs no netcat."""
-
-JOURNAL_LINE = re.compile(r"(?P<time>\d{9,}\.\d+) \S+: (?P<text>.*)")
-"""Matches ``1700000000.123456 haproxy[512]: Loading success.``"""
-FILE_LINE = re.compile(r"(?P<time>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+)(?P<zone>[+-]\d\d:\d\d)?")
-"""Matches the start of a line in RabbitMQ's log, such as ``2024-05-01 12:00:00.123456+02:00``."""
-FAILED_EXIT = re.compile(r"Main process exited, code=exited, status=(?P<code>[1-9]\d*)")
-"""Matches in systemd's ``Main process exited, code=exited, status=1/FAILURE``."""
 
 
 class UnitStatus(NamedTuple):
@@ -94,14 +77,15 @@ class UnitStatus(NamedTuple):
 class Server:
     """A host on which a run injects and heals faults.
 
-    ``changes`` is shared by all servers of a run. ``armed`` has the keys of the faults that are in effect.
+    ``changes`` is shared by all servers of a run. ``armed`` has the keys of the faults that are in effect. A key is the
+    name of a program or of an nftables table, and names the timer too: ``haproxy`` has ``rmqha-undo-haproxy.timer``.
     """
 
     survey: Survey
     changes: list[ServerChange]
     armed: set[str] = field(default_factory=set)
-    left_boot: str = ""
-    """While the host reboots, this is the id of the boot that it is leaving."""
+    boot_id_before_reboot: str | None = None
+    """This is set only while the run reboots the host. Another boot id shows that the reboot is over."""
     lock: threading.RLock = field(default_factory=threading.RLock)
 
     def __str__(self) -> str:
@@ -123,7 +107,7 @@ class Server:
         timestamp = f"{clock.utc(clock.now()):%Y-%m-%dT%H:%M:%SZ}"
         self.changes.append(ServerChange(timestamp, str(self), command))
 
-    def change(self, script: str, *, within: float = 30, shown: str = "") -> None:
+    def change(self, script: str, *, within: float = 30, shown: str | None = None) -> None:
         """Run a script that changes something. It is recorded first, because it may fail midway.
 
         If the script has a secret, pass ``shown`` to replace it in the record and in errors.
@@ -195,35 +179,5 @@ class Server:
         return PortState.REFUSED if "refused" in result.err else PortState.SILENT
 
     def read_log(self, program: str, since: float, lines: int) -> Iterator[tuple[datetime, str]]:
-        """Yield the lines of the journal, and of a broker's log files, at their times by the clock of this process."""
-        log_files: Sequence[str] = self.survey.broker["logs"] if program == RABBITMQ else ()
-        main_log = [log_files[0]] if log_files else []
-        unit = self.survey.programs[program].unit
-        sent = clock.now()
-        age = min(round(sent - since) + LOG_MARGIN, MAX_LOG_AGE)
-        header, *log_lines = self.ssh.must(LOG_SCRIPT, unit, str(age), str(lines), *main_log).splitlines()
-
-        # Reading the log takes longer than reaching the host, so the host's time is closest to that of the request.
-        host_time, host_zone = header.split()
-        clock_offset = float(host_time) - clock.utc(sent).timestamp()
-        for timestamp, text in _parse_log(log_lines, program, host_zone):
-            yield datetime.fromtimestamp(timestamp - clock_offset, UTC), text
-
-
-def _parse_log(lines: Sequence[str], program: str, host_zone: str) -> Iterator[tuple[float, str]]:
-    """Yield the Unix time and the text of each line. A line without a time continues the one before."""
-    timestamp = 0.0
-    for line in lines:
-        text = line
-        if entry := JOURNAL_LINE.fullmatch(line):
-            timestamp = float(entry["time"])
-            text = entry["text"]
-            failure = FAILED_EXIT.search(text)
-            if failure and program == RABBITMQ:
-                # checkers.logs recognises an unrequested exit by this wording, which containers log too.
-                text = f"systemd: the broker ended with {failure['code']} by itself"
-        elif entry := FILE_LINE.match(line):
-            zone = entry["zone"] or host_zone  # RabbitMQ 3.8 omits the zone
-            timestamp = datetime.fromisoformat(entry["time"] + zone).timestamp()
-        if timestamp:
-            yield timestamp, text
+        """Yield the time and text of the program's last log lines, from the monotonic time ``since`` on."""
+        return unit_log.read_log(self.survey, program, since, lines)

@@ -1,4 +1,9 @@
-"""The services on the servers, as the core addresses them: each is one or two systemd units."""
+"""Controls the brokers and balancers on servers, through the same protocols as their containers in a copy.
+
+A *service* is a member of the topology, such as ``mq1``. It consists of *programs*, each of which runs in a systemd
+unit: RabbitMQ for a broker, and HAProxy with an optional keepalived for a balancer. Operations that only a disposable
+stack can afford, such as switching a host off, raise ToolFailed.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +59,7 @@ class ServerServices:
         try:
             status = server.read_unit(self.programs[service][0])
         except Unreachable:
-            if server.left_boot:  # the run is rebooting this host
+            if server.boot_id_before_reboot:  # the run is rebooting this host
                 return ServiceState.STOPPED
             raise
         if self.programs[service] != (RABBITMQ,):  # a balancer counts as running while its host answers
@@ -216,7 +221,7 @@ class ServerServices:
         if not self.may_reboot:
             _refuse("with --no-reboot, a reboot")
         server = self.servers[service]
-        server.left_boot = server.read_boot_id()
+        server.boot_id_before_reboot = server.read_boot_id()
         try:
             server.change(actions.REBOOT)
         except Unreachable:  # the host may go down before it answers; its boot id shows whether it did
@@ -227,8 +232,8 @@ class ServerServices:
         server = self.servers[service]
         boot = server.read_boot_id()
         is_finished = all(server.read_unit(program).state != UnitState.STARTING for program in server.survey.programs)
-        if boot != server.left_boot:
-            server.left_boot = ""  # the reboot is over, so an unreachable host is an error again
+        if boot != server.boot_id_before_reboot:
+            server.boot_id_before_reboot = None  # the reboot is over, so an unreachable host is an error again
         return boot, is_finished
 
     def dial(self, source: str, address: str, port: int) -> PortState:

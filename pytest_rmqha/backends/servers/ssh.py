@@ -1,9 +1,10 @@
 """Runs commands on a host through the OpenSSH client, with the user's keys, agent, jump hosts and ``ssh_config``.
 
-A host has a master connection, which ends with this process, and gets another whenever sshd's ``MaxSessions`` is
-reached. Commands go to the standard input of long-lived shells: a new session would cost more than a poll, and its
-arguments would appear in sudo's log. The login shell only has to start ``sh``. Whatever it prints is discarded, up to a
-random start token.
+- A *master* is one connection to the host, which ends with this process. Another is opened whenever sshd's
+  ``MaxSessions`` is reached.
+- A *session* runs one program over a master. The user's login shell only has to start ``sh``.
+- A *shell* is a long-lived session that takes commands on its standard input (see ``shell_protocol``). A new session
+  for each command would cost more than a poll, and its arguments would appear in sudo's log.
 """
 
 from __future__ import annotations
@@ -11,19 +12,18 @@ from __future__ import annotations
 import base64
 import contextlib
 import os
-import re
-import secrets
-import selectors
 import shlex
 import shutil
 import subprocess
 import tempfile
 import threading
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from pytest_rmqha.adapters.commands import ExecResult, default_timeout
 from pytest_rmqha.adapters.debug_log import log_command
+from pytest_rmqha.backends.servers.shell_protocol import SET_LOCALE, Process, execute, replace_shell, terminate
+from pytest_rmqha.backends.servers.shell_protocol import Unreachable as Unreachable
 from pytest_rmqha.clock import now
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed
@@ -45,44 +45,22 @@ OPTIONS = (
     "LogLevel=ERROR",
 )
 AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec sh; else exec sudo -n sh; fi'
-SET_LOCALE = """\
-unset LANGUAGE LC_ALL LC_ADDRESS LC_COLLATE LC_CTYPE LC_IDENTIFICATION LC_MEASUREMENT LC_MESSAGES LC_MONETARY LC_NAME \
-LC_NUMERIC LC_PAPER LC_TELEPHONE LC_TIME
-export LANG=C
-if [ "$(env LC_ALL=C.UTF-8 locale charmap 2>/dev/null)" = UTF-8 ]; then export LC_ALL=C.UTF-8
-else export LC_CTYPE="$(locale -a 2>/dev/null | grep -iE 'utf-?8$' | head -n 1)" ERL_AFLAGS=+fnu
-fi
-"""
-"""Selects untranslated messages and UTF-8. Without C.UTF-8, any UTF-8 locale supplies the character set alone.
-
-``+fnu`` makes ``rabbitmqctl`` read its arguments as UTF-8 even on a host that has no such locale.
-"""
 PROLOGUE = f"""\
 set +xv
 {SET_LOCALE}
 export PATH="$PATH:/usr/sbin:/sbin" SYSTEMD_PAGER=; cd /
 command -v timeout >/dev/null || timeout() {{ shift 3; "$@"; }}
 """
-"""Prepares a new shell. On a host without ``timeout``, a function of that name runs the command without a limit."""
+"""Prepares a new shell. If the host lacks ``timeout``, a function drops ``-s KILL SECONDS`` and runs the command."""
 
 SESSION_REFUSED = "Session open refused by peer"  # OpenSSH does not translate its messages
 MAX_SHELLS = 6  # sshd allows ten sessions on a connection by default
-MAX_OUTPUT = 200_000_000
-READ_SIZE = 1 << 20
-MAX_ERROR_LENGTH = 300
-END_LENGTH = 60  # no end token is longer
 CONNECT_LIMIT = 45.0
 RETRY_AFTER = 0.5
 RETRY_FURTHER_AFTER = 30.0  # the period in which "ufw limit" counts connections
 SHELL_WAIT_LIMIT = 200.0  # longer than the slowest command may take
 ANSWER_MARGIN = 5  # seconds for a shell to answer after its command's time limit
 EXIT_KILLED = 137  # the exit code after SIGKILL
-
-Process = subprocess.Popen[bytes]
-
-
-class Unreachable(ToolFailed):
-    """The host cannot be reached, or the connection to it has ended."""
 
 
 class _NoFreeSession(Unreachable):
@@ -98,22 +76,71 @@ class _Master:
     requests: int = 0  # the sessions that were asked for, besides its own
 
     def close(self) -> None:
-        _terminate(self.process)
+        terminate(self.process)
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
-@dataclass
-class _StreamBuffer:
-    """What a process has written to one output stream. It ``is_complete`` once the end token has arrived."""
+class _ShellPool:
+    """The open shells on one host. Each serves one thread at a time. ``open_shell`` takes a time limit in seconds."""
 
-    end_token: re.Pattern[bytes]
-    data: bytearray = field(default_factory=bytearray)
-    is_complete: bool = False
+    def __init__(self, open_shell: Callable[[float], Process]) -> None:
+        self._open_shell = open_shell
+        self._changed = threading.Condition()
+        self._idle: list[Process] = []
+        self._busy: set[Process] = set()
 
-    def add(self, chunk: bytes) -> None:
-        self.data.extend(chunk)
-        tail = self.data[-len(chunk) - END_LENGTH :]  # the end token may span two reads
-        self.is_complete = self.end_token.search(tail) is not None
+    def take(self, within: float) -> Process:
+        """Return an idle shell or a new one. If the host allows no more, wait for one that is in use."""
+        deadline = now() + SHELL_WAIT_LIMIT
+        while (shell := self._take_idle_shell()) is None:
+            try:
+                return self._take_new_shell(within)
+            except _NoFreeSession:
+                may_retry = self._await_returned_shell(deadline, within)
+                if not may_retry:
+                    raise
+        return shell
+
+    def _await_returned_shell(self, deadline: float, within: float) -> bool:
+        """Wait for another thread to return a shell. Return whether it is worth trying again to take one."""
+        with self._changed:
+            if self._idle:
+                return True
+            # Wait even if no shell is busy: another thread may have just been granted the last session.
+            timeout = deadline - now() if self._busy else within
+            was_returned = self._changed.wait(timeout)
+            if now() >= deadline:
+                return False
+            return was_returned or bool(self._busy)
+
+    def _take_idle_shell(self) -> Process | None:
+        with self._changed:
+            self._idle = [shell for shell in self._idle if shell.poll() is None]
+            if not self._idle:
+                return None
+            shell = self._idle.pop()
+            self._busy.add(shell)
+            return shell
+
+    def _take_new_shell(self, within: float) -> Process:
+        shell = self._open_shell(within)
+        with self._changed:
+            self._busy.add(shell)
+        return shell
+
+    def give_back(self, shell: Process) -> None:
+        """Make the shell available again, unless it has ended."""
+        with self._changed:
+            self._busy.discard(shell)
+            if shell.poll() is None and shell.stdin and not shell.stdin.closed:
+                self._idle.append(shell)
+            self._changed.notify_all()
+
+    def close_idle(self) -> None:
+        with self._changed:
+            for shell in self._idle:
+                terminate(shell)
+            self._idle = []
 
 
 class SshConnection:
@@ -126,12 +153,9 @@ class SshConnection:
         self.peer_address = ""
         """The address from which the host sees the connection come. Behind a jump host, it is that host's."""
         self._config = config
-        self._shell = AS_ROOT if as_root else "exec sh"
+        self._start_shell_script = AS_ROOT if as_root else "exec sh"
         self._shell_slots = threading.Semaphore(MAX_SHELLS)
-
-        self._shells_changed = threading.Condition()
-        self._idle: list[Process] = []
-        self._busy: set[Process] = set()
+        self._shells = _ShellPool(self._open_shell)
 
         self._connecting = threading.Lock()  # a lock of its own, so that a slow login delays no open shell
         self._masters: list[_Master] = []
@@ -153,15 +177,15 @@ class SshConnection:
             line = f"echo '{base64.b64encode(stdin).decode()}' | base64 -d | {line}"
 
         with self._shell_slots:
-            shell = self._take_shell(limit + ANSWER_MARGIN)
+            shell = self._shells.take(limit + ANSWER_MARGIN)
             began = now()
             try:
-                result = self._execute(shell, line, limit + ANSWER_MARGIN)
+                result = execute(shell, line, host=str(self), within=limit + ANSWER_MARGIN)
             except BaseException:
-                _terminate(shell)
+                terminate(shell)
                 raise
             finally:
-                self._return_shell(shell)
+                self._shells.give_back(shell)
         if result.code == EXIT_KILLED and now() - began >= limit:
             raise ToolFailed(f"{truncate(shlex.join(command), 100)} on {self} did not finish within {limit:g} s")
         return result
@@ -178,77 +202,32 @@ class SshConnection:
         return self._open_session(script, CONNECT_LIMIT)
 
     def close(self) -> None:
-        with self._shells_changed:
-            for shell in self._idle:
-                _terminate(shell)
-            self._idle = []
+        self._shells.close_idle()
         with self._connecting:
             for master in self._masters:
                 master.close()
             self._masters = []
 
-    def _take_shell(self, within: float) -> Process:
-        """Return an idle shell or a new one. If the host allows no more, wait for one that is in use."""
-        deadline = now() + SHELL_WAIT_LIMIT
-        while (shell := self._take_idle_shell()) is None:
-            try:
-                return self._open_shell(within)
-            except _NoFreeSession:
-                may_retry = self._await_returned_shell(deadline, within)
-                if not may_retry:
-                    raise
-        return shell
-
-    def _await_returned_shell(self, deadline: float, within: float) -> bool:
-        """Wait for another thread to return a shell. Return whether it is worth trying again to take one."""
-        with self._shells_changed:
-            if self._idle:
-                return True
-            # Wait even if no shell is busy: another thread may have just been granted the last session.
-            timeout = deadline - now() if self._busy else within
-            was_returned = self._shells_changed.wait(timeout)
-            if now() >= deadline:
-                return False
-            return was_returned or bool(self._busy)
-
-    def _take_idle_shell(self) -> Process | None:
-        with self._shells_changed:
-            self._idle = [shell for shell in self._idle if shell.poll() is None]
-            if not self._idle:
-                return None
-            shell = self._idle.pop()
-            self._busy.add(shell)
-            return shell
-
-    def _return_shell(self, shell: Process) -> None:
-        with self._shells_changed:
-            self._busy.discard(shell)
-            if shell.poll() is None and shell.stdin and not shell.stdin.closed:
-                self._idle.append(shell)
-            self._shells_changed.notify_all()
-
     def _open_shell(self, within: float) -> Process:
-        shell = self._open_session(self._shell, within)
+        shell = self._open_session(self._start_shell_script, within)
         try:
-            self._execute(shell, PROLOGUE, within)
+            execute(shell, PROLOGUE, host=str(self), within=within)
         except BaseException:
-            _terminate(shell)
+            terminate(shell)
             raise
-        with self._shells_changed:
-            self._busy.add(shell)
         return shell
 
     def _open_session(self, script: str, within: float) -> Process:
         """Start a script on the first connection that has room for it. A refused session has run nothing."""
         if self.access is None:
-            return self._replace_shell(_spawn(["sh"]), script, within)
+            return replace_shell(_spawn(["sh"]), script, host=str(self), within=within)
         full: list[_Master] = []
         while True:
             master = self._choose_master(self.access, full)
             # Without the master, the client would silently open a connection of its own.
             process = self._spawn_client(self.access, master.folder, ["-oControlMaster=no", "-oProxyCommand=false"])
             try:
-                return self._replace_shell(process, script, within)
+                return replace_shell(process, script, host=str(self), within=within)
             except Unreachable as error:
                 if SESSION_REFUSED not in str(error):
                     raise
@@ -304,8 +283,8 @@ class SshConnection:
             folder = tempfile.mkdtemp(prefix="rmqha-ssh-", dir="/tmp")  # a socket's path must be short
             on_failure.callback(shutil.rmtree, folder, ignore_errors=True)
             process = self._spawn_client(access, folder, ["-oControlMaster=yes", *_list_login_options(access)])
-            on_failure.callback(_terminate, process)
-            endpoints = self._execute(process, 'echo "$SSH_CONNECTION"', CONNECT_LIMIT).out.split()
+            on_failure.callback(terminate, process)
+            endpoints = execute(process, 'echo "$SSH_CONNECTION"', host=str(self), within=CONNECT_LIMIT).out.split()
             on_failure.pop_all()
         match endpoints:
             case [client_address, _client_port, _server_address, server_port] if server_port.isdecimal():
@@ -320,83 +299,6 @@ class SshConnection:
             command += ["-F", config]
         command += [f"-o{option}" for option in OPTIONS]
         return _spawn([*command, "-S", f"{folder}/s", *options, "--", access.ssh, "sh"])
-
-    def _replace_shell(self, shell: Process, script: str, within: float) -> Process:
-        """Replace a new shell with a script, and discard all that was printed before it."""
-        token = secrets.token_hex(8)
-        # The braces make the shell read the whole request before it answers, so it consumes none of the script's input.
-        request = f"{{ {SET_LOCALE}echo {token}; echo {token} >&2; exec sh -c {shlex.quote(script)}; }}\n"
-        try:
-            # Read byte by byte, because all that follows the token belongs to the caller.
-            self._exchange(shell, request, re.compile(f"{token}\n".encode()), within, read_size=1)
-        except BaseException:
-            _terminate(shell)
-            raise
-        return shell
-
-    def _execute(self, shell: Process, script: str, within: float) -> ExecResult:
-        """Run a script in a shell, and return what it printed between a start token and an end token."""
-        start = secrets.token_hex(8)
-        end = secrets.token_hex(8)
-        request = f"echo {start}; echo {start} >&2; {script}\necho {end} $?; echo {end} 0 >&2\n"
-        end_line = re.compile(rf"{end} \d+\n".encode())  # the token and an exit code, as in "3fa9c2d17b6e8a40 0"
-        out, err = self._exchange(shell, request, end_line, within, start=f"{start}\n")
-        output, _, status = out.partition(end)
-        error_output, _, _ = err.partition(end)
-        return ExecResult(code=int(status.split()[0]), out=output, err=error_output)
-
-    def _exchange(
-        self,
-        process: Process,
-        request: str,
-        end: re.Pattern[bytes],
-        within: float,
-        *,
-        start: str = "",
-        read_size: int = READ_SIZE,
-    ) -> tuple[str, str]:
-        """Send a request, and read both output streams up to ``end``. Drop what precedes ``start``."""
-        assert process.stdin
-        deadline = now() + within
-        with contextlib.suppress(OSError):  # the output below says why the process has ended
-            process.stdin.write(request.encode(errors="surrogateescape"))
-            process.stdin.flush()
-
-        out, err = _read_output(process, end, deadline, read_size)
-        error_output = _decode_after(start, err.data)
-        if not (out.is_complete and err.is_complete):
-            fallback = f"no answer within {within:g} s" if now() >= deadline else "the connection ended"
-            error_tail = " ".join(error_output.split())[-MAX_ERROR_LENGTH:]
-            raise Unreachable(f"{self}: {error_tail or fallback}")
-        return _decode_after(start, out.data), error_output
-
-
-def _read_output(
-    process: Process, end_token: re.Pattern[bytes], deadline: float, read_size: int
-) -> tuple[_StreamBuffer, _StreamBuffer]:
-    """Read standard output and standard error until each has the end token or is closed, or a limit is reached."""
-    assert process.stdout and process.stderr
-    out = _StreamBuffer(end_token)
-    err = _StreamBuffer(end_token)
-    with selectors.DefaultSelector() as selector:
-        selector.register(process.stdout, selectors.EVENT_READ, out)
-        selector.register(process.stderr, selectors.EVENT_READ, err)
-        while selector.get_map():  # the streams that are still being read
-            if now() >= deadline or len(out.data) + len(err.data) >= MAX_OUTPUT:
-                break
-            for stream, _ in selector.select(deadline - now()):
-                buffer: _StreamBuffer = stream.data
-                chunk = os.read(stream.fd, read_size)
-                buffer.add(chunk)
-                if buffer.is_complete or not chunk:
-                    selector.unregister(stream.fileobj)
-    return out, err
-
-
-def _decode_after(token: str, output: bytearray) -> str:
-    """Return the text that follows the token, or all of it if the token is absent."""
-    text = output.decode(errors="replace")
-    return text.split(token, 1)[-1] if token else text
 
 
 def _list_login_options(access: SshAccess) -> list[str]:
@@ -421,9 +323,3 @@ def _spawn(command: Sequence[str]) -> Process:
         return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment, start_new_session=True)
     except OSError as error:
         raise Unreachable(f"{command[0]} could not be started ({error.strerror}); install the OpenSSH client") from None
-
-
-def _terminate(process: Process) -> None:
-    process.terminate()
-    with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
-        process.communicate(timeout=2)

@@ -77,9 +77,11 @@ class UnsupportedArgument(Exception):
 
 @dataclass
 class SshSettings:
-    """What the arguments so far have set. ``values`` has ``user``, ``port`` and ``jump``."""
+    """What the arguments so far have set. None means that no argument has set a value yet."""
 
-    values: dict[str, str] = field(default_factory=dict)
+    user: str | None = None
+    port: str | None = None
+    jump: str | None = None  # the jump hosts, or NO_PROXY
     options: dict[str, str] = field(default_factory=dict)
     identities: list[str] = field(default_factory=list)
     known_hosts: list[str] | None = None
@@ -95,12 +97,14 @@ class SshSettings:
             self._add_flag(flag, value)
 
     def set_value(self, name: str, value: str) -> None:
-        """Apply an option that has a single value."""
+        """Apply an option that has a single value. As in ssh, the first value wins, but identity files add up."""
         key = name.lower()
-        if key in ("user", "port"):
-            self.values.setdefault(key, value)
+        if key == "user":
+            self.user = _keep_first(self.user, value)
+        elif key == "port":
+            self.port = _keep_first(self.port, value)
         elif key == "proxyjump":
-            self.values.setdefault("jump", value)
+            self.jump = _keep_first(self.jump, value)
         elif key == "identityfile":
             self.identities.append(_make_absolute(name, value))
         elif key in KEPT_OPTIONS:
@@ -113,8 +117,10 @@ class SshSettings:
         if self.config_of_proxy not in (None, self.config):  # a jump host inherits -F, but a ProxyCommand does not
             raise UnsupportedArgument("a ProxyCommand whose -F differs from the host's")
         identities = list(dict.fromkeys(self.identities))
+        optional = {"user": self.user, "port": self.port, "jump": self.jump}
+        stated = {name: value for name, value in optional.items() if value is not None}
         return {
-            **self.values,
+            **stated,
             "identity": identities[0] if identities else "",
             "further_identities": identities[1:],
             "ssh_config": self.config,
@@ -127,7 +133,7 @@ class SshSettings:
             self._add_option(value)
         elif flag == "-F":
             self.config = _resolve_config(value)
-        elif flag == "-J" and "jump" in self.values:
+        elif flag == "-J" and self.jump is not None:
             raise UnsupportedArgument("-J after another jump host or ProxyCommand, which ssh refuses")
         elif flag in ADDRESS_FAMILIES:
             self.options["AddressFamily"] = ADDRESS_FAMILIES[flag]
@@ -163,12 +169,12 @@ class SshSettings:
 
     def _add_proxy_command(self, command: str) -> None:
         """Take ``ssh -W %h:%p HOST`` as a jump host."""
-        if self.values.get("jump") == NO_PROXY:  # which of the two wins depends on the option that said none
+        if self.jump == NO_PROXY:  # which of the two wins depends on the option that said none
             raise UnsupportedArgument("a ProxyCommand after a proxy of none")
-        if "jump" in self.values:
+        if self.jump is not None:
             return  # the first proxy wins
         if command.strip().lower() == NO_PROXY:
-            self.values["jump"] = NO_PROXY
+            self.jump = NO_PROXY
             return
 
         flags, destination = _split_proxy_command(command)
@@ -177,8 +183,12 @@ class SshSettings:
             if flag not in ("-W", "-N"):  # ProxyJump implies both
                 jump_host._add_flag(flag, value)
         _refuse_own_settings(jump_host)
-        self.values["jump"] = _format_jump(destination, jump_host.values)
+        self.jump = _format_jump(destination, jump_host)
         self.config_of_proxy = jump_host.config
+
+
+def _keep_first(earlier: str | None, later: str) -> str:
+    return later if earlier is None else earlier
 
 
 def _split_proxy_command(command: str) -> tuple[list[tuple[str, str]], str]:
@@ -205,20 +215,20 @@ def _refuse_own_settings(jump_host: SshSettings) -> None:
         raise UnsupportedArgument(f"a ProxyCommand with its own {own_settings[0]}")
 
 
-def _format_jump(destination: str, values: dict[str, str]) -> str:
-    """Return ``[EARLIER,][USER@]HOST[:PORT]``."""
+def _format_jump(destination: str, jump_host: SshSettings) -> str:
+    """Return the value of ProxyJump: ``gate,ops@bastion:2222`` for ``ssh -J gate -l ops -p 2222 bastion``."""
     named_user, _, host = destination.rpartition("@")
-    user = values.get("user", named_user)
+    user = _keep_first(jump_host.user, named_user)
     has_two_users = named_user and named_user != user
     if "://" in destination or has_two_users:
         raise UnsupportedArgument(f"a ProxyCommand to {destination}, which is a URI or has a second user")
     jump = f"[{host}]" if ":" in host else host
     if user:
         jump = f"{user}@{jump}"
-    if "port" in values:
-        jump = f"{jump}:{values['port']}"
-    if values.get("jump", NO_PROXY) != NO_PROXY:
-        jump = f"{values['jump']},{jump}"
+    if jump_host.port is not None:
+        jump = f"{jump}:{jump_host.port}"
+    if jump_host.jump not in (None, NO_PROXY):
+        jump = f"{jump_host.jump},{jump}"
     return jump
 
 

@@ -163,13 +163,17 @@ class ServerStack(RunningStack):
         )
 
     def _make_links(self, servers: Mapping[str, Server]) -> Links | None:
-        paths: dict[str, LinkPath] = {}
-        firewall = FirewallLinks(paths)  # shares the dictionary, which the loop fills
-        links = []
-        for source, target in itertools.permutations(self.nodes, 2):
-            name = f"{source}>{target}"
+        """Return a link for each ordered pair of brokers, or None if there is only one broker."""
+        pairs = {f"{source}>{target}": (source, target) for source, target in itertools.permutations(self.nodes, 2)}
+        paths = {}
+        for name, (source, target) in pairs.items():
             paths[name] = make_path(servers[source.service], servers[target.service], target.address)
-            links.append(Link(source, target, (name,), firewall, partial(_is_link_open, paths[name])))
+
+        firewall = FirewallLinks(paths)
+        links = []
+        for name, (source, target) in pairs.items():
+            is_open = partial(_is_link_open, paths[name])
+            links.append(Link(source, target, (name,), firewall, is_open))
         return Links(tuple(links)) if links else None
 
     def _stop_faults(self) -> None:

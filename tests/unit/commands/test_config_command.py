@@ -262,7 +262,7 @@ def test_output_is_split_into_sections() -> None:
 
 def test_the_script_asks_for_every_named_path_and_quotes_it() -> None:
     text = script("balancer", [conf("keepalived.conf", "/etc/keepalived", 'script "/usr/local/bin/a@b.sh"')])
-    assert "for at in /usr/local/bin/a@b.sh; do" in text
+    assert "for file in /usr/local/bin/a@b.sh; do" in text
     assert "escript" in script("broker", [])
     assert ESCRIPT.startswith("#!")
 

@@ -34,7 +34,7 @@ class _Rules:
     engine: Engine
     service: str
 
-    def _run(self, script: str, action: str, is_done: Callable[[str], bool] = lambda _out: True) -> str:
+    def _run(self, script: str, *, action: str, is_done: Callable[[str], bool] = lambda _out: True) -> str:
         """Run a script and return its output, which ``is_done`` must accept. The error says "could not be ACTION"."""
         result = self.engine.run_on_host(self.service, script)
         if result.code != 0 or not is_done(result.out):
@@ -45,7 +45,7 @@ class _Rules:
     def _count_packets(self, family: str, table: str) -> int | None:
         """Return the total of a table's counters, or None if there is no such table."""
         # The first command fails if nft itself does, which must not be taken for a missing table.
-        listing = self._run(f"nft list tables; nft list table {family} {table} 2>/dev/null || true", "listed")
+        listing = self._run(f"nft list tables; nft list table {family} {table} 2>/dev/null || true", action="listed")
         return sum_packets(listing) if table in listing else None
 
 
@@ -59,19 +59,13 @@ class PacketFilter(_Rules):
         if not rules or any(hook not in HOOKS for hook, _ in rules):
             hooks = ", ".join(hook for hook, _ in rules) or "none"
             raise ToolFailed(f"expected at least one input or output drop rule for {self.service}, got {hooks}")
-        lines = [f"create table inet {TABLE}", f"table inet {TABLE} {{"]
-        for hook in HOOKS:
-            lines.append(f"  chain {hook} {{\n    type filter hook {hook} priority -10; policy accept;")
-            lines += [f"    {match} counter drop" for rule_hook, match in rules if rule_hook == hook]
-            lines.append("  }")
-        lines.append("}")
-        script = _install_script(lines, f"inet {TABLE}")
-        self._run(script, "installed", lambda out: out.count(" drop") == len(rules))
+        script = _render_install_script(_render_drop_table(rules), f"inet {TABLE}")
+        self._run(script, action="installed", is_done=lambda out: out.count(" drop") == len(rules))
 
     def lift(self) -> None:
         """Remove the rules, if there are any. Raise ToolFailed if they remain."""
         script = f"nft delete table inet {TABLE} 2>/dev/null || true; nft list tables"
-        self._run(script, "removed", lambda out: TABLE not in out)
+        self._run(script, action="removed", is_done=lambda out: TABLE not in out)
 
     def dropped(self) -> int | None:
         """Return the number of dropped packets, or None if there are no rules. Raise ToolFailed if nft fails."""
@@ -100,24 +94,37 @@ class NetworkRedirect(_Rules):
             "  }",
             "}",
         ]
-        script = _install_script(lines, f"ip {self._table}") + "\n" + _reset_script(self.target)
-        self._run(script, "installed", lambda out: "dnat to" in out)
+        script = _render_install_script(lines, f"ip {self._table}") + "\n" + _render_reset_script(self.target)
+        self._run(script, action="installed", is_done=lambda out: "dnat to" in out)
 
     def lift(self) -> None:
         """Remove the redirection, if there is one. Raise ToolFailed if it remains."""
-        script = f"nft delete table ip {self._table} 2>/dev/null || true\n{_reset_script(self.target)}\nnft list tables"
-        self._run(script, "removed", lambda out: self._table not in out)
+        delete = f"nft delete table ip {self._table} 2>/dev/null || true"
+        script = f"{delete}\n{_render_reset_script(self.target)}\nnft list tables"
+        self._run(script, action="removed", is_done=lambda out: self._table not in out)
 
     def connections(self) -> int | None:
         return self._count_packets("ip", self._table)
 
 
-def _install_script(lines: Sequence[str], table: str) -> str:
+def _render_drop_table(rules: Sequence[tuple[str, str]]) -> list[str]:
+    """Return the lines of a table that counts and drops the matching packets. ``create`` fails if it exists."""
+    lines = [f"create table inet {TABLE}", f"table inet {TABLE} {{"]
+    for hook in HOOKS:
+        lines.append(f"  chain {hook} {{")
+        lines.append(f"    type filter hook {hook} priority -10; policy accept;")
+        lines += [f"    {match} counter drop" for rule_hook, match in rules if rule_hook == hook]
+        lines.append("  }")
+    lines.append("}")
+    return lines
+
+
+def _render_install_script(lines: Sequence[str], table: str) -> str:
     """Return a script that loads the rules in one transaction, and then prints their table."""
     return "\n".join(["nft -f - <<'END'", *lines, "END", f"nft list table {table}"])
 
 
-def _reset_script(target: str) -> str:
+def _render_reset_script(target: str) -> str:
     """Return a script that closes the connections to ``target``, redirected ones too, and fails if one remains."""
     address, port = target.split(":")
     selection = f"state connected dst {address} dport = {port}"

@@ -10,7 +10,8 @@ import io
 import shlex
 import threading
 import weakref
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from pytest_rmqha.adapters.commands import ExecResult
@@ -26,6 +27,22 @@ LOOP = r"""while IFS= read -r asked; do eval "$asked" </dev/null; printf '\0%s\0
 READ_ONLY = "the connection to the engine is read-only"
 
 
+@dataclass(frozen=True)
+class _Connection:
+    """The connection to a running shell: a socket for its input, and a reader for its output."""
+
+    socket: Any
+    reader: io.BufferedReader
+    close_stream: Callable[[], object]
+
+    def close(self) -> None:
+        self.close_stream()
+        with contextlib.suppress(OSError):
+            self.reader.close()
+        with contextlib.suppress(OSError):
+            self.socket.close()
+
+
 class PersistentShell:
     """Runs ``command`` repeatedly in one container. The shell is restarted after any error."""
 
@@ -33,54 +50,54 @@ class PersistentShell:
         self._api = api
         self._container = container
         self._command = tuple(command)
-        self._stream: tuple[Any, io.BufferedReader] | None = None
+        self._connection: _Connection | None = None
         self._is_read_only = False
         self._lock = threading.Lock()
 
     def ask(self) -> ExecResult:
         """Run the command. Raise ToolFailed if the shell is unavailable or silent for 5 s; ``exec`` may still work."""
         with self._lock:
-            result = None
             try:
-                if self._stream is None:
-                    self._stream = self._open()
-                socket, reader = self._stream
-                socket.sendall(f"{shlex.join(self._command)}\n".encode())
-                result = _read_result(reader)
-                return result
+                return self._run_command()
             except Exception as error:  # any Docker, HTTP or socket error means that the shell is unusable
                 raise ToolFailed(f"no response to {' '.join(self._command)}: {error}") from error
-            finally:
-                if result is None:  # also after an interrupt, or the next call would read this call's output
-                    self._close()
 
-    def _open(self) -> tuple[Any, io.BufferedReader]:
-        """Start the shell, and return the socket for its input and a reader for its output."""
+    def _run_command(self) -> ExecResult:
+        if self._connection is None:
+            self._connection = self._open()
+        try:
+            self._connection.socket.sendall(f"{shlex.join(self._command)}\n".encode())
+            return _read_result(self._connection.reader)
+        except BaseException:  # also after an interrupt, or the next call would read this call's output
+            self._close()
+            raise
+
+    def _open(self) -> _Connection:
+        """Start the shell. Raise ToolFailed if the engine is reached over SSH, which gives no writable socket."""
         if self._is_read_only:
             raise ToolFailed(READ_ONLY)
         created = self._api.exec_create(self._container, ["sh", "-c", LOOP], stdin=True)
         raw = self._api.exec_start(created["Id"], socket=True)
         socket = getattr(raw, "_sock", None)
-        if socket is None:  # an SSH connection
+        if socket is None:
             self._is_read_only = True
             close_stream(raw)
             raise ToolFailed(READ_ONLY)
-        self._close_stream = weakref.finalize(self, close_stream, raw)  # an engine drops its shells unclosed
+
+        # ``Engine`` discards its shells without closing them, so garbage collection must close the stream too.
+        finaliser = weakref.finalize(self, close_stream, raw)
         socket.settimeout(TIMEOUT)
-        return socket, io.BufferedReader(raw)
+        return _Connection(socket=socket, reader=io.BufferedReader(raw), close_stream=finaliser)
 
     def _close(self) -> None:
-        if self._stream is not None:
-            socket, reader = self._stream
-            self._stream = None
-            self._close_stream()
-            with contextlib.suppress(OSError):
-                reader.close()
-            with contextlib.suppress(OSError):
-                socket.close()
+        connection = self._connection
+        self._connection = None
+        if connection is not None:
+            connection.close()
 
 
 def _read_result(reader: io.BufferedReader) -> ExecResult:
+    """Read Docker's frames until standard output has the command's output, END, the exit code, and END again."""
     out = bytearray()
     err = bytearray()
     while out.count(END) < 2:

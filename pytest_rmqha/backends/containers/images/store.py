@@ -15,8 +15,9 @@ import requests
 from pytest_rmqha.backends.common.image_spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
 from pytest_rmqha.backends.containers.adapters import engine_check
 from pytest_rmqha.backends.containers.adapters.engine import run_once
-from pytest_rmqha.backends.containers.images.building import build, build_base, prepare_base, toxiproxy_server
+from pytest_rmqha.backends.containers.images.building import build, build_base, prepare_base
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
+from pytest_rmqha.backends.containers.images.toxiproxy_source import toxiproxy_server
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.series import REFERENCE, SERIES, find_newest_series, find_series, find_unknown_series
 

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from pytest_rmqha.backends.servers import collect, host_files
+from pytest_rmqha.backends.servers import collect, remote_files
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.config.deployment.loader import load_deployment
@@ -142,7 +142,7 @@ def test_only_small_folders_are_followed(tmp_path):
     paths = [str(tmp_path / name) for name in ("conf.d", "include", "include/0")]
 
     with contextlib.closing(SshConnection(None, as_root=False)) as local:
-        assert sorted(local.must(host_files.LIST_SCRIPT, *paths).splitlines()) == [
+        assert sorted(local.must(remote_files.LIST_SCRIPT, *paths).splitlines()) == [
             *(f"{paths[0]}/{n}" for n in range(3)),
             paths[2],
         ]

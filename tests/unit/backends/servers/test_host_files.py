@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from pytest_rmqha.adapters.commands import ExecResult
-from pytest_rmqha.backends.servers import collect, host_files
+from pytest_rmqha.backends.servers import collect, host_files, remote_files
 from pytest_rmqha.backends.servers.survey import Program, Survey
 from pytest_rmqha.config.deployment.collected import SshAccess
 from tests.support.collected_servers import FILES
@@ -100,14 +100,14 @@ class FolderConnection:
         return self.run("sh", "-c", script, "sh", *arguments).out
 
     def run(self, *command, within=None, stdin=b""):
-        if command[2] not in (host_files.READ_SCRIPT, host_files.LIST_SCRIPT, host_files.DETECT_SCRIPTS):
+        if command[2] not in (remote_files.READ_SCRIPT, remote_files.LIST_SCRIPT, remote_files.DETECT_SCRIPTS):
             return ExecResult(0, "0", "")
         self.traffic += command[4:]
         words = [self.root + word if word.startswith("/") else word for word in command]
         words[2] = words[2].replace("~rabbitmq", self.root)
         patterns = "".join(f"{self.root}{line}\n" for line in stdin.decode().splitlines())
         lines = subprocess.run(words, input=patterns, capture_output=True, text=True, check=True).stdout.splitlines()
-        if command[2] == host_files.READ_SCRIPT:
+        if command[2] == remote_files.READ_SCRIPT:
             lines = map(self._record_file, lines)
         return ExecResult(0, "".join(f"{line.removeprefix(self.root)}\n" for line in lines), "")
 

@@ -78,12 +78,12 @@ def test_refusal_is_quoted(remote, monkeypatch, tmp_path):
 def test_connection_that_ends_in_a_command_is_no_result(remote):
     remote.must("true")
     with pytest.raises(Unreachable, match="the connection ended"):
-        remote.must('kill -9 "$1"', str(remote._idle[0].pid))
+        remote.must('kill -9 "$1"', str(remote._shells._idle[0].pid))
 
 
 def test_dead_master_is_replaced(remote, tmp_path):
     remote.must("true")
-    for process in (remote._masters[0].process, *remote._idle):
+    for process in (remote._masters[0].process, *remote._shells._idle):
         process.kill()
         process.wait()
 

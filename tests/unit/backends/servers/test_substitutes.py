@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from pytest_rmqha.backends.servers.host_files import READ_SCRIPT
+from pytest_rmqha.backends.servers.remote_files import READ_SCRIPT
 from pytest_rmqha.backends.servers.substitutes import KEY_REMOVED, REDACT, normalise, substitute
 from tests.support.certificates import make_pem
 

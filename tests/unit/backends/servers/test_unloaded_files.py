@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.backends.servers import backend, collect
+from pytest_rmqha.backends.servers import backend, collect, unloaded_files
 from pytest_rmqha.backends.servers.substitutes import KEY_REMOVED
 from pytest_rmqha.backends.servers.survey import Program
 from pytest_rmqha.errors import UserInputError
@@ -46,4 +46,4 @@ def test_only_files_that_a_program_reads_once_count(name, content, is_unloaded):
     settings = collect.RemoteFile(b"# see /etc/hosts\nbind *:5671 ssl crt /etc/ssl/private/edge.pem")
     files = {"mq1/etc/haproxy/haproxy.cfg": settings, name: collect.RemoteFile(content, changed=1100)}
 
-    assert any(collect._list_unloaded(host, files)) == is_unloaded
+    assert any(unloaded_files.describe_unloaded_files(host, files)) == is_unloaded

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.backends.common.image_spec import image_specs
-from pytest_rmqha.backends.containers.images import building, pulling, store
+from pytest_rmqha.backends.containers.images import building, pulling, store, toxiproxy_source
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from tests.support.scripted_engine import run_engine
 
@@ -92,7 +92,7 @@ def test_pulled_base_of_a_retired_suite_is_prepared(engine, monkeypatch, is_pres
 def install_go(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path / "bin"))
     monkeypatch.delenv("GOTOOLCHAIN", raising=False)
-    monkeypatch.setattr(building, "GO_FALLBACK", str(tmp_path / "local/go"))
+    monkeypatch.setattr(toxiproxy_source, "GO_FALLBACK", str(tmp_path / "local/go"))
 
     def install(folder, version, mode=0o755):
         program = tmp_path / folder / "go"
@@ -107,14 +107,14 @@ def test_recent_go_is_preferred_to_an_old_one_on_the_path(install_go):
     install_go("bin", "1.9.7")
     install_go("local", "1.23.0")
 
-    assert building.toxiproxy_server(print) == b"1.23.0"
+    assert toxiproxy_source.toxiproxy_server(print) == b"1.23.0"
 
 
 def test_old_go_downloads_a_toolchain(install_go):
     install_go("bin", "1.19.8")
     install_go("golang.org/toolchain@v0.0.1-go1.23.12.linux-amd64/bin", "1.23.12", mode=0o444)
 
-    assert building.toxiproxy_server(print) == b"1.23.12"
+    assert toxiproxy_source.toxiproxy_server(print) == b"1.23.12"
 
 
 @pytest.mark.parametrize(("selection", "reason"), [("auto", "could not download"), ("local", "forbids")])
@@ -123,4 +123,4 @@ def test_old_go_without_a_toolchain_is_named(install_go, monkeypatch, selection,
     monkeypatch.setenv("GOTOOLCHAIN", selection)
 
     with pytest.raises(UserInputError, match=rf"go1\.22\.2.*{reason}.*expected Go 1\.23 or later"):
-        building.toxiproxy_server(print)
+        toxiproxy_source.toxiproxy_server(print)

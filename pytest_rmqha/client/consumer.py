@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
+from dataclasses import dataclass, field
 from typing import Any
 
 import pika
@@ -17,7 +18,7 @@ from .watchdog import Watchdog
 from .wire import event
 
 POLL_INTERVAL = 0.1
-PATIENCE = 15.0
+DELIVERY_TIMEOUT = 15.0
 """Seconds to wait for a delivery. In measurements, deliveries resumed within 11 s of a leader's death."""
 MIN_UNDELIVERED = 20
 """Fewer confirms than this prove no starvation: they may be late ones for messages that were delivered."""
@@ -45,7 +46,59 @@ class Starvation:
             return False
         if self._starved_since is None:
             self._starved_since = now
-        return now - self._starved_since > PATIENCE
+        return now - self._starved_since > DELIVERY_TIMEOUT
+
+
+@dataclass(frozen=True)
+class ConsumerOptions:
+    """How a consumer subscribes, and what it does with its messages."""
+
+    queue: str
+    prefetch: int
+    exclusive: bool
+    arguments: dict[str, Any]
+    ack: bool
+    """Whether it uses manual acknowledgements."""
+    hold: bool
+    """Whether it acknowledges nothing until ``Consumer.release``."""
+    follow: bool
+    """Whether its queue may also receive messages that were published to other queues, such as dead letters."""
+    resume: bool
+    """Whether it reads a stream queue from where this workload's last consumer stopped, and skips older messages."""
+    timed: bool
+    """Whether its waits count as stalls."""
+    reconnect: bool
+    time_limit: float
+    """The seconds after which it stops in any case."""
+
+    @classmethod
+    def from_request(cls, request: dict[str, Any]) -> ConsumerOptions:
+        """Read a ``consume`` request."""
+        return cls(
+            queue=str(request["queue"]),
+            prefetch=int(request.get("prefetch", 200)),
+            exclusive=bool(request.get("exclusive", False)),
+            arguments=dict(request.get("arguments") or {}),
+            ack=bool(request.get("ack", True)),
+            hold=bool(request.get("hold", False)),
+            follow=bool(request.get("follow", False)),
+            resume=bool(request.get("resume", False)),
+            timed=bool(request.get("timed", True)),
+            reconnect=bool(request.get("reconnect", True)),
+            time_limit=float(request.get("longest") or LONGEST),
+        )
+
+
+@dataclass
+class _ChannelSubscription:
+    """The state that a consumer discards when it subscribes again. Delivery tags are valid on one channel only."""
+
+    number: int
+    first_delivery_due: bool = False  # whether the next delivery is reported as an event
+    was_cancelled: bool = False
+    last_held_tag: int | None = None
+    tag_to_ack: int | None = None
+    starvation: Starvation = field(default_factory=Starvation)
 
 
 class Consumer(Client):
@@ -55,10 +108,8 @@ class Consumer(Client):
     If it subscribes to a stream queue with an offset, it resubscribes at the offset after its last message. When it
     stops, its unacknowledged messages are requeued.
 
-    ``hold``: it acknowledges nothing until ``release``.
-    ``follow``: its queue may also receive messages that were published to other queues.
-    ``timed``: its waits count as stalls.
-    ``resume``: it reads a stream queue from where this workload's last consumer stopped, and skips older messages.
+    Each subscription is a *session* in the ledger. The messages that a session holds unacknowledged when it ends are
+    *owed*: the broker must deliver them again.
     """
 
     def __init__(
@@ -68,25 +119,20 @@ class Consumer(Client):
         lock: threading.Lock,
         target: ConnectionTarget,
         meter: Meter,
-        options: dict[str, Any],
+        request: dict[str, Any],
     ) -> None:
-        super().__init__(role, target, float(options.get("longest") or LONGEST))
+        options = ConsumerOptions.from_request(request)
+        super().__init__(role, target, options.time_limit)
+        self.options = options
         self.ledger = ledger
         self.lock = lock
         self.meter = meter
         self._role = role  # the same as ``name``, but cheaper to read for each message
 
-        self.queue = str(options["queue"])
-        self.prefetch = int(options.get("prefetch", 200))
-        self.ack = bool(options.get("ack", True))
-        self.hold = bool(options.get("hold", False))
-        self.exclusive = bool(options.get("exclusive", False))
-        self.arguments = dict(options.get("arguments") or {})
-        self.reconnect = bool(options.get("reconnect", True))
-        self.follow = bool(options.get("follow", False))
-        self.timed = bool(options.get("timed", True))
-        self.resume = bool(options.get("resume", False))
-        if self.resume:
+        self.queue = options.queue
+        self.hold = options.hold  # until the release
+        self.arguments = dict(options.arguments)  # a stream queue's offset in them advances
+        if self.options.resume:
             self.arguments[OFFSET] = ledger.offsets.get((target.vhost, self.queue), "first")
 
         self.connected = False
@@ -96,18 +142,11 @@ class Consumer(Client):
         self.held = 0
         self._was_connected = False
         self._is_workload_over = False
-        self._session_number = 0
-
-        # The state of the current session, which is one subscription on one channel. A tag of 0 stands for none.
-        self._first_delivery_due = False
-        self._was_cancelled = False
         self._release_requested = False
-        self._last_held_tag = 0
-        self._tag_to_ack = 0
-        self._starvation = Starvation()
+        self._subscription = _ChannelSubscription(number=0)
 
     def run(self) -> None:
-        if self.timed and not self.hold:  # a holding consumer stops at its prefetch limit, which is not a stall
+        if self.options.timed and not self.hold:  # a holding consumer stops at its prefetch limit, which is not a stall
             self.meter.begin(self.name, "deliver")
         failures = 0
         while self._should_run():
@@ -119,14 +158,14 @@ class Consumer(Client):
                 continue
             failures = 0
             self._use_connection(connection)
-            if not self.reconnect:
+            if not self.options.reconnect:
                 break
             self.stopping.wait(back_off(0))
         self.meter.end(self.name, "deliver")
 
     def _use_connection(self, connection: pika.BlockingConnection) -> None:
         """Consume under a watchdog for as long as the connection works, and then close it."""
-        watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.reconnect)
+        watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.options.reconnect)
         error = self._serve(connection)
         self.connected = False
         if self._should_run():  # the connection has failed or starved, so closing it may hang
@@ -151,7 +190,7 @@ class Consumer(Client):
 
     @property
     def _session(self) -> str:
-        return f"{self.name}#{self._session_number}"
+        return f"{self.name}#{self._subscription.number}"
 
     def _acknowledge_held(self, channel: Any) -> None:
         """Acknowledge up to the last held message; later ones are not in the ledger yet.
@@ -161,10 +200,10 @@ class Consumer(Client):
         self._release_requested = False
         self.hold = False
         if self.held:
-            channel.basic_qos(prefetch_count=self.prefetch)
+            channel.basic_qos(prefetch_count=self.options.prefetch)
             with self.lock:
                 self.ledger.acknowledge_held(self._session)
-            channel.basic_ack(self._last_held_tag, multiple=True)
+            channel.basic_ack(self._subscription.last_held_tag, multiple=True)
             self.held = 0
 
     def _serve(self, connection: pika.BlockingConnection) -> Exception | None:
@@ -172,7 +211,7 @@ class Consumer(Client):
         try:
             while self._should_run():
                 channel = self._subscribe(connection)
-                while self._should_run() and not self._was_cancelled:
+                while self._should_run() and not self._subscription.was_cancelled:
                     self._poll(connection, channel)
                     if self._is_starved():
                         event("delivery_timeout", self.name)
@@ -191,25 +230,26 @@ class Consumer(Client):
     def _subscribe(self, connection: pika.BlockingConnection) -> Any:
         """Begin a session on a new channel, and return the channel."""
         channel = connection.channel()
-        self._session_number += 1
+        self._subscription = _ChannelSubscription(number=self._subscription.number + 1)
         self.held = 0
-        self._tag_to_ack = 0
         if self._release_requested:  # the previous session ended before it could carry out the release
             self.hold = False
         self._release_requested = False
 
-        channel.basic_qos(prefetch_count=self.prefetch)
+        channel.basic_qos(prefetch_count=self.options.prefetch)
         channel.add_on_cancel_callback(self._on_cancel)
         channel.basic_consume(
-            self.queue, self._on_message, auto_ack=not self.ack, exclusive=self.exclusive, arguments=self.arguments
+            self.queue,
+            self._on_message,
+            auto_ack=not self.options.ack,
+            exclusive=self.options.exclusive,
+            arguments=self.arguments,
         )
 
-        self._was_cancelled = False
-        self._starvation = Starvation()
         self.connected = True
         event("connected", self.name, again=self._was_connected)
         self._was_connected = True
-        self._first_delivery_due = True
+        self._subscription.first_delivery_due = True
         return channel
 
     def _poll(self, connection: pika.BlockingConnection, channel: Any) -> None:
@@ -223,10 +263,10 @@ class Consumer(Client):
 
         Older ones prove nothing: they may be gone.
         """
-        if self.hold or not self.reconnect:
+        if self.hold or not self.options.reconnect:
             return False
         confirmed, delivered = self.ledger.count_totals(self.queue)
-        return self._starvation.lasts(confirmed, delivered, time.monotonic())
+        return self._subscription.starvation.lasts(confirmed, delivered, time.monotonic())
 
     def _end_session(self) -> None:
         """Mark the held messages as owed, unless the workload is over and no consumer is left to receive them."""
@@ -237,7 +277,7 @@ class Consumer(Client):
     def _on_cancel(self, _frame: Any) -> None:
         """Resubscribe after the broker cancelled the subscription, because the queue moved or was deleted."""
         event("cancelled", self.name)
-        self._was_cancelled = True
+        self._subscription.was_cancelled = True
 
     def _on_message(self, channel: Any, method: Any, properties: Any, body: bytes) -> None:
         if self.arrived > sabotage.STALL_AFTER and sabotage.is_triggered("stall-consumer"):
@@ -248,41 +288,38 @@ class Consumer(Client):
         if OFFSET in self.arguments:
             self._advance_offset(properties.headers or {})
 
-        if self.resume:
-            load = message.parse(body).load
-            self._note_if_caught_up(load)
-            if self._is_left_over(load):
-                channel.basic_ack(method.delivery_tag)
-                return
-        if self.follow:
-            is_foreign = self._record_if_foreign(body, properties.headers or {})
-            if is_foreign:
-                channel.basic_ack(method.delivery_tag)
-                return
+        if self._set_aside(body, properties):
+            channel.basic_ack(method.delivery_tag)
+            return
 
         self._record_and_time(body, method.redelivered)
-        if self._first_delivery_due:
-            self._first_delivery_due = False
+        if self._subscription.first_delivery_due:
+            self._subscription.first_delivery_due = False
             event("first_delivery", self.name)
 
         if self.hold:
             self.held += 1
-            self._last_held_tag = method.delivery_tag
-        elif self.ack:
-            self._tag_to_ack = method.delivery_tag
+            self._subscription.last_held_tag = method.delivery_tag
+        elif self.options.ack:
+            self._subscription.tag_to_ack = method.delivery_tag
 
-    def _note_if_caught_up(self, load: str) -> None:
-        if load == self.ledger.load:
-            self.ledger.caught_up.add((self.target.vhost, self.queue))
+    def _set_aside(self, body: bytes, properties: Any) -> bool:
+        """Deal with a message that does not count as a delivery. Return False if it is an ordinary one."""
+        if self.options.resume:
+            token = message.parse(body).load
+            if token == self.ledger.load:
+                self.ledger.caught_up.add((self.target.vhost, self.queue))
+            elif self._is_left_over(token):
+                return True
+        if self.options.follow:
+            return self._record_if_foreign(body, properties.headers or {})
+        return False
 
-    def _is_left_over(self, load: str) -> bool:
-        """Return whether a message with this workload token is an old one. A stream queue cannot be purged of them."""
-        if load == self.ledger.load:
-            return False
-        if load:
-            return True
-        # A message without a token is old only if it precedes this workload's.
-        return (self.target.vhost, self.queue) not in self.ledger.caught_up
+    def _is_left_over(self, token: str) -> bool:
+        """Return whether a message without this workload's token is an old one. A stream queue cannot be purged."""
+        is_of_another_workload = bool(token)
+        precedes_this_workload = (self.target.vhost, self.queue) not in self.ledger.caught_up
+        return is_of_another_workload or precedes_this_workload
 
     def _advance_offset(self, headers: dict[str, Any]) -> None:
         """Make the next subscription to the stream queue begin after the message with these headers."""
@@ -301,7 +338,7 @@ class Consumer(Client):
                 if latency is not None:
                     latencies.append(latency)
 
-        if not self.timed:
+        if not self.options.timed:
             return
         if self.hold:
             self.meter.record_latencies("deliver", latencies)
@@ -325,9 +362,9 @@ class Consumer(Client):
         return dead_lettered_from is not None or stream.queue != self.queue
 
     def _acknowledge_batch(self, channel: Any) -> None:
-        if self._tag_to_ack:
-            channel.basic_ack(self._tag_to_ack, multiple=True)
-            self._tag_to_ack = 0
+        if self._subscription.tag_to_ack is not None:
+            channel.basic_ack(self._subscription.tag_to_ack, multiple=True)
+            self._subscription.tag_to_ack = None
 
     def _record(self, body: bytes, redelivered: bool) -> float | None:
         """Record a delivery and return its latency in seconds, or None for a duplicate.

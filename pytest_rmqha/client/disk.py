@@ -1,5 +1,15 @@
 """Creates the brokers' disks and injects their faults, in containers of its own: ``disk ACTION ARGUMENT NAME...``.
 
+    ACTION   ARGUMENT                  effect
+    hold     (empty)                   creates the disks, and keeps them until SIGTERM
+    reserve  device numbers            reserves write cache for them until SIGTERM
+    sync     bytes to leave, or empty  writes out all cached data
+    cut      the text of a marker      on SIGUSR1, drops every unsynced write, as a power cut does
+    stall    seconds                   blocks all writes
+    thaw     (empty)                   ends a stall
+    fill     bytes to leave, or empty  fills the disk, or frees it again
+    probe    (empty)                   reports the free space
+
 Every action but ``hold`` and ``reserve`` finds the disk NAME mounted at /disks/NAME, and first verifies that it is that
 disk. On any other file system, the same calls would stop or freeze a disk of the machine.
 """
@@ -18,7 +28,7 @@ import struct
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -39,8 +49,16 @@ FILLER = ".rmqha-filler"  # fills the disk during a fault
 EMPTY_MARKER = bytes(64)
 
 # No reserved blocks, and little metadata, which is written lazily, so that the image stays sparse.
-MKFS = ("mkfs.ext4", "-q", "-m0", "-b4096", "-N500000", "-Jsize=64", "-O^resize_inode,sparse_super2")
-LAZILY = "-Elazy_itable_init=1,lazy_journal_init=1,nodiscard"
+MKFS = (
+    "mkfs.ext4",
+    "-q",
+    "-m0",  # percent reserved for root
+    f"-b{BLOCK}",
+    "-N500000",  # inodes
+    "-Jsize=64",  # megabytes of journal
+    "-O^resize_inode,sparse_super2",  # no room to grow, and only two backup superblocks
+    "-Elazy_itable_init=1,lazy_journal_init=1,nodiscard",
+)
 ATTACH_ATTEMPTS = 100
 ARMED_FOR = 30  # seconds for which ``cut`` waits for its signal
 
@@ -79,7 +97,7 @@ def hold(names: Sequence[str]) -> None:
     for name in names:
         with (FOLDER / name).open("xb+") as image:
             image.truncate(SIZE)
-            subprocess.run([*MKFS, LAZILY, image.name], check=True)
+            subprocess.run([*MKFS, image.name], check=True)
             # The engine copies an image's files only into an empty volume.
             subprocess.run(["debugfs", "-w", "-R", "rmdir lost+found", image.name], check=True, capture_output=True)
             devices[name] = _attach(image.fileno())
@@ -192,21 +210,15 @@ def _occupy_space(disk: int, name: str, leave: int) -> None:
                 step //= 2  # the file system needs some of the free blocks for itself
 
 
-def _remove(disk: int, name: str) -> None:
-    with contextlib.suppress(FileNotFoundError):
-        os.unlink(name, dir_fd=disk)
-    os.fsync(disk)  # the blocks are free only after a commit
-
-
-def sync(disks: Sequence[int], leave: str) -> None:
+def sync(disks: Sequence[int], leave: int | None) -> None:
     """Create the synced marker and write out all cached data.
 
-    Unless ``leave`` is empty, first add ballast until only that many bytes are free.
+    If ``leave`` is given, first add ballast until only that many bytes are free.
     """
 
     def sync_disk(disk: int) -> None:
-        if leave:
-            _occupy_space(disk, BALLAST, int(leave))
+        if leave is not None:
+            _occupy_space(disk, BALLAST, leave)
         _write(disk, SYNCED, EMPTY_MARKER)
         subprocess.run(["sync", "--file-system", f"/proc/self/fd/{disk}"], check=True, pass_fds=[disk])
 
@@ -236,10 +248,10 @@ def stall(disks: Sequence[int], seconds: str) -> None:
         report(is_stalled=writer.is_alive())
         signal.sigtimedwait({signal.SIGTERM}, float(seconds))
     finally:
-        thaw(disks, "")
+        thaw(disks)
 
 
-def thaw(disks: Sequence[int], _: str) -> None:
+def thaw(disks: Sequence[int]) -> None:
     """End a stall, if there is one."""
     for disk in disks:
         try:
@@ -249,16 +261,20 @@ def thaw(disks: Sequence[int], _: str) -> None:
                 raise
 
 
-def fill(disks: Sequence[int], leave: str) -> None:
-    """Fill the disks until ``leave`` bytes are free. If ``leave`` is empty, free the space again."""
+def fill(disks: Sequence[int], leave: int) -> None:
+    """Fill the disks until ``leave`` bytes are free."""
     for disk in disks:
-        if leave:
-            _occupy_space(disk, FILLER, int(leave))
-        else:
-            _remove(disk, FILLER)
+        _occupy_space(disk, FILLER, leave)
 
 
-def probe(disks: Sequence[int], _: str) -> None:
+def remove_filler(disks: Sequence[int]) -> None:
+    for disk in disks:
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(FILLER, dir_fd=disk)
+        os.fsync(disk)  # the blocks are free only after a commit
+
+
+def probe(disks: Sequence[int]) -> None:
     """Report the free bytes, or 0 if a write of one megabyte fails with ENOSPC."""
     (disk,) = disks
     try:
@@ -272,15 +288,23 @@ def probe(disks: Sequence[int], _: str) -> None:
         report(free=_measure_free(disk))
 
 
-DISK_ACTIONS: dict[str, Callable[[Sequence[int], str], None]] = {
-    "sync": sync,
-    "cut": cut,
-    "stall": stall,
-    "thaw": thaw,
-    "fill": fill,
-    "probe": probe,
-}
-"""The actions on mounted disks. Each takes their descriptors and the command's ARGUMENT."""
+def _run_on_mounted(action: str, argument: str, disks: Sequence[int]) -> None:
+    if action == "sync":
+        sync(disks, leave=int(argument) if argument else None)
+    elif action == "cut":
+        cut(disks, token=argument)
+    elif action == "stall":
+        stall(disks, seconds=argument)
+    elif action == "thaw":
+        thaw(disks)
+    elif action == "fill" and argument:
+        fill(disks, leave=int(argument))
+    elif action == "fill":
+        remove_filler(disks)
+    elif action == "probe":
+        probe(disks)
+    else:
+        raise KeyError(action)
 
 
 def main(action: str, argument: str, *names: str) -> None:
@@ -291,9 +315,8 @@ def main(action: str, argument: str, *names: str) -> None:
     elif action == "reserve":
         reserve(names, argument)
     else:
-        run_action = DISK_ACTIONS[action]
         disks = [open_disk(name) for name in names]
-        run_action(disks, argument)
+        _run_on_mounted(action, argument, disks)
 
 
 if __name__ == "__main__":

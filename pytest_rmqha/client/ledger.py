@@ -190,10 +190,8 @@ class StreamLedger:
         """Record that the following messages are published on a new channel."""
         self._channel_starts.append(self.attempted)
 
-    def deliver(self, number: int, redelivered: bool, consumer: str = "") -> bool | None:
-        """Record a delivery, and return whether it is the first, or None if the message was never published."""
-        if number >= self.attempted:
-            return None
+    def deliver(self, number: int, redelivered: bool, consumer: str = "") -> bool:
+        """Record a delivery, and return whether it is the first of this message."""
         claims_to_be_new = not redelivered and not self.republished.test(number)
         is_first = self.delivered.add(number)
         if is_first:
@@ -219,16 +217,6 @@ class StreamLedger:
             self._highest_new[route] = number
         else:
             self.out_of_order.add(number)
-
-    def find(self, number: int) -> bool:
-        """Record that a sweep found the message in a queue, late but not lost.
-
-        Return False if it was never published.
-        """
-        if number >= self.attempted:
-            return False
-        self.late.set(number)
-        return True
 
     def unanswered(self) -> Bitmap:
         """Return the messages that the broker has neither confirmed, nacked nor returned."""
@@ -344,26 +332,24 @@ class Ledger:
         if self._holders:
             self._holders.pop((stream, number), None)
 
-        ledger = self.streams.get(stream)
-        if ledger is not None and load == self.load and number >= 0:
-            is_first = ledger.deliver(number, redelivered, consumer)
-            if is_first is not None:  # it was published
-                return is_first
-        self._record_unexpected(text)
-        return False
+        if not self._has_published(stream, number, load):
+            self._record_unexpected(text)
+            return False
+        return self.streams[stream].deliver(number, redelivered, consumer)
 
     def record_swept(self, stream: str, number: int, text: bytes, load: str = "") -> None:
         """Record a message that was found in a queue, instead of being delivered to its consumer."""
         if load != self.load and load in self.earlier:
             self.left_over += 1
-            return
+        elif self._has_published(stream, number, load):
+            self.streams[stream].late.set(number)
+        else:
+            self._record_unexpected(text)
 
-        ledger = self.streams.get(stream)
-        if ledger is not None and load == self.load and number >= 0:
-            was_published = ledger.find(number)
-            if was_published:
-                return
-        self._record_unexpected(text)
+    def _has_published(self, stream: str, number: int, token: str) -> bool:
+        if token != self.load or stream not in self.streams:
+            return False
+        return 0 <= number < self.streams[stream].attempted
 
     def dump(self) -> dict[str, Any]:
         return {

@@ -97,7 +97,7 @@ def read_method(connection: socket.socket, wanted: int) -> bytes:
     return arguments
 
 
-def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
+def open_connection(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
     """Open a connection, and return it with the broker's heartbeat timeout. Comma-separated hosts are used in turn."""
     hosts = settings["host"].split(",")
     host = hosts[next(TURNS) % len(hosts)]
@@ -173,25 +173,33 @@ def run_client(kind: str, number: int, settings: dict[str, Any], log: Log) -> No
     """Run one client, reconnecting until the process is terminated."""
     for generation in itertools.count():
         hold_connection(kind, f"patience.{kind}.{number}.{generation}", settings, log)
-        if "heartbeat" in settings:
+        if _connects_once(settings):
             return
         time.sleep(BACK_OFF)
+
+
+def _connects_once(settings: dict[str, Any]) -> bool:
+    """Return whether this is a single measurement, with a heartbeat timeout that the caller has chosen."""
+    return "heartbeat" in settings
 
 
 def hold_connection(kind: str, name: str, settings: dict[str, Any], log: Log) -> None:
     """Keep one connection until it ends. A connection that cannot be opened is not logged."""
     try:
-        connection, proposed = opened(settings, name)
+        connection, proposed = open_connection(settings, name)
     except (OSError, HandshakeFailed, struct.error):
         return
     heartbeat = settings.get("heartbeat", proposed)
     record = {"kind": kind, "name": name, "opened": time.monotonic(), "heartbeat": heartbeat, "proposed": proposed}
     log.write(**record, cut=None, why="")
 
-    every = heartbeat / 2 if kind == IDLE and heartbeat else None
-    is_limited = kind == SILENT or "heartbeat" in settings
-    at_most = float(settings["give_up"]) if is_limited else None
-    why = read_until_closed(connection, every, at_most)
+    sends_heartbeats = kind == IDLE and heartbeat != 0  # in AMQP, 0 turns them off
+    gives_up = kind == SILENT or _connects_once(settings)
+    why = read_until_closed(
+        connection,
+        every=heartbeat / 2 if sends_heartbeats else None,
+        at_most=float(settings["give_up"]) if gives_up else None,
+    )
     log.write(**record, cut=time.monotonic(), why=why)
 
 
@@ -203,6 +211,9 @@ def main(settings_path: str, log_path: str) -> None:
     for kind in (IDLE, SILENT):
         for number in range(int(settings[kind])):
             threading.Thread(target=run_client, args=(kind, number, settings, log)).start()
+
+
+opened = open_connection  # the name that the suites' probe scripts import
 
 
 if __name__ == "__main__":

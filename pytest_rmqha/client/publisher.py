@@ -8,10 +8,11 @@ from __future__ import annotations
 import contextlib
 import itertools
 import sys
-import threading
 import time
 from collections import OrderedDict
 from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import pika
@@ -35,41 +36,76 @@ TRANSIENT = 1
 PERSISTENT = 2
 
 
+@dataclass(frozen=True)
+class PublisherOptions:
+    """What a publisher sends, and how fast."""
+
+    routing_key: str
+    exchange: str = ""  # the default exchange
+    headers: dict[str, Any] | None = None
+    size: int = 64  # bytes per message
+    persistent: bool = True
+    mandatory: bool = True
+    confirms: bool = True
+    window: int = 500  # messages that may be unanswered at once
+    rate: float | None = None  # messages per second, if limited
+    limit: int = MAX_MESSAGES  # new messages to publish
+    republish: Sequence[int] = ()  # the numbers of earlier messages, which are sent before the new ones
+    reconnect: bool = True
+    confirm_timeout: float = CONFIRM_TIMEOUT  # seconds without a confirm after which it reconnects
+    time_limit: float = LONGEST  # seconds after which it stops in any case
+
+    @classmethod
+    def from_request(cls, request: dict[str, Any]) -> PublisherOptions:
+        """Read a ``publish`` request. A rate, a limit or a time of 0 selects the default."""
+        rate = float(request.get("rate") or 0)
+        return cls(
+            routing_key=str(request.get("routing_key", request["queue"])),
+            exchange=str(request.get("exchange", cls.exchange)),
+            headers=request.get("headers") or None,
+            size=int(request.get("body", cls.size)),
+            persistent=bool(request.get("persistent", cls.persistent)),
+            mandatory=bool(request.get("mandatory", cls.mandatory)),
+            confirms=bool(request.get("confirms", cls.confirms)),
+            window=int(request.get("window", cls.window)),
+            rate=rate or None,
+            limit=min(int(request.get("limit") or cls.limit), MAX_MESSAGES),
+            republish=tuple(request.get("again", cls.republish)),
+            reconnect=bool(request.get("reconnect", cls.reconnect)),
+            confirm_timeout=float(request.get("patience") or cls.confirm_timeout),
+            time_limit=float(request.get("longest") or cls.time_limit),
+        )
+
+
+@dataclass
+class _PublisherAttempt:
+    """One attempt to connect and open a channel."""
+
+    began: float
+    target: ConnectionTarget
+    became_ready: bool = False
+
+
 class Publisher(Client):
-    """Publishes ``limit`` messages at ``rate`` per second (0 is unlimited), with at most ``window`` unanswered.
+    """Publishes one numbered sequence of messages, and records the broker's answers in the ledger.
 
-    It reconnects when a confirm is ``patience`` seconds overdue, and stops after ``longest`` seconds in any case.
-
-    pika's callbacks drive each connection: ``_run_connection``, ``_on_channel_open``, ``_on_ready``, and then ``_tick``
-    until it closes. ``stop`` and ``settle`` are called from another thread.
+    pika's callbacks drive each connection: ``_on_open``, ``_on_channel_open``, ``_on_ready``, and then ``_tick`` until
+    ``_on_close``. ``stop`` and ``settle`` are called from another thread.
     """
 
-    def __init__(self, ledger: StreamLedger, target: ConnectionTarget, meter: Meter, options: dict[str, Any]) -> None:
-        self._longest = float(options.get("longest") or LONGEST)
-        super().__init__(ledger.name, target, self._longest)
+    def __init__(self, ledger: StreamLedger, target: ConnectionTarget, meter: Meter, options: PublisherOptions) -> None:
+        super().__init__(ledger.name, target, options.time_limit)
         self.ledger = ledger
         self.meter = meter
-
-        self.queue = str(options.get("queue", ledger.queue))
-        self.exchange = str(options.get("exchange", ""))
-        self.routing_key = str(options.get("routing_key", self.queue))
-        self.window = int(options.get("window", 500))
-        self.rate = float(options.get("rate") or 0)
-        self.limit = min(int(options.get("limit") or MAX_MESSAGES), MAX_MESSAGES)
-        self.persistent = bool(options.get("persistent", True))
-        self.mandatory = bool(options.get("mandatory", True))
-        self.confirms = bool(options.get("confirms", True))
-        self.reconnect = bool(options.get("reconnect", True))
-        self.patience = float(options.get("patience") or CONFIRM_TIMEOUT)
-        self.size = int(options.get("body", 64))
-        self.to_republish: list[int] = list(options.get("again", ()))  # message numbers, sent before new ones
+        self.options = options
+        self.to_republish = list(options.republish)
 
         # These are needed for every message, so they are computed once.
         self._role = ledger.name
         self._header = message.build_header(ledger.name)
         self._load = ledger.load.encode()
         self._properties = pika.BasicProperties(
-            delivery_mode=PERSISTENT if self.persistent else TRANSIENT, headers=options.get("headers") or None
+            delivery_mode=PERSISTENT if self.options.persistent else TRANSIENT, headers=options.headers
         )
 
         self.connected = False
@@ -98,7 +134,7 @@ class Publisher(Client):
 
     @property
     def finished(self) -> bool:
-        return not self.to_republish and self._sent >= self.limit
+        return not self.to_republish and self._sent >= self.options.limit
 
     def run(self) -> None:
         self.meter.begin(self.name, "publish")
@@ -117,7 +153,7 @@ class Publisher(Client):
             answered = not self._outstanding
             self._outstanding.clear()
             has_had_connection = became_ready or self._was_connected
-            if has_had_connection and not self.reconnect:  # even then, the first connection is retried
+            if has_had_connection and not self.options.reconnect:  # even then, the first connection is retried
                 break
             failures = 0 if became_ready else failures + 1
             if self.finished:
@@ -161,63 +197,62 @@ class Publisher(Client):
 
     def _run_connection(self) -> bool:
         """Connect and publish until the connection ends. Return whether its channel became ready."""
-        began = time.monotonic()
-        target = self.target.next()
+        attempt = _PublisherAttempt(began=time.monotonic(), target=self.target.next())
         self._channel = None
         self._last_delivery_tag = 0
         self._blocked = False  # the broker notifies a new connection again if the alarm is still set
-        channel_ready = threading.Event()
-
-        def on_open_error(connection: Any, error: Any) -> None:
-            self.meter.record_attempt(self.name, began, ok=False, error=format_error(error), peer=target.peer)
-            connection.ioloop.stop()
-
-        def on_open(connection: Any) -> None:
-            self.meter.record_attempt(self.name, began, ok=True, error="", peer=target.peer)
-            self._watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.reconnect)
-            connection.add_on_connection_blocked_callback(lambda *_: self._set_blocked(True))
-            connection.add_on_connection_unblocked_callback(lambda *_: self._set_blocked(False))
-            connection.channel(on_open_callback=lambda channel: self._on_channel_open(channel, channel_ready))
-
-        def on_close(connection: Any, reason: Any) -> None:
-            self._stop_watchdog(reason)
-            if channel_ready.is_set() and not self.stopping.is_set():
-                event(
-                    "disconnected", self.name, reason=str(reason)[:MAX_ERROR_LENGTH], unanswered=len(self._outstanding)
-                )
-            connection.ioloop.stop()
-
         try:
             self._connection = pika.SelectConnection(
-                target.parameters(self.name),
-                on_open_callback=on_open,
-                on_open_error_callback=on_open_error,
-                on_close_callback=on_close,
+                attempt.target.parameters(self.name),
+                on_open_callback=partial(self._on_open, attempt),
+                on_open_error_callback=partial(self._on_open_error, attempt),
+                on_close_callback=partial(self._on_close, attempt),
             )
             self._connection.ioloop.start()
         except Exception as error:
-            self.meter.record_attempt(self.name, began, ok=False, error=format_error(error), peer=target.peer)
+            self._record_failure(attempt, error)
         self._stop_watchdog()
         with contextlib.suppress(Exception):
             self._connection.ioloop.close()
-        return channel_ready.is_set()
+        return attempt.became_ready
+
+    def _on_open(self, attempt: _PublisherAttempt, connection: Any) -> None:
+        self.meter.record_attempt(self.name, attempt.began, ok=True, error="", peer=attempt.target.peer)
+        self._watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.options.reconnect)
+        connection.add_on_connection_blocked_callback(self._on_blocked)
+        connection.add_on_connection_unblocked_callback(self._on_unblocked)
+        connection.channel(on_open_callback=partial(self._on_channel_open, attempt))
+
+    def _on_open_error(self, attempt: _PublisherAttempt, connection: Any, error: Any) -> None:
+        self._record_failure(attempt, error)
+        connection.ioloop.stop()
+
+    def _on_close(self, attempt: _PublisherAttempt, connection: Any, reason: Any) -> None:
+        self._stop_watchdog(reason)
+        if attempt.became_ready and not self.stopping.is_set():
+            event("disconnected", self.name, reason=str(reason)[:MAX_ERROR_LENGTH], unanswered=self.unanswered)
+        connection.ioloop.stop()
+
+    def _record_failure(self, attempt: _PublisherAttempt, error: BaseException) -> None:
+        peer = attempt.target.peer
+        self.meter.record_attempt(self.name, attempt.began, ok=False, error=format_error(error), peer=peer)
 
     def _stop_watchdog(self, error: BaseException | None = None) -> None:
         if self._watchdog is not None:
             self._watchdog.stop(error)
         self._watchdog = None
 
-    def _on_channel_open(self, channel: Any, channel_ready: threading.Event) -> None:
+    def _on_channel_open(self, attempt: _PublisherAttempt, channel: Any) -> None:
         self._channel = channel
         channel.add_on_return_callback(self._on_return)
         channel.add_on_close_callback(lambda _channel, _reason: self._close_inside(self._connection))
-        if self.confirms:
-            channel.confirm_delivery(self._on_answer, callback=lambda _frame: self._on_ready(channel_ready))
+        if self.options.confirms:
+            channel.confirm_delivery(self._on_answer, callback=lambda _frame: self._on_ready(attempt))
         else:
-            self._on_ready(channel_ready)
+            self._on_ready(attempt)
 
-    def _on_ready(self, channel_ready: threading.Event) -> None:
-        channel_ready.set()
+    def _on_ready(self, attempt: _PublisherAttempt) -> None:
+        attempt.became_ready = True
         self._gave_up = False
         self._nacked_since = None
         self.ledger.new_channel()
@@ -233,11 +268,12 @@ class Publisher(Client):
         """Publish what is due and check the time limits. Then schedule the next tick, or close the connection."""
         overtime = time.monotonic() - self._deadline
         if overtime >= 0 and not self.stopping.is_set():
-            print(f"{self.name}: stopped at its time limit of {self._longest:.0f} s", file=sys.stderr, flush=True)
+            notice = f"{self.name}: stopped at its time limit of {self.options.time_limit:.0f} s"
+            print(notice, file=sys.stderr, flush=True)
             self._stopped_at = time.monotonic()
             self.stopping.set()
 
-        self._pump()
+        self._publish_due()
         if self._is_confirm_overdue():
             self._give_up()
 
@@ -251,15 +287,15 @@ class Publisher(Client):
 
     def _is_confirm_overdue(self) -> bool:
         """Return whether the oldest confirm is overdue, or every message has been nacked for that long."""
-        if self._blocked or self._gave_up or not self.reconnect:
+        if self._blocked or self._gave_up or not self.options.reconnect:
             return False
         now = time.monotonic()
-        if self._nacked_since is not None and now - self._nacked_since > self.patience:
+        if self._nacked_since is not None and now - self._nacked_since > self.options.confirm_timeout:
             return True
         if not self._outstanding:
             return False
         _, oldest_sent_at = next(iter(self._outstanding.values()))
-        return now - oldest_sent_at > self.patience
+        return now - oldest_sent_at > self.options.confirm_timeout
 
     def _give_up(self) -> None:
         """Reconnect, leaving unanswered messages unknown."""
@@ -269,21 +305,25 @@ class Publisher(Client):
             self._watchdog.give_up()
         self._close_inside(self._connection)
 
-    def _set_blocked(self, is_blocked: bool) -> None:
-        self._blocked = is_blocked
-        event("blocked" if is_blocked else "unblocked", self.name)
+    def _on_blocked(self, _connection: Any, _frame: Any) -> None:
+        self._blocked = True
+        event("blocked", self.name)
+
+    def _on_unblocked(self, _connection: Any, _frame: Any) -> None:
+        self._blocked = False
+        event("unblocked", self.name)
 
     def _count_sendable(self) -> int:
         """Return how many messages the window and the rate allow now."""
         if self.stopping.is_set() or self._blocked or sabotage.is_triggered("never-publish"):
             return 0
-        room = self.window - len(self._outstanding)
-        if self.rate:
-            due = int((time.monotonic() - self._ready_at) * self.rate)
+        room = self.options.window - len(self._outstanding)
+        if self.options.rate is not None:
+            due = int((time.monotonic() - self._ready_at) * self.options.rate)
             room = min(room, due - self._sent_since_ready)
         return max(0, min(room, MAX_BURST))
 
-    def _pump(self) -> None:
+    def _publish_due(self) -> None:
         """Publish as many messages as are allowed now, beginning with those to republish."""
         if self._channel is None or not self._channel.is_open:
             return
@@ -291,7 +331,7 @@ class Publisher(Client):
             if self.to_republish:
                 number = self.to_republish.pop(0)
                 self.ledger.republish(number)
-            elif self._sent < self.limit:
+            elif self._sent < self.options.limit:
                 number = self.ledger.attempt()
                 self._sent += 1
             else:
@@ -302,14 +342,14 @@ class Publisher(Client):
     def _send(self, number: int) -> None:
         self._last_delivery_tag += 1
         now = time.monotonic()
-        if self.confirms:
+        if self.options.confirms:
             self._outstanding[self._last_delivery_tag] = (number, now)
         self._channel.basic_publish(
-            self.exchange,
-            self.routing_key,
-            message.body(self._header, number, now, self.size, self._load),
+            self.options.exchange,
+            self.options.routing_key,
+            message.body(self._header, number, now, self.options.size, self._load),
             self._properties,
-            mandatory=self.mandatory,
+            mandatory=self.options.mandatory,
         )
 
     def _on_answer(self, frame: Any) -> None:
@@ -334,8 +374,8 @@ class Publisher(Client):
 
         if latencies:
             self._record_confirms(latencies)
-        if not self.rate:  # without a rate limit, refill the window at once instead of at the next tick
-            self._pump()
+        if self.options.rate is None:  # refill the window at once instead of at the next tick
+            self._publish_due()
 
     def _record_confirms(self, latencies: Sequence[float]) -> None:
         """Record progress. There is one latency for each newly confirmed message."""

@@ -25,30 +25,36 @@ class Idle(Client):
         super().__init__(role, target)
         self.meter = meter
         self.connected = False
+        self._was_connected = False
+        self._failures = 0  # since it was last connected
 
     def run(self) -> None:
-        tries = 0
-        was_connected = False
         while self._should_run():
-            watchdog = None
-            try:
-                connection = open_blocking(self.target, self.name, self.meter)
-                watchdog = Watchdog(connection, self.name, self.meter)
-                tries = 0
-                self.connected = True
-                event("connected", self.name, again=was_connected)
-                was_connected = True
-                while self._should_run():
-                    connection.process_data_events(time_limit=IDLE_POLL_INTERVAL)
-                connection.close()
-            except Exception as error:
-                if self.connected:
-                    event("disconnected", self.name, reason=format_error(error))
-                tries += 1
-            if watchdog is not None:
-                watchdog.stop()
-            self.connected = False
-            self.stopping.wait(back_off(tries))
+            self._run_connection()
+            self.stopping.wait(back_off(self._failures))
+
+    def _run_connection(self) -> None:
+        """Connect, and stay connected until the client stops or the connection fails."""
+        try:
+            connection = open_blocking(self.target, self.name, self.meter)
+            watchdog = Watchdog(connection, self.name, self.meter)
+        except Exception:  # retry whatever the cause
+            self._failures += 1
+            return
+
+        self._failures = 0
+        self.connected = True
+        try:
+            event("connected", self.name, again=self._was_connected)
+            self._was_connected = True
+            while self._should_run():
+                connection.process_data_events(time_limit=IDLE_POLL_INTERVAL)
+            connection.close()
+        except Exception as error:
+            event("disconnected", self.name, reason=format_error(error))
+            self._failures += 1
+        watchdog.stop()
+        self.connected = False
 
 
 class Prober(Client):

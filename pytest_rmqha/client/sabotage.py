@@ -8,23 +8,24 @@ from __future__ import annotations
 
 import itertools
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from .ledger import Bitmap, Ledger, StreamLedger
 from .wire import event
 
 KNOWN = (
-    "never-publish",
-    "stall-consumer",
-    "lose-one",
-    "lose-one-per-stream",
-    "invent-one",
-    "duplicate-unflagged",
-    "reorder-one",
-    "die-mid-scenario",
-    "deaf-ledger",
+    "never-publish",  # publishers send nothing
+    "stall-consumer",  # consumers ignore the deliveries beyond STALL_AFTER
+    "lose-one",  # one delivery is not recorded
+    "lose-one-per-stream",  # each publisher's first confirmed message is reported as undelivered
+    "invent-one",  # a message that was never published is recorded
+    "duplicate-unflagged",  # one delivery is recorded twice, without the redelivered flag
+    "reorder-one",  # two deliveries are swapped
+    "die-mid-scenario",  # the process exits
+    "deaf-ledger",  # no delivery is recorded
 )
 PLACE = Path("/run/rmqha/sabotage")
 ON: set[str] = set()  # the defects that are enabled for the current workload
@@ -34,63 +35,80 @@ AT = 300
 STALL_AFTER = 50
 """The number of deliveries beyond which ``stall-consumer`` triggers."""
 
-Delivery = tuple[bytes, bool]
-"""The body of a message, and whether it is flagged as redelivered."""
+CRASH_EXIT_CODE = 3
 
-_deliveries = itertools.count(1)
-_delayed: list[Delivery] = []
-_reported: set[str] = set()
+
+class RecordedDelivery(NamedTuple):
+    """A delivery as the ledger is told of it."""
+
+    body: bytes
+    redelivered: bool
+
+
+@dataclass
+class _DefectState:
+    """What the defects have done in the current workload."""
+
+    delivery_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+    delayed: RecordedDelivery | None = None
+    reported: set[str] = field(default_factory=set)
+
+    def reset(self) -> None:
+        self.delivery_numbers = itertools.count(1)
+        self.delayed = None
+        self.reported.clear()
+
+
+_state = _DefectState()
 
 
 def begin() -> None:
     """Load the enabled defects for a new workload."""
-    global _deliveries  # noqa: PLW0603
     ON.clear()
-    _reported.clear()
-    _delayed.clear()
+    _state.reset()
     if PLACE.exists():
         ON.update(set(PLACE.read_text().split()) & set(KNOWN))
-        _deliveries = itertools.count(1)
 
 
 def is_triggered(name: str) -> bool:
     """Return whether the defect is enabled, and report its first use. Call this only where the defect takes effect."""
     if name not in ON:
         return False
-    if name not in _reported:
-        _reported.add(name)
+    if name not in _state.reported:
+        _state.reported.add(name)
         event(STRUCK, "client", defect=name)
     return True
 
 
-def arrivals(body: bytes, redelivered: bool) -> list[Delivery]:
+def arrivals(body: bytes, redelivered: bool) -> list[RecordedDelivery]:
     """Return the deliveries to record for one real delivery."""
+    delivery = RecordedDelivery(body, redelivered)
     if not ON:
-        return [(body, redelivered)]
-    delivery_number = next(_deliveries)
+        return [delivery]
+    delivery_number = next(_state.delivery_numbers)
     if is_triggered("deaf-ledger"):
         return []
     if delivery_number == AT and is_triggered("lose-one"):
         return []
     if delivery_number == AT and is_triggered("invent-one"):
-        return [(body, redelivered), (b"phantom:7:0:", False)]
+        return [delivery, RecordedDelivery(b"phantom:7:0:", redelivered=False)]
     if delivery_number == AT and is_triggered("duplicate-unflagged"):
-        return [(body, redelivered), (body, False)]
+        return [delivery, RecordedDelivery(body, redelivered=False)]
     if "reorder-one" in ON:
-        return _reordered(body, redelivered, delivery_number)
-    return [(body, redelivered)]
+        return _reorder(delivery, delivery_number)
+    return [delivery]
 
 
-def _reordered(body: bytes, redelivered: bool, delivery_number: int) -> list[Delivery]:
+def _reorder(delivery: RecordedDelivery, delivery_number: int) -> list[RecordedDelivery]:
     """Delay one delivery until after the next one of its stream."""
     if delivery_number == AT:
-        _delayed.append((body, redelivered))
+        _state.delayed = delivery
         return []
-    if _delayed:
-        delayed_body, _ = _delayed[0]
-        if _get_stream(delayed_body) == _get_stream(body) and is_triggered("reorder-one"):
-            return [(body, redelivered), _delayed.pop()]
-    return [(body, redelivered)]
+    delayed = _state.delayed
+    if delayed and _get_stream(delayed.body) == _get_stream(delivery.body) and is_triggered("reorder-one"):
+        _state.delayed = None
+        return [delivery, delayed]
+    return [delivery]
 
 
 def _get_stream(body: bytes) -> bytes:
@@ -99,8 +117,9 @@ def _get_stream(body: bytes) -> bytes:
 
 
 def after_confirms(count: int) -> None:
+    """End the process if that defect is enabled, and a publisher has had enough confirms."""
     if count >= AT and is_triggered("die-mid-scenario"):
-        os._exit(3)
+        os._exit(CRASH_EXIT_CODE)
 
 
 def create_ledger(load: str, earlier: Collection[str]) -> Ledger:

@@ -15,7 +15,7 @@ from .connection import Client, ConnectionTarget, close_quietly, open_blocking
 from .consumer import Consumer
 from .crowd import Crowd
 from .meter import Meter
-from .publisher import Publisher
+from .publisher import Publisher, PublisherOptions
 from .quiet import Idle, Prober
 
 PROTOCOL = 1  # the version that ``hello`` reports
@@ -140,7 +140,8 @@ class Session:
         if previous is not None and previous.is_alive():
             raise InvalidRequest(f"stream {name} already has a publisher")
         ledger = self.ledger.stream(name, str(request["queue"]))
-        self._start_publisher(Publisher(ledger, self._choose_target(request), self.meter, request))
+        target = self._choose_target(request)
+        self._start_publisher(Publisher(ledger, target, self.meter, PublisherOptions.from_request(request)))
 
     def _start_publisher(self, publisher: Publisher) -> None:
         self.publishers[publisher.name] = publisher
@@ -153,22 +154,15 @@ class Session:
         ledger = self.ledger.streams[name]
         unanswered_numbers = list(ledger.unanswered().ones())
 
-        publisher = self._create_republisher(name, unanswered_numbers, self._choose_target(request))
+        options = PublisherOptions(ledger.queue, republish=unanswered_numbers, limit=0, window=REPUBLISH_WINDOW)
+        publisher = Publisher(ledger, self._choose_target(request), self.meter, options)
         self._start_publisher(publisher)
         publisher.join(timeout=float(request.get("within", 20)))
         return {"republished": len(unanswered_numbers), "unanswered": ledger.unanswered().count()}
 
-    def _create_republisher(self, stream: str, numbers: list[int], target: ConnectionTarget) -> Publisher:
-        """Return a publisher that sends the messages with these numbers again, and no new ones."""
-        ledger = self.ledger.streams[stream]
-        options = {"queue": ledger.queue, "again": numbers, "limit": 1, "window": REPUBLISH_WINDOW}
-        publisher = Publisher(ledger, target, self.meter, options)
-        publisher.limit = 0  # set afterwards, because in the options 0 means no limit
-        return publisher
-
     def _consume(self, request: Request) -> None:
         target = self._choose_target(request)
-        self._start_role(Consumer(str(request["role"]), self.ledger, self.lock, target, self.meter, options=request))
+        self._start_role(Consumer(str(request["role"]), self.ledger, self.lock, target, self.meter, request))
 
     def _release(self, request: Request) -> Response:
         """Make a holding consumer acknowledge its messages."""

@@ -21,7 +21,7 @@ from pytest_rmqha.client.connection import BACK_OFF, ConnectionTarget, back_off,
 from pytest_rmqha.client.consumer import Consumer, Starvation
 from pytest_rmqha.client.ledger import Ledger, StreamLedger
 from pytest_rmqha.client.meter import Meter
-from pytest_rmqha.client.publisher import Publisher
+from pytest_rmqha.client.publisher import Publisher, PublisherOptions
 from pytest_rmqha.client.session import InvalidRequest, Session
 from tests.support.waits import WAIT_TIMEOUT
 
@@ -174,7 +174,9 @@ def test_hosts_rotate_and_each_role_starts_with_a_different_one() -> None:
 
 
 def make_publisher(**options: Any) -> Publisher:
-    publisher = Publisher(Ledger().stream("p", "q"), TARGET, Meter(), options)
+    publisher = Publisher(
+        Ledger().stream("p", "q"), TARGET, Meter(), PublisherOptions.from_request({"queue": "q", **options})
+    )
     publisher._channel = _Channel()
     return publisher
 
@@ -200,7 +202,7 @@ def answer(publisher: Publisher, tag: int, *, good: bool = True, multiple: bool 
 
 def test_window_limits_the_unconfirmed_messages() -> None:
     publisher = make_publisher(window=3)
-    publisher._pump()
+    publisher._publish_due()
 
     assert publisher.ledger.attempted == publisher.unanswered == 3
     answer(publisher, 1)
@@ -209,7 +211,7 @@ def test_window_limits_the_unconfirmed_messages() -> None:
 
 def test_messages_are_persistent_mandatory_and_numbered() -> None:
     publisher = make_publisher(window=2)
-    publisher._pump()
+    publisher._publish_due()
     exchange, queue, body, properties, mandatory = publisher._channel.sent[1]
 
     assert (exchange, queue, message.parse(body)[:3], mandatory) == ("", "q", ("p", 1, ""), True)
@@ -218,7 +220,7 @@ def test_messages_are_persistent_mandatory_and_numbered() -> None:
 
 def test_one_confirm_may_cover_multiple_messages() -> None:
     publisher = make_publisher(window=5, limit=5)
-    publisher._pump()
+    publisher._publish_due()
     answer(publisher, 3, multiple=True)
     answer(publisher, 5, good=False)
 
@@ -229,7 +231,7 @@ def test_one_confirm_may_cover_multiple_messages() -> None:
 
 def test_an_unroutable_message_counts_as_returned() -> None:
     publisher = make_publisher(limit=1)
-    publisher._pump()
+    publisher._publish_due()
     publisher._on_return(None, None, None, publisher._channel.sent[0][2])
     answer(publisher, 1)
 
@@ -242,7 +244,7 @@ def test_the_ack_of_a_returned_message_is_no_confirm_for_meter_latency_and_event
 ) -> None:
     publisher = make_publisher(limit=3)
     publisher._first_confirm_due = True
-    publisher._pump()
+    publisher._publish_due()
     for number in (0, 1):
         publisher._on_return(None, None, None, publisher._channel.sent[number][2])
     answer(publisher, 2, multiple=True)
@@ -263,7 +265,7 @@ def test_publisher_stalls_if_all_its_messages_are_returned(monkeypatch: pytest.M
     monkeypatch.setattr("pytest_rmqha.client.meter.time.monotonic", lambda: clock[0])
     publisher = make_publisher(limit=2)
     publisher.meter.begin("p", "publish")
-    publisher._pump()
+    publisher._publish_due()
     publisher._on_return(None, None, None, publisher._channel.sent[0][2])
     clock[0] = 103.0
     answer(publisher, 1)
@@ -275,11 +277,11 @@ def test_publisher_stalls_if_all_its_messages_are_returned(monkeypatch: pytest.M
 
 def test_publisher_stops_at_its_limit_and_republishes_under_the_same_number() -> None:
     publisher = make_publisher(limit=2)
-    publisher._pump()
+    publisher._publish_due()
     assert publisher.finished
 
     publisher.to_republish = [1]
-    publisher._pump()
+    publisher._publish_due()
     assert publisher.ledger.attempted == 2
     assert list(publisher.ledger.republished.ones()) == [1]
 
@@ -488,7 +490,7 @@ def read_reported_defects(capsys: pytest.CaptureFixture[str]) -> list[str]:
 def test_planted_idle_publisher_is_reported(planted: Any, capsys: pytest.CaptureFixture[str]) -> None:
     planted("never-publish")
     publisher = make_publisher(window=3)
-    publisher._pump()
+    publisher._publish_due()
 
     assert publisher.ledger.attempted == 0
     assert read_reported_defects(capsys) == ["never-publish"]
@@ -537,11 +539,11 @@ def test_publisher_reconnects_after_eight_seconds_of_rejections(monkeypatch: pyt
     at = [100.0]
     monkeypatch.setattr("pytest_rmqha.client.publisher.time.monotonic", lambda: at[0])
     publisher = make_publisher(window=2, limit=4)
-    publisher._pump()
+    publisher._publish_due()
     answer(publisher, 2, good=False, multiple=True)
 
     at[0] += 7
-    publisher._pump()
+    publisher._publish_due()
     assert not publisher._is_confirm_overdue()
     answer(publisher, 3, good=False)
     at[0] += 1.5
@@ -558,7 +560,7 @@ def test_confirm_timeout_is_configurable(
     at = [100.0]
     monkeypatch.setattr("pytest_rmqha.client.publisher.time.monotonic", lambda: at[0])
     publisher = make_publisher(window=2, limit=2, **options)
-    publisher._pump()
+    publisher._publish_due()
 
     at[0] += patience - 0.1
     assert not publisher._is_confirm_overdue()

@@ -162,8 +162,8 @@ def test_fill_takes_smaller_steps_until_only_the_wanted_space_is_left(machine, m
 def test_probe_reports_a_full_disk_only_for_enospc(monkeypatch, capsys):
     with monkeypatch.context() as patch:
         patch.setattr(os, "open", Mock(side_effect=[OSError(errno.ENOSPC, "full"), OSError(errno.EIO, "shut down")]))
-        disk.probe([-1], "")
+        disk.probe([-1])
         with pytest.raises(OSError, match="shut down"):
-            disk.probe([-1], "")
+            disk.probe([-1])
 
     assert json.loads(capsys.readouterr().out) == {"free": 0}

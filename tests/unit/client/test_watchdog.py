@@ -149,7 +149,7 @@ def test_a_broker_that_answers_but_does_not_confirm_fails_the_limit(server, sess
 
 
 def test_a_starved_consumer_does_not_wait_for_a_frozen_peer_to_answer_its_close(server, session, monkeypatch):
-    monkeypatch.setattr(consumer, "PATIENCE", 0.3)
+    monkeypatch.setattr(consumer, "DELIVERY_TIMEOUT", 0.3)
     session.do("consume", {"role": "c", "queue": "q"})
     wait_for(lambda: server._consumers)
     writer, began = server.clients["c"], time.monotonic()
@@ -194,7 +194,7 @@ def test_no_default_limit_is_within_reach_of_the_timers(is_reference):
         "publishing": returning,
         "recovery": returning,
         "boot": returning,
-        "delivery": max(returning, consumer.PATIENCE + close),
+        "delivery": max(returning, consumer.DELIVERY_TIMEOUT + close),
         "connecting": HANDSHAKE + BACK_OFF[-1],
     }
     # A fault in another virtual host must not interrupt a connection at all, so no timer starts.

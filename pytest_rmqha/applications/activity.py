@@ -39,76 +39,105 @@ ACK = CounterKind.ACK
 AUTO_ACK = CounterKind.AUTO_ACK
 ROUTED = CounterKind.ROUTED
 
-# QUERY is one Erlang expression, in the parts below. The element() positions are the columns of the tables in
-# rabbit_core_metrics.erl. Its variables: P is a process, I its properties, T a table row, V a vhost, Q a queue and
-# X an exchange.
+# QUERY is one Erlang expression, in the parts below. It returns a list of rows such as
+#
+#   {"row": "counter", "channel": "rabbit@rmq1/42", "kind": "ack", "vhost": "/", "name": "orders", "count": 17}
+#
+# "[Result || Item <- List, Condition]" is a list comprehension, and "Pattern <- [Value]" in it unpacks one value.
+# "element(N, Entry)" is column N of a table in rabbit_core_metrics.erl. Column 1 is the key.
 
 # Id names a process. The application is every user but the harness's. IsBlocked costs a call, so it is optional.
 _HELPERS = """
 Get = fun proplists:get_value/2,
-Id = fun(P) -> iolist_to_binary(io_lib:format("~w/~w", [node(P), erlang:phash2(P)])) end,
-Address = fun(A) -> iolist_to_binary(case is_tuple(A) of true -> rabbit_misc:ntoa(A); false -> "" end) end,
-IsApplication = fun(<<"rmqha-app-", _/binary>>) -> true; (<<"rmqha-", _/binary>>) -> false;
-  (<<"balancer-check">>) -> false; (U) -> is_binary(U) end,
-IsBlocked = fun(P) -> WITH_STATE andalso
-  rpc:call(node(), rabbit_networking, connection_info, [P, [state]], 500) =:= [{state, blocked}] end,
+Id = fun(Pid) -> iolist_to_binary(io_lib:format("~w/~w", [node(Pid), erlang:phash2(Pid)])) end,
+Address = fun(Host) ->
+  iolist_to_binary(case is_tuple(Host) of true -> rabbit_misc:ntoa(Host); false -> "" end)
+end,
+IsApplication = fun
+  (<<"rmqha-app-", _/binary>>) -> true;
+  (<<"rmqha-", _/binary>>) -> false;
+  (<<"balancer-check">>) -> false;
+  (User) -> is_binary(User)
+end,
+IsBlocked = fun(Pid) ->
+  WITH_STATE andalso rpc:call(node(), rabbit_networking, connection_info, [Pid, [state]], 500) =:= [{state, blocked}]
+end,
 """
 
 # Read returns the rows of one node. It first finds the application's network connections, and their channels.
 _BEGIN_READ = """\
 Read = fun() ->
-  Connections = [{P, I} || {P, I} <- ets:tab2list(connection_created), IsApplication(Get(user, I)),
-    Get(type, I) =/= direct, is_process_alive(P)],
-  Channels = maps:from_list([{P, Get(connection, I)} || {P, I} <- ets:tab2list(channel_created),
-    lists:keymember(Get(connection, I), 1, Connections)]),
-  Count = fun(P, Kind, {resource, V, _, Name}, N) ->
-    #{row => counter, channel => Id(P), kind => Kind, vhost => V, name => Name, count => N} end,
+  Connections = [{Pid, Info} ||
+    {Pid, Info} <- ets:tab2list(connection_created),
+    IsApplication(Get(user, Info)),
+    Get(type, Info) =/= direct,
+    is_process_alive(Pid)],
+  Channels = maps:from_list([{Pid, Get(connection, Info)} ||
+    {Pid, Info} <- ets:tab2list(channel_created),
+    lists:keymember(Get(connection, Info), 1, Connections)]),
+  CounterRow = fun(Pid, Kind, {resource, Vhost, _, Name}, Total) ->
+    #{row => counter, channel => Id(Pid), kind => Kind, vhost => Vhost, name => Name, count => Total}
+  end,
 """
 
-# One row for each connection, and one for each channel.
-_CLIENT_ROWS = """\
-  [#{row => connection, id => Id(P), since => Get(connected_at, I), node => node(), user => Get(user, I),
-     heartbeat => Get(timeout, I), peer => Address(Get(peer_host, I)), blocked => IsBlocked(P)} \
-|| {P, I} <- Connections]
-  ++ [#{row => channel, id => Id(P), connection => Id(C),
-        transactional => lists:any(fun({_, I}) -> Get(transactional, I) =:= true end, ets:lookup(channel_metrics, P))}
-      || {P, C} <- maps:to_list(Channels)]
+_CONNECTION_ROWS = """\
+  [#{row => connection, id => Id(Pid), since => Get(connected_at, Info), node => node(), user => Get(user, Info),
+     heartbeat => Get(timeout, Info), peer => Address(Get(peer_host, Info)), blocked => IsBlocked(Pid)} ||
+    {Pid, Info} <- Connections]
 """
 
-# A channel's totals come from three tables, with one list comprehension each. Column 1 is the key.
-#
-#   table                           key                           columns read
-#   channel_exchange_metrics        {channel, exchange}           2: published, 3: confirmed
-#   channel_queue_metrics           {channel, queue}              7: acknowledged; with auto-ack, 3: got, 5: delivered
-#   channel_queue_exchange_metrics  {channel, {queue, exchange}}  2: routed to the queue
-#
-# In each, "{P, X} <- [element(1, T)]" unpacks the key, and "maps:is_key(P, Channels)" keeps the application's channels.
-# "{Kind, ...} <- [...]" turns one table row into a counter of each kind.
-_COUNTER_ROWS = """\
-  ++ [Count(P, Kind, X, element(At, T)) || T <- ets:tab2list(channel_exchange_metrics), {P, X} <- [element(1, T)],
-      maps:is_key(P, Channels), {Kind, At} <- [{publish, 2}, {confirm, 3}]]
-  ++ [Count(P, Kind, Q, N) || T <- ets:tab2list(channel_queue_metrics), {P, Q} <- [element(1, T)],
-      maps:is_key(P, Channels), {Kind, N} <- [{ack, element(7, T)}, {'auto-ack', element(3, T) + element(5, T)}]]
-  ++ [Count(P, routed, Q, element(2, T)) || T <- ets:tab2list(channel_queue_exchange_metrics),
-      {P, {Q, _}} <- [element(1, T)], maps:is_key(P, Channels)]
+_CHANNEL_ROWS = """\
+  [#{row => channel, id => Id(Pid), connection => Id(Connection),
+     transactional => lists:any(
+       fun({_, Info}) -> Get(transactional, Info) =:= true end,
+       ets:lookup(channel_metrics, Pid))} ||
+    {Pid, Connection} <- maps:to_list(Channels)]
 """
 
-# One row for each consumer. parse_activity drops those that are not the application's.
-# The key is {queue, channel, consumer tag}. Column 3 says whether it acknowledges, and column 5 whether it is active.
+# The messages that each channel has published to each exchange, and those that were confirmed.
+_PUBLISHED_ROWS = """\
+  [CounterRow(Pid, Kind, Exchange, element(Column, Entry)) ||
+    Entry <- ets:tab2list(channel_exchange_metrics),
+    {Pid, Exchange} <- [element(1, Entry)],
+    maps:is_key(Pid, Channels),
+    {Kind, Column} <- [{publish, 2}, {confirm, 3}]]
+"""
+
+# Column 7 counts acknowledgements. With automatic acknowledgement, 3 counts basic.get and 5 counts deliveries.
+_CONSUMED_ROWS = """\
+  [CounterRow(Pid, Kind, Queue, Total) ||
+    Entry <- ets:tab2list(channel_queue_metrics),
+    {Pid, Queue} <- [element(1, Entry)],
+    maps:is_key(Pid, Channels),
+    {Kind, Total} <- [{ack, element(7, Entry)}, {'auto-ack', element(3, Entry) + element(5, Entry)}]]
+"""
+
+# The messages of each channel that were routed to each queue.
+_ROUTED_ROWS = """\
+  [CounterRow(Pid, routed, Queue, element(2, Entry)) ||
+    Entry <- ets:tab2list(channel_queue_exchange_metrics),
+    {Pid, {Queue, _}} <- [element(1, Entry)],
+    maps:is_key(Pid, Channels)]
+"""
+
+# parse_activity drops the consumers that are not the application's.
 _CONSUMER_ROWS = """\
-  ++ [#{row => consumer, channel => Id(P), vhost => V, name => Q, acks => element(3, T), active => element(5, T)}
-      || T <- ets:tab2list(consumer_created), {{resource, V, _, Q}, P, _} <- [element(1, T)]]
+  [#{row => consumer, channel => Id(Pid), vhost => Vhost, name => Queue,
+     acks => element(3, Entry), active => element(5, Entry)} ||
+    Entry <- ets:tab2list(consumer_created),
+    {{resource, Vhost, _, Queue}, Pid, _} <- [element(1, Entry)]]
 """
 
 # Runs Read on each connected node, and fails if none answers. In base64, Erlang's printing cannot change the JSON.
 _ASK_NODES = """\
-Answers = [rpc:call(N, erlang, apply, [Read, []], 2000) || N <- [NODES], lists:member(N, [node() | nodes()])],
-Rows = lists:append([A || A <- Answers, is_list(A)]),
+Answers = [rpc:call(Node, erlang, apply, [Read, []], 2000) || Node <- [NODES], lists:member(Node, [node() | nodes()])],
+Rows = lists:append([Answer || Answer <- Answers, is_list(Answer)]),
 true = lists:any(fun erlang:is_list/1, Answers),
 binary_to_list(base64:encode(iolist_to_binary(rabbit_json:encode(#{rows => Rows})))).
 """
 
-_READ_FUNCTION = _BEGIN_READ + _CLIENT_ROWS + _COUNTER_ROWS + _CONSUMER_ROWS + "end,\n"
+_ROW_LISTS = (_CONNECTION_ROWS, _CHANNEL_ROWS, _PUBLISHED_ROWS, _CONSUMED_ROWS, _ROUTED_ROWS, _CONSUMER_ROWS)
+_READ_FUNCTION = _BEGIN_READ + "++".join(_ROW_LISTS) + "end,\n"
 QUERY = _HELPERS + _READ_FUNCTION + _ASK_NODES
 """``read_activity`` fills in NODES and WITH_STATE."""
 

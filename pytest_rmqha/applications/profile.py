@@ -196,20 +196,26 @@ def is_judged(service: str, judged: Collection[str]) -> bool:
 
 def count_work(samples: Sequence[ActivitySample]) -> list[Counter[Duty]]:
     """Return, for each sample but the first, by how much each duty has advanced, on each connection and in all."""
-    previous_totals: dict[_WorkSource, int] = {}
+    if not samples:
+        return []
+    last_known = _read_totals(samples[0])
     work = []
-    for sample in samples:
+    for sample in samples[1:]:
         totals = _read_totals(sample)
-        advances: Counter[Duty] = Counter()
-        for source, total in totals.items():
-            increase = total - previous_totals.get(source, 0)
-            if increase > 0:
-                advances[source.duty] += increase
-                if source.duty.is_of_one_connection:
-                    advances[source.duty.of_service] += increase
-        work.append(advances)
-        previous_totals.update(totals)
-    return work[1:]  # the first sample only sets the baseline
+        work.append(_count_advances(last_known, totals))
+        last_known.update(totals)  # a broker that misses a sample must not seem to start again from 0
+    return work
+
+
+def _count_advances(before: Mapping[_WorkSource, int], after: Mapping[_WorkSource, int]) -> Counter[Duty]:
+    advances: Counter[Duty] = Counter()
+    for source, total in after.items():
+        increase = total - before.get(source, 0)
+        if increase > 0:
+            advances[source.duty] += increase
+            if source.duty.is_of_one_connection:
+                advances[source.duty.of_service] += increase
+    return advances
 
 
 @dataclass(frozen=True)

@@ -2,6 +2,9 @@
 
 A *duty* is one thing that a service does, such as publishing. A *share* is one connection's part in it. Its *slack* is
 the seconds that its usual pauses may add to a measurement. ``profile`` derives all three.
+
+For example, a service published every 2 s, and is seen to publish for the second time 9 s after the fault. With a slack
+of 2 s, it took 7 s to recover. If it published on three connections, the third one to resume decides.
 """
 
 from __future__ import annotations
@@ -61,6 +64,15 @@ class _Resumption:
 
 
 @dataclass(frozen=True)
+class _PartialRecovery:
+    """The result for a duty that resumed in time on only some of its connections."""
+
+    outcome: Outcome
+    seconds: float  # until it resumed on the first
+    detail: str  # such as "2 of its 3 connections did in time"
+
+
+@dataclass(frozen=True)
 class Recovery:
     """The duties of a profile must resume within these limits, counted from ``since``."""
 
@@ -97,10 +109,7 @@ class Recovery:
         ``when`` ends the messages, as in "worker took 3.0 s to publish again after the fault".
         """
         took = self.measure(samples)
-        verdicts = {}
-        for duty in sorted(self.profile.duties):
-            verdict = self._check_duty(duty, took[duty], when)
-            verdicts[duty] = self._allow_for_pool(duty, verdict, samples, when)
+        verdicts = {duty: self._judge_duty(duty, took[duty], samples, when) for duty in sorted(self.profile.duties)}
 
         late_suppliers = [duty for duty in sorted(self.profile.suppliers) if took[duty] >= self.publishing.seconds]
         publishing_verdicts = [verdict for duty, verdict in verdicts.items() if duty.is_publishing]
@@ -125,9 +134,8 @@ class Recovery:
         """Return the services that do their work again in time, but on fewer connections."""
         pools = set()
         for duty, took in self.measure(samples).items():
-            verdict = self._check_duty(duty, took, when="")
-            reconsidered = self._allow_for_pool(duty, verdict, samples, when="")
-            if verdict.outcome is not Outcome.HELD and reconsidered.outcome is Outcome.HELD:
+            partial = self._find_partial_recovery(duty, took, samples)
+            if partial is not None and partial.outcome is Outcome.HELD:
                 pools.add(duty.service)
         return pools
 
@@ -162,41 +170,49 @@ class Recovery:
             seconds[duty] = max(0.0, resumed_at - self.since - slack)
         return _Resumption(seconds, connection_counts)
 
-    def _allow_for_pool(self, duty: Duty, verdict: Verdict, samples: Sequence[ActivitySample], when: str) -> Verdict:
-        """Reconsider a duty that resumed in time on only some of its connections.
+    def _judge_duty(self, duty: Duty, took: float, samples: Sequence[ActivitySample], when: str) -> Verdict:
+        """Check the duty's time limit, allowing for a connection pool that has become smaller."""
+        verdict = self._check_time_limit(duty, took, when)
+        partial = self._find_partial_recovery(duty, took, samples)
+        if partial is None:
+            return verdict
+        if partial.outcome is Outcome.HELD:
+            verdict = self._check_time_limit(duty, partial.seconds, when)
+        elif partial.outcome is Outcome.UNDECIDED:
+            reason = f"{duty.service} may have lost a connection {when}, or may use a pool at a varying rate"
+            verdict = Verdict(Outcome.UNDECIDED, verdict.checker, reason)
+        return replace(verdict, reason=f"{verdict.reason}; {partial.detail}")
 
-        A pool opens connections on demand, so it passes if its rate is back. A subscription is never pooled, and the
-        rate says nothing about it, because the other consumers get its messages.
-        """
+    def _find_partial_recovery(
+        self, duty: Duty, took_on_all: float, samples: Sequence[ActivitySample]
+    ) -> _PartialRecovery | None:
+        """Judge a duty that resumed in time on some of its connections. Return None if it did on all, or on none."""
         shares = self.profile.shares.get(duty)
-        if verdict.outcome is Outcome.HELD or not shares:
-            return verdict
-
-        resumption = self._observe(samples)
-        took = resumption.seconds[duty]
         limit = self._get_limit(duty).seconds
-        if took >= limit:  # not even one connection was in time
-            return verdict
+        if took_on_all < limit or not shares:
+            return None
+        resumption = self._observe(samples)
+        took_on_first = resumption.seconds[duty]
+        if took_on_first >= limit:
+            return None
 
         deadline = self.since + limit + max(share.slack for share in shares)
         working = resumption.count_connections(duty, before=deadline)
-        detail = f"; {working} of its {len(shares)} connections did in time"
-        subscription = Duty(duty.service, SUBSCRIBE, duty.queue)
-        if duty.kind == LISTEN or subscription in self.profile.duties:
-            return replace(verdict, reason=verdict.reason + detail)
+        detail = f"{working} of its {len(shares)} connections did in time"
+        if not self._may_use_pool(duty):
+            return _PartialRecovery(Outcome.BROKEN, took_on_first, detail)
 
-        rate = _measure_rate(duty, samples, resumed_at=self.since + took)
+        # A pool opens connections on demand, so it passes if its rate is back.
+        rate = _measure_rate(duty, samples, resumed_at=self.since + took_on_first)
         former_rates = sorted(share.rate for share in shares)
-        former_rate = sum(former_rates)
-        detail += f", at {rate:.1f} messages a second instead of {former_rate:.1f}"
-
+        detail += f", at {rate:.1f} messages a second instead of {sum(former_rates):.1f}"
         outcome = _judge_rate(rate, former_rates, missing=len(shares) - working)
-        if outcome is Outcome.HELD:
-            verdict = self._check_duty(duty, took, when)
-        elif outcome is Outcome.UNDECIDED:
-            reason = f"{duty.service} may have lost a connection {when}, or may use a pool at a varying rate"
-            verdict = Verdict(Outcome.UNDECIDED, verdict.checker, reason)
-        return replace(verdict, reason=verdict.reason + detail)
+        return _PartialRecovery(outcome, took_on_first, detail)
+
+    def _may_use_pool(self, duty: Duty) -> bool:
+        """Return False for a subscriber. The rate would not show its loss, because the others get its messages."""
+        subscription = Duty(duty.service, SUBSCRIBE, duty.queue)
+        return duty.kind != LISTEN and subscription not in self.profile.duties
 
     def _get_longest_slack(self, duty: Duty) -> float:
         connection_slacks = [share.slack for share in self.profile.shares.get(duty, ())]
@@ -209,7 +225,7 @@ class Recovery:
     def _get_limit(self, duty: Duty) -> Budget:
         return self.publishing if duty.is_publishing else self.delivery
 
-    def _check_duty(self, duty: Duty, took: float, when: str) -> Verdict:
+    def _check_time_limit(self, duty: Duty, took: float, when: str) -> Verdict:
         limit = self._get_limit(duty)
         reason = f"{duty.service} did not {duty.action} within {limit} {when}"
         if took != NEVER:

@@ -13,6 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.applications import application as module
+from pytest_rmqha.applications import arrival, observer
 from pytest_rmqha.applications.activity import ACK, CONFIRM, PUBLISH, Activity, Connection, Counter, ObservedConsumer
 from pytest_rmqha.applications.application import Application
 from pytest_rmqha.applications.output import OutputLedger
@@ -94,9 +95,10 @@ class Simulation:
 def fresh(monkeypatch):
     simulation = Simulation()
     wait = functools.partial(await_match, clock=lambda: simulation.time, sleep=simulation.sleep)
-    monkeypatch.setattr(module, "await_match", wait)
-    monkeypatch.setattr(module, "now", lambda: simulation.time)
-    monkeypatch.setattr(module, "read_activity", simulation.read_activity)
+    monkeypatch.setattr(observer, "await_match", wait)
+    for reader in (module, arrival, observer):
+        monkeypatch.setattr(reader, "now", lambda: simulation.time)
+    monkeypatch.setattr(observer, "read_activity", simulation.read_activity)
     return simulation
 
 

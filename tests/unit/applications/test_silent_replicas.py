@@ -6,14 +6,15 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.applications.activity import OWN_USER
-from pytest_rmqha.applications.application import Application
+from pytest_rmqha.applications.arrival import find_silent_senders
 
 
 @pytest.mark.parametrize(("logging", "silent"), [([], ["api-1", "api-2"]), (["api-2"], [])])
 def test_one_of_the_replicas_must_log_a_further_id(logging, silent):
     counts = Counter()
     containers = SimpleNamespace(ledger=SimpleNamespace(counts=counts))
-    application = Application(containers, None, SimpleNamespace(publishers={f"{OWN_USER}orders"}))
-    application._wait_at_most = lambda *_: counts.update((name, "sent") for name in logging)
+    profile = SimpleNamespace(publishers={f"{OWN_USER}orders"})
+    observer = SimpleNamespace(containers=containers)
+    observer.wait_at_most = lambda *_: counts.update((name, "sent") for name in logging)
 
-    assert application._find_silent(["api-1", "api-2"]) == silent
+    assert find_silent_senders(observer, profile, ["api-1", "api-2"]) == silent

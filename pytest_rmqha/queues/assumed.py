@@ -7,7 +7,8 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_rmqha.queues.routing import ANY_WORD, DEFAULT_EXCHANGE, Entry
+from pytest_rmqha.queues.example_names import make_literal
+from pytest_rmqha.queues.routing import DEFAULT_EXCHANGE, Entry
 
 NAME = "rmqha-application"
 DEAD_LETTERS = "rmqha-dead-letters"
@@ -15,39 +16,6 @@ QUORUM = {"x-queue-type": "quorum"}
 EXPLANATION = (
     "this vhost has no durable queue to load, so applications are assumed to declare durable quorum queues, or "
     "classic queues where a policy mirrors them. Any other classic queue has one replica and is not highly available"
-)
-
-# The syntax of a policy's pattern, which has to be replaced to get a name that the pattern matches.
-# For example, ^(orders|jobs)\.\d+$ becomes orders.1.
-_NEGATION_OR_FLAG = re.compile(
-    r"""
-    \( \? <? !                       # a negative look-ahead or look-behind, such as (?!amq\.),
-    (?: [^()] | \( [^()]* \) )* \)   # which may contain one level of groups
-  | \( \?i \)                        # the flag (?i)
-    """,
-    re.VERBOSE,
-)
-_GROUP = re.compile(
-    r"""
-    \( (?: \?: )?   # the start of (orders|jobs) or (?:orders|jobs)
-    ( [^|()]* )     # its first alternative, which is kept
-    [^()]* \) \??   # the rest, and a question mark after the group
-    """,
-    re.VERBOSE,
-)
-_OTHER_ALTERNATIVES = re.compile(r"\|.*")  # |jobs
-_ANY_TEXT = re.compile(r"(?<!\\)\.[*+]\??|\\w[*+]|\[\^[^]]*\][*+]?")  # .* or \w+ or [^.]+
-_DIGIT = re.compile(r"\\d")  # \d
-_CHARACTER_CLASS = re.compile(r"\[\\?(.)[^]]*\]")  # [a-z], capturing "a"
-_OPERATOR = re.compile(r"[\\^$*+?]")  # ^ or $
-_TO_EXAMPLE = (
-    (_NEGATION_OR_FLAG, ""),
-    (_GROUP, r"\1"),
-    (_OTHER_ALTERNATIVES, ""),
-    (_ANY_TEXT, ANY_WORD),
-    (_DIGIT, "1"),
-    (_CHARACTER_CLASS, r"\1"),
-    (_OPERATOR, ""),
 )
 
 _QueueArguments = dict[tuple[str, str], dict[str, str]]
@@ -144,10 +112,7 @@ def example_name(pattern: str) -> str:
     except re.error:
         return ""
 
-    literal = pattern
-    for syntax, replacement in _TO_EXAMPLE:
-        literal = syntax.sub(replacement, literal)
-
+    literal = make_literal(pattern)
     # Prefer a name that is recognisably the harness's. RabbitMQ reserves those that start with amq.
     for name in (NAME, literal + NAME, NAME + literal, literal):
         if not name.startswith("amq.") and compiled.search(name):

@@ -7,42 +7,18 @@ If the shovel ``export`` moves messages from the queue ``outbox`` to the exchang
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
-from pytest_rmqha.queues.plan import Inventory, Plan, Target, build_routers, limits_in_reach
+from pytest_rmqha.queues.plan import Inventory, Plan, Target, limits_in_reach
 from pytest_rmqha.queues.queue import LossyQueues, Queue, describe
-from pytest_rmqha.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, WILDCARDS, Entry, Route, Router
+from pytest_rmqha.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Route
 from pytest_rmqha.queues.shovel import Shovel
+from pytest_rmqha.queues.trails import ShovelNetwork, Trail
 
 MAX_SHOVELS = 20
-
-
-@dataclass(frozen=True)
-class Trail:
-    """The path of one copy of a message. ``vhost`` and ``route`` are those with which it was last published."""
-
-    vhost: str
-    route: Route
-    shovels: tuple[Shovel, ...] = ()
-    """The shovels that it has passed, in order."""
-    sources: tuple[Queue, ...] = ()
-    """The queues from which they took it."""
-    end: Queue | None = None
-    """The queue in which it stays, or None if it is routed to no queue."""
-    is_cycle: bool = False
-    """Whether it returns to a shovel that it has passed."""
-
-    @property
-    def queues(self) -> tuple[Queue, ...]:
-        return (*self.sources, self.end) if self.end else self.sources
-
-    def ends_in_queue_named(self, name: str) -> bool:
-        """Return whether the copy stays in a queue of this name, in any vhost."""
-        return self.end is not None and self.end.name == name
 
 
 @dataclass(frozen=True)
@@ -85,35 +61,12 @@ class ShovelPlan:
 
 
 class ShovelRouter:
-    """Routes messages across vhosts, through the shovels that have both ends in the cluster."""
+    """Plans the tests of the shovels, and keeps their copies from disturbing the tests of the user's queues."""
 
     def __init__(self, inventory: Inventory, shovels: Sequence[Shovel]) -> None:
         self.shovels = shovels
         self._consumed = inventory.consumed
-        self._sources: dict[Shovel, Queue] = {}  # the queue that each shovel reads
-        self._readers: dict[Queue, list[Shovel]] = defaultdict(list)  # the shovels that read each queue
-        self._temporary: set[Queue] = set()  # the sources of the shovels that read from an exchange
-        self._bindings = list(inventory.bindings)
-        self._register_sources(inventory.queues)
-
-        extended = replace(inventory, queues=[*inventory.queues, *self._temporary], bindings=self._bindings)
-        # A shovel may lead to an empty vhost, which routes nothing.
-        self._routers = defaultdict(lambda: Router(queues=(), exchanges=(), bindings=()), build_routers(extended))
-
-    def _register_sources(self, queues: Sequence[Queue]) -> None:
-        """Record the queue that each shovel reads. One that reads from an exchange gets a temporary queue."""
-        queues_by_name = {(queue.vhost, queue.name): queue for queue in queues}
-        for shovel in self.shovels:
-            if not shovel.is_internal:
-                continue
-            source: Queue | None
-            if shovel.source_queue is None and shovel.source_exchange:
-                source = self._add_temporary_queue(shovel)
-            else:
-                source = queues_by_name.get((shovel.source_vhost or "", shovel.source_queue or ""))
-            if source:
-                self._sources[shovel] = source
-                self._readers[source].append(shovel)
+        self._network = ShovelNetwork(inventory, shovels)
 
     def plan(self, lossy: Sequence[LossyQueues] = ()) -> ShovelPlan:
         """Choose a passage through each shovel, or note why there is none."""
@@ -132,7 +85,7 @@ class ShovelRouter:
     def list_needed_queues(self) -> set[Queue]:
         """Return the queues whose removal would change where a shovel's messages go."""
         needed: set[Queue] = set()
-        for shovel in self._sources:
+        for shovel in self._network.sources:
             for passage in self._list_passages(shovel):
                 needed |= passage.affected_queues
         return needed
@@ -154,7 +107,7 @@ class ShovelRouter:
 
     def _has_confusable_copy(self, target: Target) -> bool:
         """Return whether shovels carry the target's messages in a cycle, or to a queue of the same name."""
-        for trail in self._follow(Trail(target.queue.vhost, target.route)):
+        for trail in self._network.follow(target.queue.vhost, target.route):
             if trail.is_cycle:
                 return True
             if trail.shovels and trail.ends_in_queue_named(target.queue.name):
@@ -168,75 +121,10 @@ class ShovelRouter:
             kinds.append(tuple(self.avoid_copies(target) for target in kind))
         return replace(plan, kinds=tuple(kinds))
 
-    def _add_temporary_queue(self, shovel: Shovel) -> Queue:
-        """Stand in for the exclusive queue that a shovel binds to its src-exchange."""
-        queue = Queue.from_api({"vhost": shovel.source_vhost, "name": f"amq.{shovel}"})
-        self._temporary.add(queue)
-        self._bindings.append(
-            {
-                "vhost": queue.vhost,
-                "source": shovel.source_exchange,
-                "destination": queue.name,
-                "destination_type": "queue",
-                "routing_key": shovel.source_key,
-            }
-        )
-        return queue
-
-    def _follow(self, trail: Trail) -> Iterator[Trail]:
-        """Yield the complete trail of every copy."""
-        queues = self._routers[trail.vhost].reach(trail.route).queues
-        if not queues:
-            yield trail
-        for queue in sorted(queues, key=str):
-            if not self._readers[queue]:
-                yield replace(trail, end=queue)
-            for shovel in self._readers[queue]:
-                if shovel in trail.shovels:
-                    yield replace(trail, is_cycle=True)
-                    return
-                yield from self._follow(self._extend_trail(trail, queue, shovel))
-
-    def _extend_trail(self, trail: Trail, source: Queue, shovel: Shovel) -> Trail:
-        """Return the trail after the shovel has taken the copy from ``source`` and republished it."""
-        sources = trail.sources if source in self._temporary else (*trail.sources, source)
-        return Trail(
-            vhost=shovel.destination_vhost or "",
-            route=shovel.forward(trail.route),
-            shovels=(*trail.shovels, shovel),
-            sources=sources,
-        )
-
-    def _list_routes(self, shovel: Shovel) -> list[Route]:
-        """Return routes to the shovel's source. Where a binding leaves the key open, try the destination's keys."""
-        source = self._sources[shovel]
-        router = self._routers[source.vhost]
-        routes = list(router.routes_to(source))
-        if shovel.key is None:
-            exchanges = sorted({route.exchange for route in routes})
-            routes.extend(self._try_destination_keys(shovel, exchanges))
-
-        # A shovel republishes with the message's own exchange and key, unless it sets both. If it does not, publishing
-        # straight to the source changes where the message goes next, so that is the last resort.
-        replaces_route = shovel.exchange is not None and shovel.key is not None
-        if source not in self._temporary and (replaces_route or not routes):
-            routes.append(Route(DEFAULT_EXCHANGE, source.name))
-        return list(dict.fromkeys(routes))
-
-    def _try_destination_keys(self, shovel: Shovel, exchanges: Sequence[str]) -> Iterator[Route]:
-        """Yield the routes from these exchanges to the shovel's source that use a key of its destination."""
-        source = self._sources[shovel]
-        router = self._routers[source.vhost]
-        for onward in self._routers[shovel.destination_vhost or ""].list_routes():
-            for exchange in exchanges:
-                route = replace(onward, exchange=exchange)
-                if shovel.forward(route) == onward and source in router.reach(route).queues:
-                    yield route
-
     def _list_passages(self, shovel: Shovel) -> Iterator[Passage]:
         """Yield a passage for each route to the shovel's source, and each trail that begins with this shovel."""
-        for route in self._list_routes(shovel):
-            trails = list(self._follow(Trail(self._sources[shovel].vhost, route)))
+        for route in self._network.list_routes(shovel):
+            trails = list(self._network.follow(self._network.sources[shovel].vhost, route))
             affected = frozenset(chain.from_iterable(trail.queues for trail in trails))
             for trail in trails:
                 if trail.shovels and trail.shovels[0] == shovel:
@@ -248,7 +136,7 @@ class ShovelRouter:
             raise _UntestableShovel(shovel.obstacle)
         if already_planned == MAX_SHOVELS:
             raise _UntestableShovel(f"at most {MAX_SHOVELS} shovels are followed")
-        passages = list(self._list_passages(shovel)) if shovel in self._sources else []
+        passages = list(self._list_passages(shovel)) if shovel in self._network.sources else []
         if not passages:
             raise _UntestableShovel("the workload cannot publish to its source")
         return passages
@@ -287,7 +175,7 @@ class ShovelRouter:
     def _find_obstacle(self, passage: Passage, lossy: Sequence[LossyQueues]) -> str:
         """Return why a test of this passage would prove nothing, or an empty string if it can be tested."""
         trail = passage.trail
-        copies = list(self._follow(Trail(passage.vhost, passage.route)))
+        copies = list(self._network.follow(passage.vhost, passage.route))
         if any(copy.is_cycle for copy in copies):
             return "its messages would circulate in a cycle of shovels"
         if obstacle := self._find_shovel_obstacle(passage):
@@ -310,11 +198,11 @@ class ShovelRouter:
         for shovel in passage.trail.shovels:
             if shovel.obstacle:
                 return f"it feeds {shovel}, which is not tested"
-            source = self._sources[shovel]
-            if len(self._readers[source]) > 1:
+            source = self._network.sources[shovel]
+            if len(self._network.readers[source]) > 1:
                 return f"several shovels share the messages of {source}"
             route = shovel.forward(route)
-            exchange_types = self._list_exchange_types(shovel.destination_vhost or "", route)
+            exchange_types = self._network.list_exchange_types(shovel.destination_vhost or "", route)
             if not exchange_types.issubset(BUILT_IN):
                 return "its messages pass through an exchange whose type comes from a plugin"
         return ""
@@ -322,8 +210,10 @@ class ShovelRouter:
     def _explain_dead_end(self, passage: Passage) -> str:
         """Return why real messages may be routed although the test message is not, or an empty string."""
         trail = passage.trail
-        router = self._routers[trail.vhost]
-        if not self._is_key_declared(passage) or "headers" in self._list_exchange_types(trail.vhost, trail.route):
+        router = self._network.routers[trail.vhost]
+        if not self._is_key_declared(passage) or "headers" in self._network.list_exchange_types(
+            trail.vhost, trail.route
+        ):
             return "publishers choose the routing key or headers, and its destination routes none that were tried"
         if trail.route.exchange == DEFAULT_EXCHANGE:
             return f"{describe('queue', trail.vhost, trail.route.key)} does not exist; an application may declare it"
@@ -337,28 +227,8 @@ class ShovelRouter:
         """Return whether the definitions, and not the workload, have chosen the key at the end of the trail."""
         if any(shovel.key is not None for shovel in passage.trail.shovels):
             return True
-        source = self._sources[passage.shovel]
-        key = passage.route.key
-        has_wildcard = not WILDCARDS.isdisjoint(key.split("."))
-        if has_wildcard:
-            return False
-        bindings = self._list_bindings_to(source)
-        return any(binding["routing_key"] == key and self._routes_by_key(binding) for binding in bindings)
-
-    def _list_bindings_to(self, queue: Queue) -> Iterator[Entry]:
-        """Yield the queue's bindings, except the implicit one from the default exchange."""
-        for binding in self._bindings:
-            destination = (binding["vhost"], binding["destination_type"], binding["destination"])
-            if destination == (queue.vhost, "queue", queue.name) and binding["source"] != DEFAULT_EXCHANGE:
-                yield binding
-
-    def _routes_by_key(self, binding: Entry) -> bool:
-        exchange = self._routers[binding["vhost"]].exchanges.get(binding["source"], {})
-        return exchange.get("type") in ("direct", "topic")
-
-    def _list_exchange_types(self, vhost: str, route: Route) -> set[str]:
-        router = self._routers[vhost]
-        return {router.exchanges[name]["type"] for name in router.reach(route).exchanges}
+        source = self._network.sources[passage.shovel]
+        return self._network.is_bound_with_key(source, passage.route.key)
 
 
 def _rank_passage(passage: Passage) -> tuple[bool, int]:

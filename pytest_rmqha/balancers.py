@@ -23,14 +23,18 @@ DISCARD_PORT = 9
 ACTIVE_PROCESS_STATES = "R,S,D,I"
 STOPPED_PROCESS_STATE = "T"
 
-# Takes the arguments of pkill: -SIGNAL -x PROGRAM. It saves the program's command line for BOOT_SCRIPT, and prints the
-# host's uptime just before it sends the signal.
+# Takes the arguments of pkill, such as -KILL -x haproxy, so $3 is the program.
+# 1. Save the command line of its oldest living process, for BOOT_SCRIPT.
+# 2. Print the host's uptime, which dates the signal, and send the signal.
 SIGNAL_SCRIPT = """\
 mkdir -p /run/rmqha; pid=$(pgrep -o -x -r R,S,D,I,T "$3") && cat /proc/$pid/cmdline >/run/rmqha/$3.command
 cat /proc/uptime; exec pkill "$@"
 """
-# Takes the program, and the command line to use if none was saved.
-# The program starts as its service manager would start it: with its environment file, and without its stale PID files.
+# Starts the program $1 as its service manager would. $2 is its default command line.
+# 1. Export the variables of its environment file.
+# 2. Remove keepalived's stale PID files.
+# 3. If no command line was saved, save the default in the same form, with a NUL after each argument.
+# 4. Run the saved command line in the background, with its output going to the container's log.
 BOOT_SCRIPT = """\
 if [ -r /etc/default/$1 ]; then set -a; . /etc/default/$1; set +a; fi
 [ $1 = haproxy ] || rm -f /run/keepalived*.pid /run/keepalived/*.pid /run/vrrp.pid /run/checkers.pid /run/bfd.pid

@@ -51,10 +51,10 @@ CLI_PROCESS = re.compile(
     """,
     re.MULTILINE | re.VERBOSE,
 )
-CLI_COUNTS_FOR = 120
+MAX_AGE_WITH_CLI = 120  # seconds since the container started
 # sleep 10, but not sleep 3600 or sleep infinity
 SHORT_SLEEP_PROCESS = re.compile(r"^\S*sleep \d\d?(?:\.\d+)?s? $", re.MULTILINE)
-SLEEP_COUNTS_FOR = 45
+MAX_AGE_WITH_SLEEP = 45  # seconds since the container started
 
 KILLED = 137
 """The exit code of a process that SIGKILL has ended."""
@@ -74,49 +74,7 @@ DISTRIBUTION = 25672
 Evaluate = Callable[[str], str]
 """Evaluates an Erlang expression on some broker, like ``Node.evaluate``."""
 
-UNACKNOWLEDGED = (
-    "lists:sum([N || "
-    "Node <- [node() | nodes()], "
-    "Found <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, messages_unacknowledged]])], "
-    "[{vhost, V}, {messages_unacknowledged, N}] <- Found, "
-    "V =:= <<VHOST>>])."
-)
-"""Sums the unacknowledged messages of all channels in VHOST.
-
-Each node lists its own channels: a remote query compares unrelated clocks and times out.
-"""
-CONNECTED = (
-    "[binary_to_list(base64:encode(Name)) ++ [32 | atom_to_list(N)] || "  # 32 is a space
-    "N <- [node() | nodes()], "
-    # P is each connection of the node N. A node that does not answer within 3 s has none.
-    "P <- case rpc:call(N, rabbit_networking, local_connections, [], 3000) of {badrpc, _} -> []; Found -> Found end, "
-    # C is the connection's client properties, which hold its name.
-    "[{client_properties, C}] <- [rpc:call(N, rabbit_networking, connection_info, [P, [client_properties]], 3000)], "
-    'is_list(C), {<<"connection_name">>, _, Name} <- C].'
-)
-"""Lists each named connection as its name in base64, a space and its node.
-
-A connection has no client properties until its handshake is complete.
-"""
-NO_PARTITIONS_OR_ALARMS = (
-    "lists:all(fun(N) -> rpc:call(N, rabbit_alarm, get_alarms, []) =:= [] andalso "
-    "case rpc:call(N, rabbit_node_monitor, partitions, []) of "
-    "[] -> true; {badrpc, {'EXIT', {undef, _}}} -> true; _ -> false end "
-    "end, [node() | nodes()])."
-)
-"""Asks every node. The partitions function is undefined from 4.3 on, where the metadata store has no partitions."""
-UNRESOLVED_TRANSACTIONS = (
-    "case catch sys:get_state(mnesia_recover, 2000) of "
-    "S when is_tuple(S), is_list(element(5, S)) -> element(5, S); _ -> [] end."
-)
-"""Lists the nodes that Mnesia waits for. The fifth element of the state is ``unclear_waitfor`` in Erlang 21 to 27."""
-STRATEGY = "application:get_env(rabbit, cluster_partition_handling, ignore)."
-
-# Parts of the results, as Erlang prints them
 NUMBER = re.compile(r"\d+")  # 60, also in {ongoing_change_to,60}
-ATOM = re.compile(r"[a-z_]+")  # pause_minority
-NODE_NAME = re.compile(r"[^\s\[\],']+@[^\s\[\],']+")  # each name in [rabbit@rmq1,'rabbit@mq-2']
-CONNECTION_AND_NODE = re.compile(r'"([^"\s]*) ([^"\s]+)"')  # "aWRsZQ== rabbit@rmq1"
 
 
 @dataclass(frozen=True)
@@ -193,9 +151,9 @@ class Node(Member):
 
     def stop(self) -> None:
         """Send SIGTERM, then SIGKILL after 30 s (120 s before Erlang 25), as a service manager does."""
-        self.containers.stop(self.service, grace=self._grace_period())
+        self.containers.stop(self.service, grace=self._choose_grace_period())
 
-    def _grace_period(self) -> int:
+    def _choose_grace_period(self) -> int:
         try:
             erlang = str(self.api.get("overview")["erlang_version"])
         except (HarnessError, KeyError):
@@ -205,7 +163,7 @@ class Node(Member):
 
     def stop_by_itself(self) -> None:
         """Stop the node like ``stop``, but raise ToolFailed if it had to be killed, which is a different fault."""
-        grace = self._grace_period()
+        grace = self._choose_grace_period()
         self.containers.stop(self.service, grace=grace)
         if self.containers.exit_code(self.service) == KILLED:
             raise ToolFailed(f"{self} did not shut down within {grace} s of SIGTERM and had to be killed")
@@ -226,8 +184,8 @@ class Node(Member):
         except ValueError:
             raise ToolFailed(f"could not list the processes of {self}: {truncate(result.err.strip(), 200)}") from None
 
-        runs_cli = age < CLI_COUNTS_FOR and CLI_PROCESS.search(processes) is not None
-        is_sleeping = age < SLEEP_COUNTS_FOR and SHORT_SLEEP_PROCESS.search(processes) is not None
+        runs_cli = age < MAX_AGE_WITH_CLI and CLI_PROCESS.search(processes) is not None
+        is_sleeping = age < MAX_AGE_WITH_SLEEP and SHORT_SLEEP_PROCESS.search(processes) is not None
         return runs_cli or is_sleeping
 
     def dialled(self) -> str:
@@ -306,28 +264,80 @@ class Node(Member):
         return frozenset(name for name, entry in self.view().items() if entry.get("running"))
 
 
+# Each node lists its own channels: a remote query compares unrelated clocks and times out.
+UNACKNOWLEDGED_QUERY = (
+    "lists:sum([Count || "
+    "Node <- [node() | nodes()], "
+    "Channels <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, messages_unacknowledged]])], "
+    "[{vhost, Vhost}, {messages_unacknowledged, Count}] <- Channels, "
+    "Vhost =:= <<VHOST>>])."
+)
+
+
 def count_unacknowledged(evaluate: Evaluate, vhost: str) -> int:
     """Count the unacknowledged messages in a vhost, including those of dead clients not yet detected."""
     vhost_bytes = ",".join(str(byte) for byte in vhost.encode())  # unlike a string, these need no escaping
-    return int(evaluate(UNACKNOWLEDGED.replace("VHOST", vhost_bytes)))
+    return int(evaluate(UNACKNOWLEDGED_QUERY.replace("VHOST", vhost_bytes)))
+
+
+# Lists each named connection as its name in base64, a space (character 32) and its node.
+CONNECTIONS_QUERY = (
+    "[binary_to_list(base64:encode(Name)) ++ [32 | atom_to_list(Node)] || "
+    "Node <- [node() | nodes()], "
+    "Pid <- case rpc:call(Node, rabbit_networking, local_connections, [], 3000) of "
+    "  {badrpc, _} -> []; "  # the node did not answer within 3 s
+    "  Pids -> Pids "
+    "end, "
+    "[{client_properties, Properties}] <- "
+    "  [rpc:call(Node, rabbit_networking, connection_info, [Pid, [client_properties]], 3000)], "
+    "is_list(Properties), "  # a connection has none until its handshake is complete
+    '{<<"connection_name">>, _, Name} <- Properties].'
+)
+CONNECTION_AND_NODE = re.compile(r'"([^"\s]*) ([^"\s]+)"')  # "aWRsZQ== rabbit@rmq1"
 
 
 def list_connections(evaluate: Evaluate) -> Mapping[str, str]:
     """Map the name of each client connection to the node that serves it."""
     connections = {}
-    for encoded_name, node_name in CONNECTION_AND_NODE.findall(evaluate(CONNECTED)):
+    for encoded_name, node_name in CONNECTION_AND_NODE.findall(evaluate(CONNECTIONS_QUERY)):
         name = base64.b64decode(encoded_name).decode(errors="replace")
         connections[name] = node_name
     return connections
 
 
+HEALTH_QUERY = (
+    "lists:all(fun(Node) -> "
+    "  rpc:call(Node, rabbit_alarm, get_alarms, []) =:= [] andalso "
+    "  case rpc:call(Node, rabbit_node_monitor, partitions, []) of "
+    "    [] -> true; "
+    "    {badrpc, {'EXIT', {undef, _}}} -> true; "  # from 4.3 on, the metadata store has no partitions
+    "    _ -> false "
+    "  end "
+    "end, [node() | nodes()])."
+)
+
+
 def has_no_partitions_or_alarms(evaluate: Evaluate) -> bool:
-    return evaluate(NO_PARTITIONS_OR_ALARMS).strip() == "true"
+    return evaluate(HEALTH_QUERY).strip() == "true"
+
+
+# In Erlang 21 to 27, the fifth element of the state is unclear_waitfor: the nodes that Mnesia waits for.
+AWAITED_PEERS_QUERY = (
+    "case catch sys:get_state(mnesia_recover, 2000) of "
+    "  State when is_tuple(State), is_list(element(5, State)) -> element(5, State); "
+    "  _ -> [] "
+    "end."
+)
+NODE_NAME = re.compile(r"[^\s\[\],']+@[^\s\[\],']+")  # each name in [rabbit@rmq1,'rabbit@mq-2']
 
 
 def find_awaited_peers(evaluate: Evaluate) -> tuple[str, ...]:
     """Return the stopped peers that a booting broker needs in order to resolve a Mnesia transaction."""
-    return tuple(NODE_NAME.findall(evaluate(UNRESOLVED_TRANSACTIONS)))
+    return tuple(NODE_NAME.findall(evaluate(AWAITED_PEERS_QUERY)))
+
+
+STRATEGY = "application:get_env(rabbit, cluster_partition_handling, ignore)."
+ATOM = re.compile(r"[a-z_]+")  # pause_minority
 
 
 def read_partition_strategy(evaluate: Evaluate) -> str:

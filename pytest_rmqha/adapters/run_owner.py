@@ -7,6 +7,7 @@ import socket
 import time
 from collections.abc import Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 RUN_LABEL = "rmqha.run"
 PID_LABEL = "rmqha.pid"
@@ -22,6 +23,11 @@ GRACE = 60.0  # seconds by which the wall clock may have been adjusted
 # Positions in /proc/PID/stat, counted from the field after the command's name.
 STATE_FIELD = 0
 START_FIELD = 19
+
+
+class _ProcessStat(NamedTuple):
+    state: str
+    start_ticks: int
 
 
 def build_owner_labels(run: str) -> dict[str, str]:
@@ -48,12 +54,10 @@ def owner_is_alive(labels: Mapping[str, str]) -> bool:
     pid = int(labels[PID_LABEL])
     if not _process_exists(pid):
         return False
-    state, start_ticks = _read_state_and_start(pid)
-    if state in DEAD_STATES:
-        return False
-    if not start_ticks:
+    process = _read_process(pid)
+    if process is None:
         return True
-    return _matches_owner_start(start_ticks, labels)
+    return process.state not in DEAD_STATES and _matches_owner_start(process.start_ticks, labels)
 
 
 def read_start_ticks(pid: int) -> str:
@@ -61,8 +65,8 @@ def read_start_ticks(pid: int) -> str:
 
     The time stamp of ``/proc/PID`` is unsuitable: it is the time of the first access.
     """
-    _, start_ticks = _read_state_and_start(pid)
-    return start_ticks
+    process = _read_process(pid)
+    return "" if process is None else str(process.start_ticks)
 
 
 def _has_rebooted_since(boot_id: str | None) -> bool:
@@ -81,26 +85,31 @@ def _process_exists(pid: int) -> bool:
     return True
 
 
-def _matches_owner_start(start_ticks: str, labels: Mapping[str, str]) -> bool:
+def _matches_owner_start(start_ticks: int, labels: Mapping[str, str]) -> bool:
     """Return whether a process that started at ``start_ticks`` is the owner, and has not merely reused its id."""
     if labels.get(START_TICKS_LABEL):
-        return start_ticks == labels[START_TICKS_LABEL]
+        return str(start_ticks) == labels[START_TICKS_LABEL]
+    if START_TIME_LABEL in labels:  # a process that started after the run cannot own it
+        return _convert_to_wall_clock(start_ticks) <= float(labels[START_TIME_LABEL]) + GRACE
+    return True
 
+
+def _convert_to_wall_clock(ticks: int) -> float:
     uptime = float(Path("/proc/uptime").read_text().split()[0])
     booted_at = time.time() - uptime
-    seconds_after_boot = (int(start_ticks) + _read_boot_offset()) / os.sysconf("SC_CLK_TCK")
-    run_started_at = float(labels.get(START_TIME_LABEL, "inf"))
-    return booted_at + seconds_after_boot <= run_started_at + GRACE
+    seconds_after_boot = (ticks + _read_boot_offset()) / os.sysconf("SC_CLK_TCK")
+    return booted_at + seconds_after_boot
 
 
-def _read_state_and_start(pid: int) -> tuple[str, str]:
+def _read_process(pid: int) -> _ProcessStat | None:
+    """Return the state and the start of a process, or None if /proc does not have them, as on macOS."""
     try:
         _, _, after_name = Path(f"/proc/{pid}/stat").read_text().rpartition(")")
         fields = after_name.split()
         start_ticks = int(fields[START_FIELD]) - _read_boot_offset()
     except (OSError, IndexError):
-        return "", ""
-    return fields[STATE_FIELD], str(start_ticks)
+        return None
+    return _ProcessStat(fields[STATE_FIELD], start_ticks)
 
 
 def _read_boot_offset() -> int:

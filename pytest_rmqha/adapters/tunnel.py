@@ -57,11 +57,7 @@ class Tunnel:
 
     def _open(self, host: str, port: int, timeout: float) -> Channel:
         channel = self._relay.add_channel(next(self._channel_numbers))
-        outcome = None
-        with contextlib.suppress(OSError, queue.Empty):
-            if self._reader.is_alive():
-                self._relay.send(channel.number, OPEN, json.dumps([host, port, timeout]).encode())
-                outcome = channel.inbox.get(timeout=timeout + PATIENCE)
+        outcome = self._request_connection(channel, host, port, timeout)
         if outcome == CONNECTED:
             return channel
         channel.close()
@@ -70,6 +66,16 @@ class Tunnel:
             raise ToolFailed(f"the tunnel into the stack's network has failed: {reason}")
         error_number = getattr(errno, outcome.decode(), errno.EHOSTUNREACH)
         raise OSError(error_number, os.strerror(error_number))
+
+    def _request_connection(self, channel: Channel, host: str, port: int, timeout: float) -> bytes | None:
+        """Ask the relay to connect. Return its answer, or None if it is gone or does not respond."""
+        if not self._reader.is_alive():
+            return None
+        try:
+            self._relay.send(channel.number, OPEN, json.dumps([host, port, timeout]).encode())
+            return channel.inbox.get(timeout=timeout + PATIENCE)
+        except (OSError, queue.Empty):
+            return None
 
     def _serve(self) -> None:
         with contextlib.suppress(OSError, EOFError):

@@ -15,17 +15,24 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
-from pytest_rmqha.checkers.logs import ENDED, AllowedLog, blamed_on_the_version
+from pytest_rmqha.checkers.logs import ENDED, AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultWithheld, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
+from pytest_rmqha.execution.failure_causes import (
+    add_diagnosis,
+    blame_version,
+    explain_by_known_bugs,
+    explain_unsteady_state,
+)
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
-from pytest_rmqha.location import Location
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.waiting import Budget, seconds
+
+__all__ = ["ENDS_THE_SESSION", "LOGS", "add_diagnosis", "blame_version", "explain_by_known_bugs", "lease"]
 
 STEADY_BEFORE = seconds(60)
 STEADY_AFTER = seconds(60)
@@ -34,8 +41,6 @@ DELETE_ATTEMPTS = 3
 MAX_NAME_IN_VHOST = 60
 PUNCTUATION = re.compile(r"[^A-Za-z0-9]+")  # "_", "[" and "]" in "test_kill[rmq1]"
 LOGS = "the_logs_are_clean"
-LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.FORMED, Symptom.SYNCHRONISED, Symptom.LOSS)
-"""The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""
 ENDS_THE_SESSION = (KeyboardInterrupt, SystemExit)
 
 
@@ -48,7 +53,7 @@ def lease(
     However the scenario ends, the result of the safety checks is left in ``stage.safety``.
 
     On an interrupt, evidence is saved, faults are healed and the vhost is deleted, as the stack may be kept. Recovery
-    is not awaited, so the stack is marked as dirty. A second interrupt aborts this clean-up.
+    is not awaited, so the stack is marked for a rebuild. A second interrupt aborts this clean-up.
     """
     stack.leases += 1
     vhost = VHOST_PREFIX + PUNCTUATION.sub("-", name)[:MAX_NAME_IN_VHOST]
@@ -106,7 +111,7 @@ def _end_aborted(stack: LeasedStack, stage: Stage, vhost: str, error: BaseExcept
 
 
 def _end_completed(stack: LeasedStack, stage: Stage, vhost: str) -> None:
-    _save_evidence(stack, stage.name, None)
+    _save_evidence(stack, stage.name, error=None)
     try:
         _release(stack, stage, vhost)
         if missed := stage.chaos.missed:
@@ -120,58 +125,6 @@ def _save_evidence(stack: LeasedStack, name: str, error: BaseException | None) -
     with contextlib.suppress(Exception):  # missing evidence does not change the verdict
         text = "" if error is None else "".join(traceback.format_exception(error))
         stack.dump(name, text)
-
-
-def blame_version(error: InvariantNotUpheld, defects: tuple[str, ...]) -> InvariantNotUpheld:
-    """Return the same failure, attributed to known RabbitMQ bugs."""
-    failure = InvariantNotUpheld(blamed_on_the_version(defects, error.args[0] if error.args else ""))
-    vars(failure).update(vars(error), known_defects=defects)
-    return failure
-
-
-def explain_by_known_bugs(
-    stack: LeasedStack, error: InvariantNotUpheld, defects: tuple[str, ...]
-) -> InvariantNotUpheld:
-    """Attribute a failure to the RabbitMQ bugs in the logs, unless a suspect setting may have led to them."""
-    suspects = _find_suspects(stack, error)
-    if not suspects:
-        return blame_version(error, defects)
-    error.locations = suspects
-    error.findings += tuple(f"known RabbitMQ behaviour in the log of {defect}" for defect in defects)
-    return error
-
-
-def _find_suspects(stack: LeasedStack, error: InvariantNotUpheld) -> tuple[Location, ...]:
-    """Return the lines that the failure names, or else those of its verdicts, or else those that lead to bugs."""
-    if error.locations:
-        return error.locations
-    verdict_locations: list[Location] = []
-    for verdict in error.verdicts:
-        verdict_locations += verdict.locations
-    return tuple(verdict_locations or stack.suspects(LEAD_TO_BUGS))
-
-
-def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
-    """Add a diagnosis to the error, unless it already has suspect lines."""
-    if error.locations:
-        return
-    try:
-        if stage and stage.chaos.stayed_down and not error.hosts:
-            _add_unhealthy_hosts(stack, error)
-        diagnosis = stack.diagnose(error.symptoms, error.hosts, stage.started if stage else 0.0)
-        error.locations = diagnosis.locations
-        error.findings = error.findings + diagnosis.findings
-    except Exception as failure:  # the verdict stands, and the stack still has to be healed
-        error.add_note(f"The diagnosis failed: {type(failure).__name__}: {failure}")
-
-
-def _add_unhealthy_hosts(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld) -> None:
-    """Give the error the hosts that are not in steady state and, unless it has symptoms already, their symptoms."""
-    problems = stack.steady.problems()
-    error.hosts = tuple(stack.steady.find_hosts(problems))
-    if not error.symptoms:
-        symptoms = [problem.symptom for problem in problems if problem.symptom]
-        error.symptoms = tuple(dict.fromkeys(symptoms))
 
 
 def _make_vhost(stack: LeasedStack, vhost: str) -> None:
@@ -195,15 +148,12 @@ def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
                 stage.chaos.heal_all()
             _audit(stack, stage)
     except BaseException:
-        try:
-            _delete_vhost(stack, vhost)
-        except Exception:  # the next scenario would inherit its queues and policies
-            stack.needs_rebuild = True
+        _try_to_delete_vhost(stack, vhost)
         raise
     try:
         _delete_vhost(stack, vhost)
     except BaseException:
-        stack.needs_rebuild = True
+        stack.needs_rebuild = True  # the next scenario would inherit its queues and policies
         raise
     stack.timeline.add(EventKind.SCENARIO_END, stage.name)
 
@@ -216,7 +166,7 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
     finally:
         stage.safety = check_safety(stage)
         if not stage.is_disposable and any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety):
-            stage.stack.needs_rebuild = True  # it gets no further fault
+            stage.stack.needs_rebuild = True  # servers cannot be rebuilt, so they get no further fault
 
 
 def _audit(stack: LeasedStack, stage: Stage) -> None:
@@ -279,6 +229,14 @@ def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
     raise error
 
 
+def _try_to_delete_vhost(stack: LeasedStack, vhost: str) -> None:
+    """Delete the vhost, or else ask for a rebuild. An error here must not hide the scenario's failure."""
+    try:
+        _delete_vhost(stack, vhost)
+    except Exception:
+        stack.needs_rebuild = True
+
+
 def _delete_vhost(stack: LeasedStack, vhost: str) -> None:
     """Delete the vhost, in up to three attempts: a broker that has just restarted may be slow to answer."""
     for attempt in range(1, DELETE_ATTEMPTS + 1):
@@ -315,24 +273,13 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
                 when=f"after {stage.name}",
             )
     except InvariantNotUpheld as error:
-        explained = _explain_unsteady_state(stack, stage, error)
+        explained = explain_unsteady_state(stack, stage, error)
         if explained is error:
             raise
         raise explained from error
 
     if not stage.judges_classic_queues:
         _await_classic_queues(stack, stage, within)
-
-
-def _explain_unsteady_state(stack: LeasedStack, stage: Stage, error: InvariantNotUpheld) -> InvariantNotUpheld:
-    """Add a diagnosis to the error. Return it, or a new failure if known RabbitMQ bugs are to blame."""
-    known_bugs: tuple[str, ...] = ()
-    with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict
-        known_bugs = stack.diagnoses(stage.started)
-    add_diagnosis(stack, error, stage)
-    if known_bugs:
-        return explain_by_known_bugs(stack, error, known_bugs)
-    return error
 
 
 def _await_classic_queues(stack: LeasedStack, stage: Stage, within: Budget) -> None:

@@ -69,7 +69,7 @@ def open_stack(
         yield OpenStack(stack, settings)
         failed = False
     except KeyboardInterrupt:
-        is_up = False
+        is_up = False  # it may be in the middle of a fault, so it is not fit to be kept
         raise
     finally:
         for line in leave_or_keep(stack, settings, is_up=is_up, failed=failed):
@@ -88,10 +88,12 @@ def leave_or_keep(stack: ManagedStack, settings: Settings, *, is_up: bool, faile
     A reused stack always stays. A new one that never came up, or that cannot be marked as kept, is removed.
     """
     should_keep = settings.keep == "always" or (settings.keep == "on-failure" and failed)
-    with contextlib.ExitStack() as ending:
-        ending.callback(stack.disconnect if settings.reuse else stack.down)
-        if is_up and (settings.reuse or should_keep):
-            lines = stack.keep()
-            ending.pop_all()
-            return lines
+    leave = stack.disconnect if settings.reuse else stack.down
+    if is_up and (settings.reuse or should_keep):
+        try:
+            return stack.keep()
+        except BaseException:
+            leave()
+            raise
+    leave()
     return []

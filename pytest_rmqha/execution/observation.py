@@ -157,19 +157,17 @@ def run_experiment(
     except (KeyboardInterrupt, SystemExit):
         raise
     except BaseException as error:  # pytest.fail and pytest.skip do not derive from Exception
-        if stage is None:  # the lease could not be opened
-            return Observed(
-                name=name,
-                result=None,
-                error=error,
-                history=None,
-                events=(),
-                landed=(),
-                began=clock.now(),
-                ended=clock.now(),
-            )
-        return Observed.of(stage, None, error, is_over=is_over)
-    return Observed.of(stage, result, None)
+        if stage is None:
+            return _observe_failed_lease(name, error)
+        return Observed.of(stage, result=None, error=error, is_over=is_over)
+    return Observed.of(stage, result, error=None)
+
+
+def _observe_failed_lease(name: str, error: BaseException) -> Observed:
+    """Return the observation of an experiment that never began."""
+    return Observed(
+        name=name, result=None, error=error, history=None, events=(), landed=(), began=clock.now(), ended=clock.now()
+    )
 
 
 def present(observed: Observed, folder: Path) -> Measured:

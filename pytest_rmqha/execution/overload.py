@@ -55,7 +55,7 @@ class CpuMonitor:
         self._queues = queues
         self._is_loaded = is_loaded
         self._begin()
-        machine.defer_until_readable(self._begin)
+        machine.defer_until_readable(self._begin)  # begin again if the machine cannot be read yet
 
     def _begin(self) -> None:
         machine.get_clock().synchronise()  # an earlier step does not count
@@ -145,19 +145,27 @@ def watch_for_overload(
             stage.measure_overload = monitor.describe_overload
             yield stage
     except InvariantNotUpheld as error:
-        is_mere_timeout = is_timeout(error) and not error.verdicts
-        if not is_mere_timeout:
-            raise
-        if stage and has_lost(stage.histories):
-            raise
-        if overload := monitor.describe_overload():
-            raise NoVerdict(explain_overload(overload, error.args[0])) from error
+        if _may_be_due_to_overload(error, stage):
+            overload = monitor.describe_overload()
+            if overload:
+                raise NoVerdict(explain_overload(overload, error.args[0])) from error
         raise
     finally:
         if stage is not None:
-            stage.overload = monitor.describe_overload()
-            if doubt := monitor.describe_clock_doubt():
-                stage.safety += (Verdict(Outcome.UNDECIDED, CLOCKS, f"not measured: {doubt}"),)
+            _record_overload(stage, monitor)
+
+
+def _may_be_due_to_overload(error: InvariantNotUpheld, stage: Stage | None) -> bool:
+    """Return whether a wait merely timed out, without a failed check or a lost message."""
+    if not is_timeout(error) or error.verdicts:
+        return False
+    return stage is None or not has_lost(stage.histories)
+
+
+def _record_overload(stage: Stage, monitor: CpuMonitor) -> None:
+    stage.overload = monitor.describe_overload()
+    if doubt := monitor.describe_clock_doubt():  # as a safety verdict, it makes even a pass undecided
+        stage.safety += (Verdict(Outcome.UNDECIDED, CLOCKS, f"not measured: {doubt}"),)
 
 
 def excuse_time_limits(describe_overload: Callable[[], str]) -> contextlib.AbstractContextManager[None]:

@@ -2,7 +2,9 @@
 
 They are made for every scenario, whatever it asserts or raises. Only what a scenario has declared is exempt.
 
-A queue is *swept* once the workload has seen it empty while it waited for missing messages.
+A *stream* is the numbered messages of one publisher, and a *batch* is the streams of one run of a workload. A confirmed
+message that never arrived is either *lost*, which fails the check, or *unseen*: it may still be in a queue, so the
+check is undecided. A queue is *swept* once the workload has seen it empty. A *phantom* is a message that nobody sent.
 """
 
 from __future__ import annotations
@@ -66,21 +68,24 @@ def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: Histor
 
     lossy = _find_lossy_streams(stage, batch, history)
     history = history.only(lambda name: name not in lossy and not _is_loss_expected(stage, name))
-    has_streams_to_check = any(stream.name in batch.vhosts or stream.confirmed.count() for stream in history.streams)
-    if not has_streams_to_check:
+    uses_confirms = any(stream.name in batch.vhosts or stream.confirmed.count() for stream in history.streams)
+    if not uses_confirms:
         return
 
-    # A missing message is not lost while a queue that was never emptied may still hold it.
-    queues_with_loss = {stream.queue for stream in history.streams if stream.lost.count()}
-    unswept = queues_with_loss - batch.swept
-    history = history.with_more_in([queue for queue in unswept if _may_hold(workload, queue)])
+    history = _excuse_queued_messages(workload, batch, history)
     if history.is_broken_off:
-        history = _settle_aborted(stage, workload, batch, history)
-
+        history = _count_certain_losses(stage, workload, batch, history)
     if workload.check_loss:
         yield workload.check_loss(history)
     else:
         yield _diagnose(stage, nothing_confirmed_is_lost(history), Symptom.LOSS)
+
+
+def _excuse_queued_messages(workload: Workload, batch: Batch, history: History) -> History:
+    """Return the history with missing messages counted as unseen, if a queue that was never emptied may hold them."""
+    queues_with_loss = {stream.queue for stream in history.streams if stream.lost.count()}
+    unswept = queues_with_loss - batch.swept
+    return history.with_more_in([queue for queue in unswept if _may_hold(workload, queue)])
 
 
 def _find_lossy_streams(stage: Stage, batch: Batch, history: History) -> set[str]:
@@ -96,7 +101,7 @@ def _find_lossy_streams(stage: Stage, batch: Batch, history: History) -> set[str
     return names
 
 
-def _settle_aborted(stage: Stage, workload: Workload, batch: Batch, history: History) -> History:
+def _count_certain_losses(stage: Stage, workload: Workload, batch: Batch, history: History) -> History:
     """Return the history of an aborted workload, with its unseen messages counted as lost where that is certain.
 
     It is certain if their queue was swept, the stack has recovered, and every queue of the scenario is empty: a message
@@ -108,13 +113,19 @@ def _settle_aborted(stage: Stage, workload: Workload, batch: Batch, history: His
     if stage.stack.needs_rebuild or not any(stream.unseen.count() for stream in swept):
         return history
 
-    queues = [queue for queue in stage.cluster.any_answering().api.queues() if queue["vhost"].startswith(vhost)]
-    uses_further_vhosts = any(queue["vhost"] != vhost for queue in queues)
-    if uses_further_vhosts or workload.holds([queue["name"] for queue in queues]):
+    if _may_any_queue_hold(stage, workload):
         return history
 
     streams = (replace(stream, unseen=Bitmap()) if stream in swept else stream for stream in history.streams)
     return replace(history, streams=tuple(streams))
+
+
+def _may_any_queue_hold(stage: Stage, workload: Workload) -> bool:
+    """Return False only if every queue of the scenario is known to be empty."""
+    vhost = stage.cluster.vhost
+    queues = [queue for queue in stage.cluster.any_answering().api.queues() if queue["vhost"].startswith(vhost)]
+    uses_further_vhosts = any(queue["vhost"] != vhost for queue in queues)  # ``holds`` cannot look into those
+    return uses_further_vhosts or workload.holds([queue["name"] for queue in queues])
 
 
 def _is_loss_expected(stage: Stage, stream: str) -> bool:

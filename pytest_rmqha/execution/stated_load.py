@@ -150,28 +150,37 @@ def divide(total: int, parts: int) -> list[int]:
 
 
 class LoadGenerator:
-    """The queues and clients of a stated load."""
+    """The queues and clients of a stated load. Creating it declares the queues, and ``start`` starts the clients."""
 
     def __init__(self, stage: Stage, load: Load) -> None:
         self.load = load
         self.cluster = replace(stage.cluster, vhost=f"{stage.cluster.vhost}.load")
+        self._create_vhost()
+
+        # A copy of the stage declares queues in the load's vhost, and keeps this workload out of the scenario's list.
+        load_stage = replace(stage, cluster=self.cluster, workloads=[])
+        live_queues = [load_stage.quorum(f"{PREFIX}.live.{node}", home=node) for node in self.cluster.nodes]
+        self.backlogs = self._declare_backlog_queues(load_stage)
+
+        self.workload = load_stage.workload(*live_queues)
+        self.workload.wire = SessionWire(self.workload.wire)
+        self.window = min(WINDOW, WINDOW_BYTES // load.message_size)
+
+    def _create_vhost(self) -> None:
         api = self.cluster.any_answering().api
         api.put_vhost(self.cluster.vhost)
         for user in (ADMIN, LOAD_USER):
             api.put_permissions(self.cluster.vhost, user)
 
-        load_stage = replace(stage, cluster=self.cluster, workloads=[])
+    def _declare_backlog_queues(self, stage: Stage) -> dict[str, int]:
+        """Spread the backlog over the brokers. Return the number of messages that each new queue is to hold."""
         nodes = self.cluster.nodes
-        live_queues = [load_stage.quorum(f"{PREFIX}.live.{node}", home=node) for node in nodes]
-        self.backlogs: dict[str, int] = {}
-        for node, count in zip(nodes, divide(load.backlog, len(nodes)), strict=True):
-            if count:
-                queue = load_stage.quorum(f"{PREFIX}.backlog.{node}", home=node)
-                self.backlogs[queue] = count
-
-        self.workload = load_stage.workload(*live_queues)
-        self.workload.wire = SessionWire(self.workload.wire)
-        self.window = min(WINDOW, WINDOW_BYTES // load.message_size)
+        backlogs = {}
+        for node, count in zip(nodes, divide(self.load.backlog, len(nodes)), strict=True):
+            if count > 0:
+                queue = stage.quorum(f"{PREFIX}.backlog.{node}", home=node)
+                backlogs[queue] = count
+        return backlogs
 
     def start(self) -> None:
         """Fill the backlog, open the connections and start the traffic. ``measure`` tells how far that succeeded."""

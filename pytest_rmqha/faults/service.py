@@ -11,8 +11,10 @@ from pytest_rmqha.waiting import Budget, seconds
 
 
 def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) -> Fault:
-    """Kill a program with SIGKILL and leave it to its unit. Its undo timer fires only after ``limit``, and the heal
-    starts it.
+    """Kill a program with SIGKILL, and leave it to systemd to restart it.
+
+    The heal starts the program if systemd has not. The timer that undoes the fault if the run dies waits for at least
+    ``limit``, so that it cannot be mistaken for systemd's restart.
     """
     original_pid = manager.describe_unit(service, program).main_pid
 
@@ -36,11 +38,10 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
 
 
 def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, witnesses: Sequence[str] = ()) -> Fault:
-    """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has started its
-    units.
+    """Reboot the host of these services. There is no heal: the fault is gone when a new boot has started its units.
 
-    A host that stays silent has failed, unless there are ``witnesses`` and none answers: then the run has lost its
-    connection.
+    A host that stays silent is a failure of the stack, provided that the run can still reach the servers. To tell,
+    it asks the ``witnesses``, which are services on other hosts.
     """
     service = services[0]  # they share the host
     old_boot_id, _ = manager.read_boot(service)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.outside import ClientWire
@@ -28,30 +28,40 @@ def await_outstanding(wire: ClientWire, timeline: Timeline, holds: Callable[[Que
     when the VIP leaves a running HAProxy: the broker keeps their prefetched messages until two heartbeats (20 s each)
     are missed.
     """
+    consumers = _DrainingConsumers(wire)
     with timeline.waiting("messages in transit to the consumers"):
-        answer = _drain(wire, duration=settle.seconds, quiet=1.0, within=settle.seconds + ANSWER_MARGIN)
-    if not answer["queues"]:
+        consumers.drain(duration=settle.seconds, quiet=1.0, within=settle.seconds + ANSWER_MARGIN)
+    if not consumers.incomplete_queues:
         return ()
 
-    def count_held() -> int:
-        nonlocal answer
-        is_held = bool(answer["queues"]) and holds(answer["queues"])
-        answer = _drain(wire, duration=10.0, quiet=0.5, within=30)
-        return int(answer["missing"]) if is_held else 0
+    def is_nothing_held() -> bool:
+        # Ask the broker first, so that a message that leaves its queue meanwhile still has time to arrive.
+        was_held = bool(consumers.incomplete_queues) and holds(consumers.incomplete_queues)
+        consumers.drain(duration=10.0, quiet=0.5, within=30)
+        return not was_held or consumers.missing == 0
 
     what = "messages held by a dead session"
     with timeline.waiting(what), contextlib.suppress(BudgetSpent):
-        await_match(count_held, lambda count: count == 0, what=what, within=DEAD_SESSION_BUDGET, every=0.5)
-    return tuple(answer["queues"]) if int(answer["missing"]) else ()
+        await_match(is_nothing_held, bool, what=what, within=DEAD_SESSION_BUDGET, every=0.5)
+    return tuple(consumers.incomplete_queues) if consumers.missing else ()
 
 
-def _drain(wire: ClientWire, *, duration: float, quiet: float, within: float) -> Mapping[str, Any]:
-    """Let the consumers run until nothing has arrived for ``quiet`` seconds, and for ``duration`` seconds at most.
+@dataclass
+class _DrainingConsumers:
+    """The load client's consumers, and what they still lacked after the last ``drain``."""
 
-    The answer has the number of ``missing`` messages, and those of their ``queues`` that have a running consumer.
-    """
-    request = {"quiet": quiet, "for": duration}
-    return wire.ask("drain", within=within, **request)
+    wire: ClientWire
+    missing: int = 0
+    """The number of confirmed messages that have not arrived."""
+    incomplete_queues: Queues = ()
+    """The queues of those messages, as far as they have a running consumer."""
+
+    def drain(self, *, duration: float, quiet: float, within: float) -> None:
+        """Let them run until nothing has arrived for ``quiet`` seconds, and for ``duration`` seconds at most."""
+        request = {"quiet": quiet, "for": duration}
+        answer = self.wire.ask("drain", within=within, **request)
+        self.missing = int(answer["missing"])
+        self.incomplete_queues = answer["queues"]
 
 
 def sweep(wire: ClientWire, queues: Queues, broker: Callable[[], str]) -> frozenset[str]:
@@ -59,10 +69,10 @@ def sweep(wire: ClientWire, queues: Queues, broker: Callable[[], str]) -> frozen
 
     Return the queues that were not seen empty or deleted: they held too many messages or were unreachable.
     """
-    return frozenset(queue for queue in queues if not _is_emptied(wire, queue, broker))
+    return frozenset(queue for queue in queues if not _try_to_empty(wire, queue, broker))
 
 
-def _is_emptied(wire: ClientWire, queue: str, broker: Callable[[], str]) -> bool:
+def _try_to_empty(wire: ClientWire, queue: str, broker: Callable[[], str]) -> bool:
     try:
         answer = wire.ask("get", queue=queue, host=broker(), limit=MOST_SWEPT, within=60)
     except HarnessError as error:

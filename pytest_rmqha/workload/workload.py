@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -17,11 +16,12 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.timeline import Event, EventKind, Timeline
+from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import ServiceEndpoint
 from pytest_rmqha.waiting import Budget, await_match, seconds, watch_for, with_grace
 from pytest_rmqha.workload.failed_connections import find_unserved_clients
-from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
+from pytest_rmqha.workload.fault_intervals import list_faults_since
+from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History
 from pytest_rmqha.workload.outstanding import ANSWER_MARGIN, Queues, await_outstanding, sweep
 
 Counters = Mapping[str, tuple[int, int]]
@@ -59,6 +59,23 @@ class Batch:
 
 
 @dataclass
+class _CurrentBatch:
+    """What a workload knows about its publishers since the last reset of its ledger."""
+
+    began: float = field(default_factory=now)
+    was_served: bool = False
+    """Whether they have made progress, so that a later stall is a failure of the stack."""
+    continuous_streams: set[str] = field(default_factory=set)
+    """The streams that must keep publishing until the end."""
+    vhost_by_stream: dict[str, str] = field(default_factory=dict)
+    """The virtual host of each stream that asked for confirms."""
+    uncollected_vhost_by_stream: dict[str, str] = field(default_factory=dict)
+    """The same for the streams that began after the history was collected, and so are missing from it."""
+    swept_queues: frozenset[str] = frozenset()
+    """The queues that were seen empty in the search for missing messages."""
+
+
+@dataclass
 class Workload:
     """One publisher and one consumer for each of the declared ``queues``.
 
@@ -86,17 +103,10 @@ class Workload:
     broker: Callable[[], str] | None = None
     """Returns the address of a running broker, for bypassing the balancers."""
     _history: History | None = None
+    _batch: _CurrentBatch = field(default_factory=_CurrentBatch)
     _is_prepared: bool = False  # the ledger was reset for the next ``running`` block
-    _was_served: bool = False  # whether it has made progress, so that a later stall is a failure of the stack
     _has_holding_consumer: bool = False
-    _continuous_streams: set[str] = field(default_factory=set)  # those that must keep publishing until the end
-    _prepared_at: float = field(default_factory=now)
-    _vhost_by_stream: dict[str, str] = field(default_factory=dict)
-    """The virtual host of each stream that asked for confirms."""
-    _uncollected_vhost_by_stream: dict[str, str] = field(default_factory=dict)
-    """The same for the streams that began after the history was collected, and so are missing from it."""
     _opened_vhost: str | None = None
-    _swept_queues: frozenset[str] = frozenset()
     _earlier_batches: list[Batch] = field(default_factory=list)
     check_loss: Callable[[History], Any] | None = None
     """The lease uses this checker instead of ``nothing_confirmed_is_lost``, for one that can name the cause."""
@@ -115,10 +125,10 @@ class Workload:
     def batches(self) -> tuple[Batch, ...]:
         """Return everything that the workload has published, for the safety checks of the lease."""
         batches = list(self._earlier_batches)
-        if self._history or self._vhost_by_stream:
-            batches.append(Batch(self._history, dict(self._vhost_by_stream), self._swept_queues))
-        if self._uncollected_vhost_by_stream:
-            batches.append(Batch(history=None, vhosts=dict(self._uncollected_vhost_by_stream), swept=frozenset()))
+        if self._history or self._batch.vhost_by_stream:
+            batches.append(Batch(self._history, dict(self._batch.vhost_by_stream), self._batch.swept_queues))
+        if self._batch.uncollected_vhost_by_stream:
+            batches.append(Batch(history=None, vhosts=dict(self._batch.uncollected_vhost_by_stream), swept=frozenset()))
         return tuple(batches)
 
     @staticmethod
@@ -137,7 +147,7 @@ class Workload:
         self._is_prepared = False  # a later block needs a reset of its own
         self._start_clients(consume=consume)
         self.await_progress(within=min(progress_within, seconds(20)), deliveries=consume)
-        self._was_served = True
+        self._batch.was_served = True
 
         try:
             yield self
@@ -177,14 +187,8 @@ class Workload:
         """
         self._earlier_batches = list(self.batches)
         self._history = None
-        self._vhost_by_stream = {}
-        self._swept_queues = frozenset()
+        self._batch = _CurrentBatch(began=now())
         self._is_prepared = True
-        self._was_served = False
-        self._uncollected_vhost_by_stream = {}
-        self._prepared_at = now()
-        self._continuous_streams.clear()
-
         self.wire.ask("reset", within=30)
         self.open()
 
@@ -223,15 +227,15 @@ class Workload:
         """Note where a new publisher's confirmed messages go, and whether it must still be running at the end."""
         if options.get("confirms", True):
             vhost = options.get("vhost") or self._opened_vhost or self.access.vhost
-            self._vhost_by_stream[name] = vhost
+            self._batch.vhost_by_stream[name] = vhost
             if self._history is not None:
-                self._uncollected_vhost_by_stream[name] = vhost
+                self._batch.uncollected_vhost_by_stream[name] = vhost
 
         may_end_by_itself = options.get("limit") or not options.get("reconnect", True)
         if may_end_by_itself:
-            self._continuous_streams.discard(name)
+            self._batch.continuous_streams.discard(name)
         else:
-            self._continuous_streams.add(name)
+            self._batch.continuous_streams.add(name)
 
     def pin_publisher(self, node: Node, queue: str | None = None, *, stream: str = "pinned") -> None:
         """Start a publisher that connects directly to ``node``, so that no balancer can move it. Wait for a confirm."""
@@ -288,7 +292,7 @@ class Workload:
     def republish(self, stream: str, *, host: str | None = None) -> None:
         """Publish the unanswered messages of a stream again, and wait for the answers."""
         self.wire.ask("republish", stream=stream, host=host or self.access.host)
-        self._continuous_streams.discard(stream)
+        self._batch.continuous_streams.discard(stream)
 
     def consume(self, queue: str, *, role: str | None = None, **options: Any) -> None:
         """Start a consumer.
@@ -319,9 +323,9 @@ class Workload:
         """Stop the publisher ``stream=`` once its messages are answered, or the client ``role=`` (``*`` for all)."""
         self.wire.ask("stop", within=within, **who)
         if "*" in who.values():
-            self._continuous_streams.clear()
+            self._batch.continuous_streams.clear()
         else:
-            self._continuous_streams.difference_update(who.values())
+            self._batch.continuous_streams.difference_update(who.values())
 
     def declare(self, queues: Sequence[Mapping[str, Any]], *, within: float = 20) -> None:
         """Declare queues (name, durable, arguments, passive) through the VIP.
@@ -369,7 +373,7 @@ class Workload:
                     error=NoProgress,
                 )
         except NoProgress as stalled:
-            if not self._was_served:
+            if not self._batch.was_served:
                 raise
             unserved = find_unserved_clients(wanted, initial, self.status(), self.queues)
             if unserved:
@@ -422,10 +426,10 @@ class Workload:
 
     def _list_ended_publishers(self) -> list[str]:
         """Return the streams that should still be publishing, but are not."""
-        if not self._continuous_streams:
+        if not self._batch.continuous_streams:
             return []
         alive = {name for name, status in self.status()["streams"].items() if status.get("alive")}
-        return sorted(self._continuous_streams - alive)
+        return sorted(self._batch.continuous_streams - alive)
 
     def leave_out(self, which: Callable[[str], bool]) -> None:
         """Remove from the history the streams, chosen by name, that no promise covers (transient messages)."""
@@ -440,6 +444,15 @@ class Workload:
         """Record that these queues could not be read to the end: what is missing from them is undecided, not lost."""
         self._history = self.history.with_more_in(queues)
 
+    def _sweep(self, queues: Queues) -> frozenset[str]:
+        """Fetch the messages that are still queued directly from a broker. Return the queues that may hold more."""
+        if not queues or self.broker is None:
+            self._batch.swept_queues = frozenset()
+            return frozenset()
+        undrained = sweep(self.wire, queues, self.broker)
+        self._batch.swept_queues = frozenset(queues) - undrained
+        return undrained
+
     def _end(self, *, drain: bool, settle: Budget) -> History:
         """Stop all clients and return the history. With ``drain``, missing messages are awaited and searched for."""
         if self._has_holding_consumer:
@@ -451,17 +464,11 @@ class Workload:
             incomplete_queues = await_outstanding(self.wire, self.timeline, self.holds, settle)
         self.wire.ask("stop", role="*", within=30)
 
-        # Messages that no consumer received may still be queued, so look for them directly on a broker.
-        if incomplete_queues and self.broker is not None:
-            undrained = sweep(self.wire, incomplete_queues, self.broker)
-            self._swept_queues = frozenset(incomplete_queues) - undrained
-        else:
-            undrained = frozenset()
-            self._swept_queues = frozenset()
-        self._uncollected_vhost_by_stream.clear()
+        undrained = self._sweep(incomplete_queues)
+        self._batch.uncollected_vhost_by_stream.clear()
 
         history = History.from_dump(self.ledger()).with_more_in(undrained)
-        return dataclasses.replace(history, faults=_faults_since(self._prepared_at, self.timeline.events))
+        return dataclasses.replace(history, faults=list_faults_since(self._batch.began, self.timeline.events))
 
 
 def _describe_stalled(streams: Sequence[str], before: Counters, current: Counters, *, deliveries: bool) -> str:
@@ -475,33 +482,6 @@ def _describe_stalled(streams: Sequence[str], before: Counters, current: Counter
         if new_confirms <= 0 or (deliveries and new_deliveries <= 0):
             stalled.append(f"{name}: {new_confirms} confirmed and {new_deliveries} delivered")
     return "; ".join(stalled)
-
-
-def _faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
-    """Return the scenario's faults that were in effect after ``start``, or all if the workload began too late."""
-    faults = _list_scenario_faults(events)
-    later_faults = [fault for fault in faults if fault.end > start]
-    return tuple(later_faults or faults)
-
-
-def _list_scenario_faults(events: Sequence[Event]) -> list[Interval]:
-    """Return the faults of the latest scenario. One that has not been healed lasts forever."""
-    faults: list[Interval] = []
-    for event in events:
-        if event.kind == EventKind.SCENARIO_BEGIN:
-            faults = []
-        elif event.kind == EventKind.FAULT_INJECTED:
-            faults.append(Interval(name=event.subject, kind="fault", start=event.at, end=math.inf))
-        elif event.kind == EventKind.FAULT_HEALED:
-            faults = [_apply_heal(fault, event) for fault in faults]
-    return faults
-
-
-def _apply_heal(fault: Interval, heal: Event) -> Interval:
-    """End the fault at the time of the heal, unless it is another fault or has ended already."""
-    if fault.name == heal.subject and heal.at < fault.end:
-        return dataclasses.replace(fault, end=heal.at)
-    return fault
 
 
 def _read_counters(streams: Mapping[str, Mapping[str, Any]]) -> Counters:

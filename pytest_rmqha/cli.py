@@ -14,6 +14,7 @@ from pytest_rmqha.masking.known import learn_environment
 
 COMMANDS = (
     "verify",
+    "upgrade",
     "collect",
     "accept",
     "shrink",
@@ -29,6 +30,7 @@ COMMANDS = (
 """The modules that provide the subcommands. ``up`` also provides ``down``."""
 SUMMARIES = {
     "verify": "test a deployment, or the reference stack",
+    "upgrade": "rehearse an upgrade on a copy, and say what will break",
     "collect": "read servers over SSH into a deployment folder, or check one for drift",
     "accept": "test the delivered servers themselves",
     "shrink": "reduce a failing schedule to the steps that matter",

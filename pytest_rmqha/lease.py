@@ -161,7 +161,7 @@ class Stage:
     application_file: Path | None = None
     applications: list[Application] = field(default_factory=list)
     rollout: Any = None
-    """With ``rmq_requires('rollout')``, the stack runs the deployed files, and this ``Rollout`` applies the change."""
+    """The ``RolloutControl`` or ``UpgradeControl`` of a scenario that requires ``rollout`` or ``upgrade``."""
     clean_up: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
     """These callbacks run when the lease ends, after the faults have been healed."""
     load: LoadRun | None = None
@@ -298,7 +298,7 @@ class Stage:
         return self.upgrade_series
 
     def upgrade(self, node: Node) -> None:
-        """Upgrade a stopped broker to the ``--rmq-upgrade-to`` version, keeping its data. It stays stopped."""
+        """Upgrade a stopped broker to the next version towards ``--rmq-upgrade-to``. It stays stopped."""
         self.is_used_up = True
         self.stack.upgrade(node.service)
 
@@ -430,8 +430,11 @@ class Stage:
         holders_over_time = stretches(self.timeline.events, self.stack.vip.address, (self.started, clock.now()))
         return interruptions(holders_over_time)
 
-    def create_application(self, file: Path | None = None) -> Application:
-        """Create an instance of the application in ``file`` (default: ``--rmq-app``), in place of any earlier one."""
+    def create_application(self, file: Path | None = None, *, is_restart: bool = False) -> Application:
+        """Create an instance of the application in ``file`` (default: ``--rmq-app``), in place of any earlier one.
+
+        Unless it ``is_restart``, the user's definitions are copied into its vhost first.
+        """
         file = file or self.application_file
         if file is None:
             raise HarnessError("no application: pass its Compose file, or set --rmq-app")
@@ -440,6 +443,8 @@ class Stage:
         containers = self.stack.prepare_application(file, self.cluster.vhost)
         self.clean_up.callback(containers.delete_users)
         self.clean_up.callback(containers.remove)
+        if not is_restart:
+            containers.copy_definitions()
         containers.create()
         self.applications.append(Application(containers, self.cluster))
         return self.applications[-1]

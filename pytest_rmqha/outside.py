@@ -171,6 +171,9 @@ class BrokerApi(Protocol):
     def consumers(self, vhost: str, queue: str) -> int:
         """Return the current consumer count, including dead sessions, without touching a message."""
 
+    def declare(self, vhost: str, entries: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
+        """Declare entries of the definitions over AMQP, in order. Return the reply to each refused one, by its key."""
+
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:
         """Return the Raft state that each member reports. Raise KeyError before RabbitMQ 4.0."""
 

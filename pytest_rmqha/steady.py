@@ -95,11 +95,12 @@ class SteadyState:
         what: str,
         when: str = "",
         check: Callable[[], None] = lambda: None,
+        metadata: bool = True,
     ) -> None:
         """Wait until the stack is healthy, or raise ``error`` with the remaining problems.
 
         ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs
-        before each poll and may raise to end the wait.
+        before each poll and may raise to end the wait. ``metadata`` is passed to ``problems``.
         """
         problems: list[Problem] = []
         within = extend_for_queues(within, self.queue_count)
@@ -107,7 +108,7 @@ class SteadyState:
         def is_healthy() -> bool:
             nonlocal problems
             check()
-            problems = _run_probe(self.problems)
+            problems = _run_probe(partial(self.problems, metadata=metadata))
             return not problems
 
         interval = slow_down_for_queues(POLL_INTERVAL, self.queue_count)

@@ -4,14 +4,20 @@ One experiment makes two passes: ``forward`` applies the new files step by step,
 Each step is *held* for a while, so that a timer in the new files can expire before the next step begins.
 """
 
-from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
-from experiments.maintenance.rollout import MAX_HOLD, Backlog, Pass, RolloutAndRollback, StepResult, roll_out_and_back
+from experiments.maintenance.rollout import MAX_HOLD, Pass, RolloutAndRollback, StepResult, roll_out_and_back
+from experiments.maintenance.step_checks import (
+    PROBLEMS_SHOWN,
+    add_client_costs,
+    check_backlogs,
+    check_service,
+    find_worst,
+    leave_undecided,
+    to_runbook,
+)
 
-from pytest_rmqha.checkers.availability import gaps_under_load
-from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.rollout.state import StateComparison, StateDifference
 from pytest_rmqha.rollout.steps import BROKERS, PROXIES
@@ -25,9 +31,7 @@ from pytest_rmqha.testing import (
     TESTED,
     Budgets,
     Diagnosis,
-    EventKind,
     Note,
-    Outcome,
     Verdict,
     blame,
     check,
@@ -35,11 +39,8 @@ from pytest_rmqha.testing import (
     format_list,
     judge,
     nothing_confirmed_is_lost,
-    one_holder_outside_transitions,
     require,
 )
-from pytest_rmqha.testing.oracle import build_availability_checkers
-from pytest_rmqha.workload.history import PROBER
 
 pytestmark = [
     pytest.mark.rmq_safety_checks,
@@ -48,7 +49,6 @@ pytestmark = [
 ]
 
 
-PROBLEMS_SHOWN = 5
 BY_HAND = "An import neither deletes anything nor alters an existing queue or exchange, so this needs a step by hand"
 
 
@@ -94,33 +94,6 @@ def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_budget, r
         judge(check_healthy(rollout.back, "rollback"))
     else:
         judge(*check_steps(rollout, rollout.back, rmq_budget, "rollback"))
-
-
-def leave_undecided(name: str, reason: str) -> Verdict:
-    """Return the verdict of a check that has no evidence. Unlike ``require``, it lets the other checks be judged."""
-    return Verdict(Outcome.UNDECIDED, name, f"not measured: {reason}")
-
-
-def check_backlogs(backlogs: Sequence[Backlog]) -> Verdict:
-    """Check that each filled queue took its backlog: a message that was never confirmed cannot be found lost."""
-    name = "each_queue_held_a_backlog"
-    shortfalls = [
-        f"{backlog.queue} confirmed {backlog.confirmed}, expected at least {backlog.required}"
-        for backlog in backlogs
-        if not backlog.is_evidence
-    ]
-    if shortfalls:
-        return leave_undecided(name, describe_missing_backlog(format_list(shortfalls, PROBLEMS_SHOWN, "; ")))
-    if not backlogs:
-        cause = "the limits of every filled queue allowed it to drop messages"
-        return leave_undecided(name, describe_missing_backlog(cause))
-
-    messages = format_count(sum(backlog.confirmed for backlog in backlogs), "confirmed message")
-    return check(name, True, f"{format_count(len(backlogs), 'queue')} held a backlog of {messages}")
-
-
-def describe_missing_backlog(cause: str) -> str:
-    return f"too few messages were waiting: {cause}. Check the queue's limits and bindings in the deployed files"
 
 
 def check_applied(comparison: StateComparison) -> Verdict:
@@ -187,20 +160,10 @@ def check_steps(rollout: RolloutAndRollback, run: Pass, budget: Budgets, name: s
     return check_healthy(run, name), *worst_verdicts
 
 
-def find_worst(verdicts: Sequence[Verdict]) -> Verdict:
-    """Return the verdict with the worst outcome and, among those, the longest time."""
-    return max(verdicts, key=lambda verdict: (verdict.outcome, verdict.measured or 0))
-
-
 def check_step(rollout: RolloutAndRollback, result: StepResult, budget: Budgets) -> list[Verdict]:
     """Check the outages and, if there is a VIP, its holders during one step."""
     situation = BALANCER_FAILOVER if result.step.phase == PROXIES else BROKER_KILL
-    history = rollout.history.during(*result.window)
-    verdicts = [checker(history) for checker in build_availability_checkers(budget, situation)]
-    has_vip = any(event.kind == EventKind.VIP for event in rollout.events)
-    if has_vip:
-        unheld = budget.of(BALANCER_FAILOVER, "failover")
-        verdicts.append(one_holder_outside_transitions(rollout.events, TRANSITION, window=result.window, unheld=unheld))
+    verdicts = check_service(rollout.history, rollout.events, result.window, budget, situation)
 
     diagnosis = Diagnosis(result.step.locations)
     verdicts = [replace(verdict, reason=f"at “{result.step}”, {verdict.reason}") for verdict in verdicts]
@@ -213,24 +176,8 @@ def describe_steps(rollout: RolloutAndRollback, run: Pass) -> list[RunbookStep]:
 
 def describe_step(rollout: RolloutAndRollback, result: StepResult) -> RunbookStep:
     """Return the step's entry in the runbook: what to do, and what it cost the clients."""
-    step = result.step
-    history = rollout.history.during(*result.window)
-    gaps = (*gaps_under_load(history, "publish"), *gaps_under_load(history, "deliver"))
-    _, ended_at = history.window
-    outages = [min(gap.end, ended_at) - gap.start for gap in gaps]
-    reconnected_clients = {connect.role for connect in history.connects} - {PROBER}
-
-    written_files = [file.target or file.name for file in step.files]
-    deleted_files = [f"{path} (delete)" for path in step.removed]
-    return RunbookStep(
-        action=str(step),
-        files=(*written_files, *deleted_files),
-        commands=step.commands,
-        held=result.held,
-        outage=max(outages, default=0.0),
-        dropped=len(reconnected_clients),
-        problem=result.problem,
-    )
+    entry = replace(to_runbook(result.step), held=result.held, problem=result.problem)
+    return add_client_costs(entry, rollout.history, result.window)
 
 
 def list_short_holds(run: Pass) -> list[Note]:

@@ -1,123 +1,180 @@
-"""Chapter 6, planned maintenance: a rolling upgrade of the brokers under load.
+"""Chapter 6, planned maintenance: the rehearsal of an upgrade (``rmqha upgrade``, ``--rmq-upgrade-to``).
 
-See https://www.rabbitmq.com/docs/rolling-upgrade, https://www.rabbitmq.com/docs/upgrade and
-docs/from-mirrored-to-quorum.md.
+One experiment takes all steps. One test reports each step, and another the upgrade as a whole.
+See https://www.rabbitmq.com/docs/rolling-upgrade and docs/from-mirrored-to-quorum.md.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 import pytest
-from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
-from experiments.workloads.user_queues import EFFECTIVE_POLICY, with_policies
+from experiments.maintenance.step_checks import (
+    PROBLEMS_SHOWN,
+    add_client_costs,
+    check_backlogs,
+    check_service,
+    find_worst,
+    leave_undecided,
+    measure_outage,
+)
+from experiments.upgrade.record import Rehearsal, StepRecord
+from experiments.upgrade.rehearsal import rehearse_upgrade
 
-from pytest_rmqha.expectations.series import find_series
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.errors import DiagnosedError
+from pytest_rmqha.results.model import RunbookStep
+from pytest_rmqha.session.notes import add_runbook, add_upgrade_step
+from pytest_rmqha.session.observations import OBSERVED
+from pytest_rmqha.session.upgrade import list_step_names
 from pytest_rmqha.testing import (
+    BALANCER_FAILOVER,
     BROKER_KILL,
-    History,
-    InvariantNotUpheld,
-    NoVerdict,
-    Stage,
+    INTEGRITY_CHECKERS,
+    Budgets,
+    Diagnosis,
+    HarnessError,
+    Outcome,
     Verdict,
-    build_checkers,
     check,
-    check_vip_stays,
-    count_confirmed,
-    experiment,
     format_list,
     judge,
-    require,
-    seconds,
-    upgraded,
-    verify,
+    nothing_confirmed_is_lost,
 )
+from pytest_rmqha.upgrade.findings import Impact, UpgradeStepReport
+from pytest_rmqha.upgrade.steps import StepKind
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc")]
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc"),
+    pytest.mark.rmq_fresh_cluster,
+]
+
+CHECK_NAMES = {
+    Impact.STOPS_UPGRADE: "nothing_stops_the_upgrade",
+    Impact.BREAKS_APPLICATIONS: "nothing_breaks_applications",
+}
 
 
-QUORUM = "upgrade.quorum"
-MIRRORED = "upgrade.mirrored"
-PARKED = "upgrade.parked"  # an unreplicated queue, whose messages wait there throughout the upgrade
-MESSAGES = 500
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    if "step_index" in metafunc.fixturenames:
+        names = list_step_names(metafunc.config)
+        metafunc.parametrize("step_index", range(len(names)), ids=names)
 
 
-@pytest.mark.rmq_fresh_cluster()
 @pytest.mark.rmq_scenario("R9")
-@experiment(seconds=180)
-def test_rolling_upgrade_reaches_the_new_version_without_loss(rmq_stage, rmq_budget, rmq_diagnose):
-    """Feature flags are enabled before and after the brokers' upgrade. Messages wait in an unreplicated queue."""
-    cluster = rmq_stage.cluster
-    target = rmq_stage.upgrade_series
-    home, other, *_ = cluster.nodes
-    if rmq_stage.series.has_mirrors and not target.has_mirrors:
-        _refuse_mirrors(rmq_stage)
-    queues = [rmq_stage.quorum(QUORUM, home=home)]
-    if rmq_stage.series.has_mirrors and target.has_mirrors:
-        queues.append(rmq_stage.mirrored(MIRRORED, home=other))
-    cluster.declare(PARKED, home=home)
-    workload = rmq_stage.workload(*queues)
-    workload.prepare()
-    workload.publish_some(PARKED, MESSAGES, stream=PARKED)
-    old_versions = {str(node): node.version for node in cluster.nodes}
-    holder = rmq_stage.find_vip_holder()
+def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_note, request):
+    """One step is taken under load: the preparation, a rolling upgrade with a killed leader, or the move to Khepri.
+    Clients must be served in time, and the brokers must accept the user's files, declarations and application."""
+    rehearsal = observe_rehearsal(rmq_observe, request)
+    record = rehearsal.records[step_index]
 
-    with workload.running():
-        home.run("rabbitmqctl", "enable_feature_flag", "all")
-        for node in cluster.nodes:
-            await_quorum_without(rmq_stage, node)
-            with rmq_stage.chaos.inject(upgraded(cluster, node, rmq_stage.upgrade)):
-                workload.await_progress(within=seconds(30))
-            await_healthy(rmq_stage)
-        home.run("rabbitmqctl", "enable_feature_flag", "all")
-        await_healthy(rmq_stage)
-        versions = {str(node): (old_versions[str(node)], node.version) for node in cluster.nodes}
-        remaining = cluster.settled_messages(PARKED, home)
-        workload.consume(PARKED)
-    moves = rmq_stage.count_vip_moves()
-    holders = (holder, rmq_stage.find_vip_holder())
+    add_upgrade_step(request.node, report_step(rehearsal, step_index))
+    add_runbook(request.node, *write_runbook(rehearsal, record))
+    rmq_note(*rehearsal.notes)
 
-    judge(
-        check_versions(versions, target.name),
-        check_parked(workload.history, remaining),
-        *check_vip_stays(holders, moves),
+    # A failure after the last step belongs to the upgrade as a whole.
+    harness_error = rehearsal.error if isinstance(rehearsal.error, HarnessError) else None
+    judge_unless_aborted(check_step(rehearsal, record, rmq_budget), harness_error)
+
+
+@pytest.mark.rmq_scenario("R9")
+def test_rolling_upgrade_reaches_the_new_version_without_loss(rmq_observe, rmq_budget, rmq_note, request):
+    """Every step of the upgrade must pass. One queue of each kind keeps a backlog from the first to the last."""
+    rehearsal = observe_rehearsal(rmq_observe, request)
+    rmq_note(*rehearsal.notes)
+
+    verdicts = []
+    for record in rehearsal.records:
+        verdicts += check_step(rehearsal, record, rmq_budget)
+    judge_unless_aborted([*keep_worst(verdicts), *check_messages(rehearsal)], rehearsal.error)
+
+
+def observe_rehearsal(observe: Callable[..., Rehearsal], request: pytest.FixtureRequest) -> Rehearsal:
+    """Return the observations even if the lease has failed at its end, as it does after a step that failed."""
+    try:
+        return observe(rehearse_upgrade)
+    except DiagnosedError as error:
+        rehearsal: Rehearsal | None = request.node.stash[OBSERVED].result
+        if rehearsal is None:
+            raise
+        return replace(rehearsal, error=rehearsal.error or error)
+
+
+def judge_unless_aborted(verdicts: Sequence[Verdict], error: DiagnosedError | None) -> None:
+    """Judge the verdicts. After an error, only their failures count, and otherwise the error is raised."""
+    if error is None:
+        judge(*verdicts)
+        return
+    failures = [verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN]
+    if failures:
+        try:
+            judge(*failures)
+        except DiagnosedError as failure:
+            failure.add_note(f"Also: {error}")
+            raise
+    raise error
+
+
+def check_step(rehearsal: Rehearsal, record: StepRecord, budget: Budgets) -> list[Verdict]:
+    verdicts = [*check_findings(record), *keep_worst(record.verdicts)]
+    if record.is_complete and record.window and rehearsal.history:
+        situation = BALANCER_FAILOVER if record.step.kind is StepKind.PREPARE else BROKER_KILL
+        verdicts += check_service(rehearsal.history, rehearsal.events, record.window, budget, situation)
+    else:
+        verdicts.append(leave_undecided("the_step_ran", "the upgrade ended before this step was complete"))
+    return [replace(verdict, reason=f"at “{record.step.title}”, {verdict.reason}") for verdict in verdicts]
+
+
+def check_findings(record: StepRecord) -> list[Verdict]:
+    """Return a failure for each kind of blocking finding. Their absence counts only if the step is complete."""
+    verdicts = []
+    for impact, name in CHECK_NAMES.items():
+        findings = [finding for finding in record.findings if finding.impact is impact]
+        if findings:
+            texts = list(dict.fromkeys(finding.text for finding in findings))
+            diagnosis = Diagnosis(tuple(finding.location for finding in findings))
+            verdicts.append(check(name, False, format_list(texts, PROBLEMS_SHOWN, "; "), diagnosis))
+        elif record.is_complete:
+            verdicts.append(check(name, True, f"no such finding ({record.coverage})"))
+    return verdicts
+
+
+def check_messages(rehearsal: Rehearsal) -> list[Verdict]:
+    if rehearsal.history is None or not rehearsal.standard_streams:
+        return [leave_undecided("each_queue_held_a_backlog", "the upgrade ended before the backlogs were read")]
+    standard_history = rehearsal.history.only(lambda name: name in rehearsal.standard_streams)
+    integrity = [checker(standard_history) for checker in INTEGRITY_CHECKERS]
+    return [nothing_confirmed_is_lost(rehearsal.history), *integrity, check_backlogs(rehearsal.backlogs)]
+
+
+def keep_worst(verdicts: Sequence[Verdict]) -> list[Verdict]:
+    """Return the worst verdict of each check."""
+    by_check = defaultdict(list)
+    for verdict in verdicts:
+        by_check[verdict.checker].append(verdict)
+    return [find_worst(same_check) for same_check in by_check.values()]
+
+
+def report_step(rehearsal: Rehearsal, index: int) -> UpgradeStepReport:
+    record = rehearsal.records[index]
+    report = UpgradeStepReport(
+        number=index + 1,
+        step_count=len(rehearsal.records),
+        title=record.step.title,
+        origin=rehearsal.records[0].step.before.version,
+        target=rehearsal.records[-1].step.after.version,
+        is_complete=record.is_complete,
+        findings=tuple(record.findings),
     )
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    if record.window is None or rehearsal.history is None:
+        return report
+    began, ended = record.window
+    return replace(report, seconds=ended - began, outage=measure_outage(rehearsal.history, record.window))
 
 
-def check_versions(versions: Mapping[str, tuple[str, str]], series: str) -> Verdict:
-    """Check each broker's version before and after: all must have changed to the same one, of this release series."""
-    changes = ", ".join(f"{name} went from {before} to {after}" for name, (before, after) in versions.items())
-    new_versions = {after for _, after in versions.values()}
-    are_new = all(before != after for before, after in versions.values())
-    is_target = len(new_versions) == 1 and all(find_series(version) == series for version in new_versions)
-    return check("every_broker_runs_the_new_version", are_new and is_target, f"{changes}; expected {series}")
-
-
-def check_parked(history: History, remaining: int) -> Verdict:
-    confirmed = count_confirmed(history, PARKED).get(PARKED, 0)
-    require(confirmed == MESSAGES, f"{confirmed} of {MESSAGES} messages were confirmed before the upgrade")
-    reason = f"{remaining} of {MESSAGES} messages in an unreplicated queue survived the upgrade; all are required"
-    return check("unreplicated_queue_keeps_its_messages", remaining == MESSAGES, reason)
-
-
-def _refuse_mirrors(stage: Stage) -> None:
-    """Raise InvariantNotUpheld if a user queue is mirrored: the upgrade would leave it with a single replica."""
-    queues = with_policies(stage.cluster, lambda queue: not queue["vhost"].startswith(VHOST_PREFIX))
-    unknown = [queue["name"] for queue in queues if EFFECTIVE_POLICY not in queue]
-    if unknown:
-        raise NoVerdict(
-            f"cannot determine whether queues are mirrored: no broker reported the policies of {format_list(unknown)}"
-        )
-
-    mirrored = []
-    for queue in queues:
-        policy = queue[EFFECTIVE_POLICY] or {}
-        if "ha-mode" in policy:
-            mirrored.append(f"{queue['name']} in {queue['vhost']}")
-    if mirrored:
-        raise InvariantNotUpheld(
-            f"RabbitMQ {stage.upgrade_series.name} has no mirrored queues and would leave a single copy of "
-            f"{format_list(mirrored)}: move them to quorum queues first (docs/from-mirrored-to-quorum.md)"
-        )
+def write_runbook(rehearsal: Rehearsal, record: StepRecord) -> list[RunbookStep]:
+    if rehearsal.history is None:
+        return [action.entry for action in record.actions]
+    return [add_client_costs(action.entry, rehearsal.history, action.window) for action in record.actions]

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 import requests
 
-from pytest_rmqha.adapters import http
+from pytest_rmqha.adapters import declarations, http
 from pytest_rmqha.adapters.queue_depth import AmqpEndpoint
 from pytest_rmqha.errors import NoAnswer, PortRefused, ToolFailed
 from pytest_rmqha.steady import VHOST_PREFIX
@@ -166,6 +166,9 @@ class Management:
 
     def consumers(self, vhost: str, queue: str) -> int:
         return self._amqp.consumers(vhost, queue)
+
+    def declare(self, vhost: str, entries: Mapping[str, Mapping[str, JSON]]) -> dict[str, str]:
+        return declarations.declare(self._amqp, vhost, entries)
 
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:
         members = self.get(f"queues/quorum/{_quote(vhost)}/{_quote(queue)}/status")

@@ -35,6 +35,18 @@ class AmqpEndpoint:
     port: int = 5672
     tls: bool = False
 
+    def connect(self, vhost: str, name: str) -> pika.BlockingConnection:
+        parameters = pika.ConnectionParameters(
+            virtual_host=vhost,
+            ssl_options=pika.SSLOptions(create_unverified_context()) if self.tls else None,
+            credentials=pika.PlainCredentials(self.user, self.password),
+            socket_timeout=CONNECT_TIMEOUT,
+            stack_timeout=TIMEOUT,
+            client_properties={"connection_name": name},
+        )
+        parameters.host, parameters.port = dialling.locate(self.host, self.port, CONNECT_TIMEOUT)
+        return pika.BlockingConnection(parameters)
+
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
         """Return (ready messages, consumers). Raise ToolFailed if the queue is missing or silent for 5 s."""
         return self._query_with_timeout(vhost, queue, _read_counts)
@@ -57,17 +69,8 @@ class AmqpEndpoint:
         return reply
 
     def _query(self, vhost: str, queue: str, query: Query) -> tuple[int, int] | Exception:
-        parameters = pika.ConnectionParameters(
-            virtual_host=vhost,
-            ssl_options=pika.SSLOptions(create_unverified_context()) if self.tls else None,
-            credentials=pika.PlainCredentials(self.user, self.password),
-            socket_timeout=CONNECT_TIMEOUT,
-            stack_timeout=TIMEOUT,
-            client_properties={"connection_name": "rmqha.counts"},
-        )
         try:
-            parameters.host, parameters.port = dialling.locate(self.host, self.port, CONNECT_TIMEOUT)
-            connection = pika.BlockingConnection(parameters)
+            connection = self.connect(vhost, "rmqha.counts")
             try:
                 return query(connection.channel(), queue)
             finally:

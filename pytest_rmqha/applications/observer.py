@@ -39,6 +39,9 @@ class ApplicationContainers(Protocol):
     """What the run has assumed or changed in the user's file."""
     ledger: OutputLedger
 
+    def copy_definitions(self) -> None:
+        """Give the instance's vhost the policies, exchanges, queues and bindings of the user's."""
+
     def create(self) -> None: ...
     def start(self) -> None: ...
     def find_exit_code(self, service: str) -> int | None:

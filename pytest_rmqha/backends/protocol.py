@@ -15,13 +15,17 @@ from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.config.source.findings import Finding
 from pytest_rmqha.lease import LeasedStack
+from pytest_rmqha.location import Location
+from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceControl
 from pytest_rmqha.rollout.state import State
 from pytest_rmqha.rollout.steps import RolloutStep
 from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.topology import Topology
+from pytest_rmqha.upgrade.steps import UpgradeStep
 
 OPTIONAL_CAPABILITIES = {
     "disposable": "a disposable stack or Toxiproxy",
@@ -49,28 +53,24 @@ class MachineSize:
     kernel: str
 
 
-class RolloutControl(Protocol):
-    """Takes a stack that runs the ``deployed`` release to the ``tested`` one and back. It is ``Stage.rollout``."""
+@dataclass(frozen=True)
+class FileCheck:
+    """What a version of RabbitMQ rejects in the files, and whether it accepts them without the rejected lines."""
+
+    rejected: tuple[Finding, ...]
+    can_continue: bool
+
+
+class ChangeControl(Protocol):
+    """Takes a stack that runs the ``deployed`` release to the ``tested`` one. It is ``Stage.rollout``."""
 
     @property
     def deployed(self) -> Release:
-        """The release from which the rollout starts."""
+        """The release from which the change starts."""
 
     @property
     def tested(self) -> Release:
-        """The release to which the rollout leads."""
-
-    @property
-    def deployed_state(self) -> State:
-        """The state of the stack after a fresh boot of the deployed release."""
-
-    @property
-    def tested_state(self) -> State:
-        """The state of the stack after a fresh boot of the tested release."""
-
-    @property
-    def booted_at(self) -> float:
-        """The time at which the rebuild with the deployed release began."""
+        """The release to which the change leads."""
 
     def import_definitions(self, release: Release) -> str:
         """Copy the release's definitions to the brokers and import them. Return what was rejected, if anything."""
@@ -85,11 +85,54 @@ class RolloutControl(Protocol):
         """
 
 
+class RolloutControl(ChangeControl, Protocol):
+    """Controls the rollout of new files, and their rollback."""
+
+    @property
+    def deployed_state(self) -> State:
+        """The state of the stack after a fresh boot of the deployed release."""
+
+    @property
+    def tested_state(self) -> State:
+        """The state of the stack after a fresh boot of the tested release."""
+
+    @property
+    def booted_at(self) -> float:
+        """The time at which the rebuild with the deployed release began."""
+
+
+class UpgradeControl(ChangeControl, Protocol):
+    """Controls an upgrade. Only ``complete`` accepts a step that installs no version."""
+
+    @property
+    def steps(self) -> tuple[UpgradeStep, ...]: ...
+
+    @property
+    def precedes_gate(self) -> bool:
+        """Whether the other scenarios are to run on the upgraded cluster."""
+
+    def get_image(self, step: UpgradeStep) -> str: ...
+    def get_files(self, step: UpgradeStep) -> Configuration: ...
+    def check_files(self, step: UpgradeStep) -> FileCheck:
+        """Let the step's version check its files, and leave out of them what it rejects."""
+
+    def bypass_rejected_definitions(self, step: UpgradeStep, node: Node) -> Location | None:
+        """If the broker has failed to boot on its definitions, stop it, empty them, and return the rejected entry."""
+
+    def complete(self, step: UpgradeStep) -> None:
+        """Record that the cluster has the step's release series and metadata store."""
+
+    def adopt_target(self) -> None:
+        """Make the upgraded cluster the one under test, so that a rebuild has the new version too."""
+
+
 class ManagedStack(LeasedStack, Protocol):
     """A stack as its owner sees it. Only a ``disposable`` one is rebuilt, varied, rolled out to or kept."""
 
     failed_rebuilds: int
     """The number of rebuilds that have failed in a row."""
+    is_upgraded: bool
+    """Whether the stack has adopted the target of an upgrade."""
     dump_policy: str
     """The value of ``--rmq-dump``."""
     imported: ConfigFile | None
@@ -136,6 +179,9 @@ class ManagedStack(LeasedStack, Protocol):
 
     def start_rollout(self, deployed: Configuration, /) -> RolloutControl:
         """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
+
+    def start_upgrade(self) -> UpgradeControl:
+        """Give the stack the user's feature flags, which may take a rebuild."""
 
     def keep(self) -> list[str]:
         """Leave the stack running, and return the instructions for using and removing it."""

@@ -56,6 +56,8 @@ class ConnectionTarget:
     heartbeat: int
     tls: bool = False
     direct: tuple[int, bool] | None = None
+    lifetime: float = LONGEST
+    """The seconds after which a client ends by itself, unless it has a limit of its own."""
     turns: Iterator[int] = field(default_factory=itertools.count, repr=False, compare=False)
     """Counts the attempts, to choose the next address."""
 
@@ -97,11 +99,12 @@ class ConnectionTarget:
 class Client(threading.Thread):
     """A client in a thread of its own. It runs until ``stop``, and for ``longest`` seconds at most."""
 
-    def __init__(self, role: str, target: ConnectionTarget, longest: float = LONGEST) -> None:
+    def __init__(self, role: str, target: ConnectionTarget, longest: float | None = None) -> None:
         super().__init__(name=role, daemon=True)
         self.target = target
         self.stopping = threading.Event()
-        self._deadline = time.monotonic() + longest
+        self.time_limit = longest or target.lifetime
+        self._deadline = time.monotonic() + self.time_limit
 
     def stop(self) -> None:
         self.stopping.set()

@@ -11,7 +11,7 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import LONGEST, Client, ConnectionTarget, back_off, close_quietly, format_error, open_blocking
+from .connection import Client, ConnectionTarget, back_off, close_quietly, format_error, open_blocking
 from .ledger import Ledger
 from .meter import Meter
 from .watchdog import Watchdog
@@ -68,7 +68,7 @@ class ConsumerOptions:
     timed: bool
     """Whether its waits count as stalls."""
     reconnect: bool
-    time_limit: float
+    time_limit: float | None
     """The seconds after which it stops in any case."""
 
     @classmethod
@@ -85,7 +85,7 @@ class ConsumerOptions:
             resume=bool(request.get("resume", False)),
             timed=bool(request.get("timed", True)),
             reconnect=bool(request.get("reconnect", True)),
-            time_limit=float(request.get("longest") or LONGEST),
+            time_limit=request.get("longest"),
         )
 
 

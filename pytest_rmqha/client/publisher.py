@@ -18,7 +18,7 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import LONGEST, MAX_ERROR_LENGTH, Client, ConnectionTarget, back_off, format_error
+from .connection import MAX_ERROR_LENGTH, Client, ConnectionTarget, back_off, format_error
 from .ledger import StreamLedger
 from .meter import Meter
 from .watchdog import Watchdog
@@ -53,7 +53,7 @@ class PublisherOptions:
     republish: Sequence[int] = ()  # the numbers of earlier messages, which are sent before the new ones
     reconnect: bool = True
     confirm_timeout: float = CONFIRM_TIMEOUT  # seconds without a confirm after which it reconnects
-    time_limit: float = LONGEST  # seconds after which it stops in any case
+    time_limit: float | None = None  # seconds; by default the target's lifetime
 
     @classmethod
     def from_request(cls, request: dict[str, Any]) -> PublisherOptions:
@@ -73,7 +73,7 @@ class PublisherOptions:
             republish=tuple(request.get("again", cls.republish)),
             reconnect=bool(request.get("reconnect", cls.reconnect)),
             confirm_timeout=float(request.get("patience") or cls.confirm_timeout),
-            time_limit=float(request.get("longest") or cls.time_limit),
+            time_limit=request.get("longest"),
         )
 
 
@@ -268,7 +268,7 @@ class Publisher(Client):
         """Publish what is due and check the time limits. Then schedule the next tick, or close the connection."""
         overtime = time.monotonic() - self._deadline
         if overtime >= 0 and not self.stopping.is_set():
-            notice = f"{self.name}: stopped at its time limit of {self.options.time_limit:.0f} s"
+            notice = f"{self.name}: stopped at its time limit of {self.time_limit:.0f} s"
             print(notice, file=sys.stderr, flush=True)
             self._stopped_at = time.monotonic()
             self.stopping.set()

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from . import message, sabotage
-from .connection import Client, ConnectionTarget, close_quietly, open_blocking
+from .connection import LONGEST, Client, ConnectionTarget, close_quietly, open_blocking
 from .consumer import Consumer
 from .crowd import Crowd
 from .meter import Meter
@@ -118,6 +118,7 @@ class Session:
             heartbeat=int(request.get("heartbeat", 20)),
             tls=bool(request.get("tls")),
             direct=direct,
+            lifetime=float(request.get("lifetime", LONGEST)),
         )
 
     def _declare(self, request: Request) -> None:

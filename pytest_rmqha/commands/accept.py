@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import argparse
-import sys
 from collections.abc import Sequence
-from typing import NoReturn
 
 from pytest_rmqha.commands import verify
-from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.runs.options import OPTIONS, TASKS, Option
 
 HELP = """\
@@ -19,13 +16,6 @@ SERVER_OPTIONS = [name for name in TASKS["test the servers themselves"] if name 
 SHOWN = (*SERVER_OPTIONS, "agreement", "scenario", "plan", "reports", "lang")
 """The options that the help lists. Any other is passed on to ``rmqha verify`` as it is."""
 REPEATABLE = "also_affect"
-
-
-class _Parser(argparse.ArgumentParser):
-    def error(self, message: str) -> NoReturn:
-        """Exit as for any usage error of a run. argparse's own code means that a run was interrupted."""
-        self.print_usage(sys.stderr)
-        self.exit(WRONG_USE, f"{self.prog}: {message}\n")
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -55,7 +45,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 def _build_parser(options: Sequence[Option]) -> argparse.ArgumentParser:
     formatter = argparse.RawDescriptionHelpFormatter
-    parser = _Parser(verify.ACCEPT, description=HELP, formatter_class=formatter, allow_abbrev=False)
+    parser = verify.UsageParser(verify.ACCEPT, description=HELP, formatter_class=formatter, allow_abbrev=False)
     parser.add_argument("folder", metavar="DIR", help="a folder that rmqha collect has written")
     for option in options:
         names = (option.short, option.option)

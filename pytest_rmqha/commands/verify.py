@@ -26,6 +26,7 @@ from pytest_rmqha.runs.settings import Option, Settings, resolve
 
 VERIFY = "rmqha verify"
 ACCEPT = "rmqha accept"
+UPGRADE = "rmqha upgrade"
 INSTALL = "--install-engine"
 FOLDER_OPTION = re.compile(r"--rmq-(?:servers|deployment)(?![\w-])")
 """Matches ``--rmq-servers``, for which ``rmqha accept`` takes DIR."""
@@ -58,6 +59,13 @@ exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED
 A shard, resumed run, campaign or replay whose own part passed is INCOMPLETE, but exits with 0."""
 
 
+class UsageParser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        """Exit as for any usage error of a run. argparse's own code means that a run was interrupted."""
+        self.print_usage(sys.stderr)
+        self.exit(WRONG_USE, f"{self.prog}: {message}\n")
+
+
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser(
         "verify",
@@ -81,17 +89,17 @@ def print_help() -> None:
     for title, names in TASKS.items():
         group = parser.add_argument_group(title)
         for name in names:
-            _add_to_help(group, remaining.pop(name))
+            add_to_help(group, remaining.pop(name))
 
     group = parser.add_argument_group("prepare the machine")
     for option in remaining.values():
-        _add_to_help(group, option)
+        add_to_help(group, option)
     text = "install and start a Docker engine if none responds (as root on Debian)"
     group.add_argument(INSTALL, action="store_true", help=text)
     parser.print_help()
 
 
-def _add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
+def add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
     text = option.help.replace("--rmq-", "--")
     if option.is_flag:
         group.add_argument(option.short, action="store_true", help=text)
@@ -220,6 +228,8 @@ def format_message(command: str, text: str) -> str:
     """Return a message that names the command, and the options as that command takes them."""
     if command == ACCEPT:
         text = shorten_options(FOLDER_OPTION.sub("DIR", text))
+    if command == UPGRADE:
+        text = shorten_options(text.replace("--rmq-upgrade-to", "--to").replace("--rmq-upgrade-via", "--via"))
     return f"{command}: {text}"
 
 

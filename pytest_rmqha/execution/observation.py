@@ -159,7 +159,7 @@ def run_experiment(
     except BaseException as error:  # pytest.fail and pytest.skip do not derive from Exception
         if stage is None:
             return _observe_failed_lease(name, error)
-        return Observed.of(stage, result=None, error=error, is_over=is_over)
+        return Observed.of(stage, result, error=error, is_over=is_over)
     return Observed.of(stage, result, error=None)
 
 

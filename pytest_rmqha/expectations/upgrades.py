@@ -39,14 +39,14 @@ def find_upgrade_path(running: str, target: str) -> tuple[str, ...]:
     return ()
 
 
-def refuse_upgrade(running: str, wished: str) -> None:
-    """Raise UserInputError unless a rolling upgrade is supported between two series (``4.2``) or versions (``4.2.5``).
+def refuse_upgrade(running: str, wished: str, option: str = "--rmq-upgrade-to") -> None:
+    """Raise UserInputError unless rolling upgrades lead from one series (``4.2``) or version (``4.2.5``) to another.
 
     Within a series, any later patch release is allowed. If a patch level is missing, the brokers are checked later.
     """
     current = series(running)
     target_series = series(wished)
-    refusal = functools.partial(UserInputError, "--rmq-upgrade-to", f"{wished}, from {running}")
+    refusal = functools.partial(UserInputError, option, f"{wished}, from {running}")
     if current == target_series:
         running_release = _parse_release(running)
         wished_release = _parse_release(wished)
@@ -54,17 +54,14 @@ def refuse_upgrade(running: str, wished: str) -> None:
         if have_patch_levels and wished_release <= running_release:
             raise refusal(f"a later release than {running}", "choose a later release")
         return
-    if target_series in PATHS.get(current, ()):
+    if find_upgrade_path(current, target_series):
         return
 
     following = " or ".join(PATHS.get(current, ())) or f"none: {current} is the newest supported series"
     if parse_version(wished) < parse_version(running):
         remedy = "keep a copy of each broker's data folder, or build a second cluster and move the messages"
         raise refusal(following, f"downgrades are not supported: {remedy}")
-    steps = find_upgrade_path(current, target_series)
-    if not steps:
-        raise refusal(following, f"upgrade to one of the series {', '.join(SERIES)}")
-    raise refusal(following, f"upgrade in steps, with one run for each: {', then '.join(steps)}")
+    raise refusal(following, f"upgrade to one of the series {', '.join(SERIES)}")
 
 
 def _parse_release(version: str) -> tuple[int, ...]:

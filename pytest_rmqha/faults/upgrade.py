@@ -1,18 +1,21 @@
-"""The fault that takes a broker out of service and upgrades it."""
+"""The operations of an upgrade: replacing a broker's version, and enabling feature flags."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.maintenance import drained_and_stopped
 from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.upgrade.features import read_enabled
 from pytest_rmqha.waiting import seconds
 
 LOG_LINES = 15
+MAX_OUTPUT_LENGTH = 300
 BROKER_ENDED = "start-broker: the broker ended"
 """The restart loop logs this after each failed boot."""
 TOLERATED_FAILURES = 2
@@ -21,6 +24,13 @@ TOLERATED_FAILURES = 2
 def _keeps_failing(node: Node) -> bool:
     """Return whether the restart loop has logged several failed boots. The container keeps running between them."""
     return not node.answers() and node.containers.logs(node.service).count(BROKER_ENDED) > TOLERATED_FAILURES
+
+
+def _explain_failed_boot(node: Node) -> InvariantNotUpheld:
+    log = node.containers.logs(node.service, LOG_LINES)
+    error = InvariantNotUpheld(f"{node} failed to boot after the upgrade\nIts log ends with:\n{log}")
+    error.hosts = (node.service,)
+    return error
 
 
 def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -> Fault:
@@ -45,8 +55,7 @@ def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -
 
     def is_gone() -> bool:
         if is_installed and (node.state() == ServiceState.STOPPED or _keeps_failing(node)):
-            log = node.containers.logs(node.service, LOG_LINES)
-            raise InvariantNotUpheld(f"{node} failed to boot after the upgrade; its log ends with:\n{log}")
+            raise _explain_failed_boot(node)
         if not stop.is_gone():
             return False
         try:
@@ -61,4 +70,43 @@ def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -
         is_gone=is_gone,
         gone_within=seconds(180),
         undone=lambda: is_installed,
+    )
+
+
+def drained_and_upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -> Fault:
+    """Drain and stop the broker, and heal by starting the next version in its place."""
+    drain_and_stop = drained_and_stopped(cluster, node).inject
+    return replace(upgraded(cluster, node, put_next), title=f"{node} drained and upgraded", inject=drain_and_stop)
+
+
+def flags_enabled(cluster: Cluster, names: Sequence[str]) -> Fault:
+    """Enable feature flags, which cannot be undone.
+
+    The fault is in effect once every broker reports them, or the cluster has refused one. A refusal is the stack's
+    failure rather than the harness's, so the heal raises it as InvariantNotUpheld.
+    """
+    refusals: list[str] = []
+
+    def inject() -> None:
+        for name in names:
+            result = cluster.nodes[0].try_run("rabbitmqctl", "enable_feature_flag", name)
+            if result.code != 0:
+                output = " ".join((result.err or result.out).split())
+                refusals.append(f"the feature flag {name} cannot be enabled: {output[:MAX_OUTPUT_LENGTH]}")
+                return
+
+    def is_answered() -> bool:
+        return bool(refusals) or all(read_enabled(node).issuperset(names) for node in cluster.nodes)
+
+    def raise_refusal() -> None:
+        if refusals:
+            raise InvariantNotUpheld(refusals[0])
+
+    return Fault(
+        title=f"{names[0]} enabled" if len(names) == 1 else f"{len(names)} feature flags enabled",
+        inject=inject,
+        heal=raise_refusal,
+        in_effect=is_answered,
+        is_gone=lambda: True,
+        within=seconds(30),
     )

@@ -19,6 +19,7 @@ from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.checkers.notes import Note
 from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.location import Location, format_locations
+from pytest_rmqha.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.workload.load import Load
 
 FORMAT: Final = 3
@@ -171,7 +172,7 @@ class Measured:
 
 @dataclass(frozen=True)
 class RunbookStep:
-    """One step of a rollout or a rollback: the ``files`` to copy, then the ``commands`` to run."""
+    """One step of a rollout, a rollback or an upgrade: the ``files`` to copy, then the ``commands`` to run."""
 
     action: str
     files: tuple[str, ...] = ()
@@ -184,6 +185,12 @@ class RunbookStep:
     """The number of clients that had to reconnect."""
     problem: str = ""
     """Why the step failed, or "" if it did not."""
+    host: str = ""
+    """The host on which the commands of an upgrade run."""
+    seconds: Number = 0.0
+    """How long the step of an upgrade took."""
+    is_point_of_no_return: bool = False
+    """Whether this is the first step of an upgrade after which the old version cannot be restored in place."""
 
 
 @dataclass(frozen=True)
@@ -256,6 +263,7 @@ class ScenarioRecord:
     campaign: CampaignResult | None = None
     former_nodeid: str = ""
     """The node id that a renamed test had, or ""."""
+    upgrade: UpgradeStepReport | None = None
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:

@@ -24,7 +24,7 @@ State = Mapping[str, Entry]
 There are two kinds of entry. A *setting* belongs to the broker in its attribute ``broker``. Everything else is an
 *object*; one from the definitions names their ``section``:
 
-    "setting rabbit.heartbeat of rmq1": {"broker": "rmq1", "running value": 60}
+    "setting rabbit.heartbeat of rmq1": {"broker": "rmq1", "key": "heartbeat", "running value": 60, ...}
     "queue orders in vhost shop": {"section": "queues", "durable": True, ...}
 """
 
@@ -143,15 +143,20 @@ def read_state(cluster: Cluster, balancers: Sequence[Balancer]) -> State:
 
 def list_definitions(export: Mapping[str, Any]) -> Iterator[tuple[str, Entry]]:
     """Yield the entries of a definitions export, without those of the harness."""
-    for section, template in NAMES.items():
+    for section in NAMES:
         for entry in export.get(section) or ():
             if _belongs_to_harness(section, entry) or entry.get("name") in GENERATED:
                 continue
-            description = template.format_map(entry)
-            if section == "bindings" and entry["arguments"]:
-                description += f" and {_format(entry['arguments'])}"
             attributes = {key: value for key, value in entry.items() if key != "password_hash"}
-            yield description, {**attributes, "section": section}
+            yield describe_entry(section, entry), {**attributes, "section": section}
+
+
+def describe_entry(section: str, entry: Entry) -> str:
+    """Return the key under which a ``State`` has this entry of the definitions."""
+    description = NAMES[section].format_map(entry)
+    if section == "bindings" and entry["arguments"]:
+        description += f" and {_format(entry['arguments'])}"
+    return description
 
 
 def _belongs_to_harness(section: str, entry: Entry) -> bool:
@@ -194,7 +199,7 @@ def compare_states(
 
     # A restart may fill in the defaults of an unchanged object, so it only has to exist.
     surviving_objects = same_objects.intersection(found)
-    differences = _list_differences(compared - surviving_objects, found, wanted)
+    differences = list_differences(compared - surviving_objects, found, wanted)
 
     return StateComparison(
         changed=tuple(sorted(changed)),
@@ -214,7 +219,8 @@ def _find_readable_brokers(brokers: Collection[str], states: Sequence[State]) ->
     return readable
 
 
-def _list_differences(names: Collection[str], found: State, wanted: State) -> Iterator[StateDifference]:
+def list_differences(names: Collection[str], found: State, wanted: State) -> Iterator[StateDifference]:
+    """Yield a difference for each of the named entries that is not the same in both states."""
     for name in sorted(names):
         if found.get(name) != wanted.get(name):
             yield StateDifference(name, found.get(name), wanted.get(name))
@@ -246,7 +252,7 @@ def find_temporary(states: Sequence[State], age: float, deleted: Collection[tupl
     temporary = {name for name, entry in objects if is_removed_queue(entry) or _deletes_itself(entry)}
     # A binding disappears with either of its ends.
     bindings = [(name, entry) for name, entry in objects if entry["section"] == "bindings"]
-    temporary_bindings = {name for name, binding in bindings if _list_ends(binding) & temporary}
+    temporary_bindings = {name for name, binding in bindings if list_ends(binding) & temporary}
     return temporary | temporary_bindings
 
 
@@ -272,7 +278,7 @@ def _deletes_itself(entry: Entry) -> bool:
     return bool(entry.get("auto_delete") or not entry.get("durable", True))
 
 
-def _list_ends(binding: Entry) -> set[str]:
+def list_ends(binding: Entry) -> set[str]:
     """Return the descriptions of a binding's source and destination."""
     destination_section = binding["destination_type"] + "s"
     return {
@@ -294,5 +300,6 @@ def read_settings(node: Node) -> dict[str, dict[str, Any]]:
     for application, key, form, text in SETTING.findall(node.evaluate(LIST_SETTINGS)):
         attribute = SHOWN_VALUE if form == "shown" else HIDDEN_VALUE
         value = int(text) if text.isdigit() else text
-        settings[f"setting {application}.{key} of {node}"] = {"broker": node.service, attribute: value}
+        entry = {"broker": node.service, "application": application, "key": key, attribute: value}
+        settings[f"setting {application}.{key} of {node}"] = entry
     return settings

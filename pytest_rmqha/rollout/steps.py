@@ -81,6 +81,12 @@ def plan_start(step: RolloutStep, configuration: Configuration) -> RolloutStep:
     return replace(step, commands=(_format_restart(configuration, step, units),))
 
 
+def plan_replacement(old: Configuration, new: Configuration, broker: str) -> RolloutStep:
+    """Return the step that gives a broker a new container, whether or not its files change."""
+    step = _plan_changes(old, new, broker, BROKERS) or RolloutStep(phase=BROKERS, member=broker, commands=())
+    return replace(step, recreates=True)
+
+
 def list_obstacles(old: Configuration, new: Configuration) -> list[str]:
     """Return the differences that cannot be rolled out, because the run's hosts and clients depend on them."""
     # The topology's name does not matter, and its images are reported separately below.
@@ -199,7 +205,7 @@ def _find_programs_to_reload(step: RolloutStep, files: Sequence[ConfigFile]) -> 
 
 
 def _format_reloads(configuration: Configuration, member: str, programs: tuple[str, ...]) -> tuple[str, ...]:
-    if _is_container(configuration, member) and programs == (HAPROXY,):
+    if is_container(configuration, member) and programs == (HAPROXY,):
         return (f"docker compose kill -s USR2 {shlex.quote(member)}",)  # HAProxy reloads on SIGUSR2
     return tuple(f"systemctl reload {program}" for program in programs)
 
@@ -236,13 +242,13 @@ def _can_reload(configuration: Configuration, proxy: BalancerSpec) -> bool:
     return any(word.startswith("-W") for word in (*entrypoint, *command))
 
 
-def _is_container(configuration: Configuration, member: str) -> bool:
+def is_container(configuration: Configuration, member: str) -> bool:
     service = _get_service(configuration, member)
     return bool(service.image or service.build)
 
 
 def _format_restart(configuration: Configuration, step: RolloutStep, units: str) -> str:
-    if not _is_container(configuration, step.member):
+    if not is_container(configuration, step.member):
         return f"systemctl restart {units}"
     subcommand = "up -d --build --no-deps" if step.recreates else "restart"
     return f"docker compose {subcommand} {shlex.quote(step.member)}"

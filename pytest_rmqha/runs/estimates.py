@@ -17,6 +17,7 @@ FACTOR_FROM_4 = 0.75
 
 # The sources of an estimate that was not measured.
 REQUESTED = "requested"
+FROM_STEPS = "from the steps"
 DECLARED = "declared"
 DEFAULT = "default"
 
@@ -48,7 +49,7 @@ class Estimates:
 
     def of(self, nodeids: Sequence[str], fallback: Estimate) -> Estimate:
         """Return the duration of an experiment in the newest run in which its tests passed, or else ``fallback``."""
-        if fallback.source == REQUESTED:
+        if fallback.source in (REQUESTED, FROM_STEPS):  # an earlier run may have had other options
             return fallback
 
         for manifest in self._runs:

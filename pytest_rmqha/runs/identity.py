@@ -25,6 +25,8 @@ SAME_SETTINGS = (
     "store",
     "image",
     "upgrade_to",
+    "upgrade_via",
+    "upgrade_first",
     "balancer_image",
     "client_image",
     "toxiproxy_image",

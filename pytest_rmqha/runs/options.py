@@ -118,7 +118,28 @@ OPTIONS: tuple[Option, ...] = (
         default="",
         read=_parser("series_or_image", *SERIES),
         metavar="SERIES|IMAGE",
-        help="end the run with a rolling upgrade under load to this release series or image (R9)",
+        help="end the run with an upgrade under load to this release series or image, in all necessary steps (R9)",
+    ),
+    Option(
+        name="upgrade_via",
+        default="",
+        read=_parser("series_or_images", *SERIES),
+        metavar="SERIES|IMAGE,...",
+        help="versions through which the upgrade goes, in ascending order (default: the shortest supported path)",
+    ),
+    Option(
+        name="upgrade_first",
+        default="0",
+        read=_parser("flag"),
+        metavar="",
+        help="begin with the upgrade, and run the other scenarios on the upgraded cluster, as rmqha upgrade does",
+    ),
+    Option(
+        name="new_config",
+        default="",
+        read=_parser("deployment"),
+        metavar="DIR",
+        help="files for the target of the upgrade: a corrected copy of the deployment or the configuration folder",
     ),
     Option(
         name="balancer_image",
@@ -375,7 +396,7 @@ TASKS = {
         "disks",
     ),
     "choose the scenarios": ("plan", "profile", "scenario", "shard", "resume"),
-    "test a change": ("config_base", "rollout", "upgrade_to"),
+    "test a change": ("config_base", "rollout", "upgrade_to", "upgrade_via", "upgrade_first", "new_config"),
     "search for failures": ("campaign", "campaign_disks", "replay", "shrink", "seed"),
     "test the servers themselves": (
         "servers",

@@ -170,6 +170,21 @@ def series_or_image(*series: str) -> Reader:
     return read
 
 
+def series_or_images(*series: str) -> Reader:
+    """Return a parser that accepts release series and image references, separated by commas."""
+    read_one = series_or_image(*series)
+
+    def read(text: str, base: Path) -> str | None:
+        if not text:
+            return None
+        names = [name.strip() for name in text.split(",")]
+        if not all(names):
+            raise BadValue("release series or images, separated by commas", "remove the empty entry")
+        return ",".join(str(read_one(name, base)) for name in names)
+
+    return read
+
+
 def registry(text: str, _base: Path) -> str | None:
     if text and ("://" in text or not REGISTRY_PREFIX.fullmatch(text)):
         raise BadValue("a registry prefix such as registry.example.org/mirror", "remove https:// and spaces")

@@ -23,6 +23,7 @@ from pytest_rmqha.runs.options import WHEN as WHEN
 from pytest_rmqha.runs.options import Option as Option
 from pytest_rmqha.runs.parsers import BadValue, ShardSelection
 from pytest_rmqha.topology import Topology
+from pytest_rmqha.upgrade.steps import UpgradeStep
 
 KNOBS = OPTIONS  # public alias
 
@@ -37,7 +38,7 @@ OF_IMAGE = "detected from "
 WITHOUT_MIRRORS = "4.0"
 """The first release series without mirrored queues."""
 SEED_LIMIT = 2**31
-FIELDS_WITHOUT_OPTION = frozenset({"sources", "upgrade_line", "unknown_series", "uses_official_image"})
+FIELDS_WITHOUT_OPTION = frozenset({"sources", "upgrade_line", "upgrade_steps", "unknown_series", "uses_official_image"})
 
 NEVER_EMPTY = (
     "deployment",
@@ -48,6 +49,8 @@ NEVER_EMPTY = (
     "balancer_image",
     "store",
     "upgrade_to",
+    "upgrade_via",
+    "new_config",
     "campaign",
     "replay",
     "scenario",
@@ -132,6 +135,11 @@ class Settings:
     """The brokers' real series if it is not a known one. ``version`` is then the one whose behaviour is assumed."""
     uses_official_image: bool = False
     """Whether the official broker image takes the place of Debian's build."""
+    upgrade_via: str | None = None
+    upgrade_first: bool = False
+    new_config: Path | None = None
+    upgrade_steps: tuple[UpgradeStep, ...] = ()
+    """The steps to ``upgrade_to``. There are none until its images have been inspected."""
 
     @property
     def broker_series(self) -> str:
@@ -322,6 +330,7 @@ def _check_combinations(values: Mapping[str, Any], sources: Mapping[str, str]) -
         _refuse_beside_deployment(values, sources)
     if values["rollout"]:
         _check_rollout_options(values)
+    _check_upgrade_options(values)
     _check_schedule_options(values)
     _refuse_mixed_modes(values)
     _check_deadline(values)
@@ -381,6 +390,20 @@ def _check_rollout_options(values: Mapping[str, Any]) -> None:
     if values["reuse"]:
         expected = "a stack of its own, because a rollout replaces the stack"
         raise UserInputError("--rmq-rollout", "--rmq-reuse as well", expected, "omit one of the two")
+
+
+def _check_upgrade_options(values: Mapping[str, Any]) -> None:
+    for option in OPTIONS:
+        if not values[option.name]:
+            continue
+        if option.name in ("upgrade_via", "upgrade_first", "new_config") and not values["upgrade_to"]:
+            raise UserInputError(option.option, "no --rmq-upgrade-to", "an upgrade", "use rmqha upgrade, or omit it")
+        if option.name in ("shard", "resume", "rollout") and values["upgrade_first"]:
+            expected = "one whole run, because its scenarios need the upgraded cluster"
+            raise UserInputError("the rehearsal of an upgrade", option.option, expected, f"omit {option.option}")
+    if values["new_config"] and not (values["deployment"] or values["config"]):
+        expected = "the current files as well, from which the upgrade starts"
+        raise UserInputError("--rmq-new-config", "no deployment", expected, "name the deployment, or add --rmq-config")
 
 
 def _check_schedule_options(values: Mapping[str, Any]) -> None:

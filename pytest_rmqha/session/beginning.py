@@ -51,7 +51,7 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
     try:
         settings = resumed_run.begin(config, read_settings(config))
         _check_consent(config, settings)
-        _refuse_workers_on_servers(config, settings)
+        _refuse_workers_on_one_cluster(config, settings)
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
     if not is_disposable(settings):
@@ -126,7 +126,10 @@ def _check_consent(config: pytest.Config, settings: Settings) -> None:
             )
 
 
-def _refuse_workers_on_servers(config: pytest.Config, settings: Settings) -> None:
+def _refuse_workers_on_one_cluster(config: pytest.Config, settings: Settings) -> None:
     has_workers = config.getoption("numprocesses", None) or config.getoption("tx", None)
     if has_workers and not is_disposable(settings):
         raise UserInputError("--rmq-servers", "parallel workers", "one session, as there is one cluster", "omit -n")
+    if has_workers and settings.upgrade_first:
+        expected = "one session, because its scenarios need the upgraded cluster"
+        raise UserInputError("the rehearsal of an upgrade", "parallel workers", expected, "omit -n")

@@ -10,6 +10,7 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.campaign.reader import read_schedule
 from pytest_rmqha.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
@@ -21,7 +22,7 @@ from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.records import Deselected
 from pytest_rmqha.runs.resume import Resumed
-from pytest_rmqha.session import agreement, ending, order, resumed_run, selection
+from pytest_rmqha.session import agreement, ending, order, resumed_run, selection, upgrade
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, read
@@ -107,13 +108,18 @@ def _select_scenarios(
 
         settings = config.stash[SETTINGS]  # _load_input has resolved their release series
         chosen = selection.select(scenarios, settings, files, capabilities, resumed.settled, may_idle=is_worker)
+        if settings.upgrade_first:
+            upgrade.require_rehearsal(chosen.selected, chosen.reasons)
         selection.refuse_conflicting_markers(chosen.selected)
         resumed_run.refuse_partial_selection(config, chosen.selected)
         _check_machine(config, chosen.selected)
 
     _record_deselected(config, chosen, resumed, capabilities)
     _record_facts(config, chosen)
-    selection.replace_scenarios(items, scenarios, order.sort_for_session(config, chosen.selected))
+    ordered = order.sort_for_session(config, chosen.selected)
+    if settings.upgrade_first:
+        ordered = upgrade.put_upgrade_first(ordered)
+    selection.replace_scenarios(items, scenarios, ordered)
     if chosen.deselected:
         config.hook.pytest_deselected(items=chosen.deselected)
     config.stash[ACCEPTED] = True
@@ -196,6 +202,8 @@ def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configur
     config.stash[SETTINGS] = settings
     files = load_configuration(settings, topology)
     backend.validate_files(files)
+    if settings.new_config is not None and settings.upgrade_steps:
+        backend.validate_files(load_files_for(settings, files, settings.upgrade_steps[-1].after))
     if settings.app is not None:
         backend.validate_application(settings.app, files)
     if settings.replay is not None:

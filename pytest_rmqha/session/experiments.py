@@ -15,10 +15,11 @@ import pytest
 
 from pytest_rmqha.catalogue import Scenario
 from pytest_rmqha.experiment import get_declaration
-from pytest_rmqha.runs.estimates import REQUESTED, Estimate, estimate_without_history
+from pytest_rmqha.runs.estimates import FROM_STEPS, REQUESTED, Estimate, estimate_without_history
 from pytest_rmqha.session.code_inspection import find_experiments, find_faults, get_test_function
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS
+from pytest_rmqha.session.upgrade import REHEARSAL, estimate_steps
 
 
 class GroupKey(NamedTuple):
@@ -136,6 +137,8 @@ def _estimate(item: pytest.Item, sources: Sequence[FunctionType]) -> Estimate:
         minutes = settings.campaign or settings.shrink
         if minutes:
             return Estimate(60 * minutes, REQUESTED)
+    if REHEARSAL in marks.ids and (steps := estimate_steps(item.config)):
+        return Estimate(sum(steps.values()), FROM_STEPS)
     declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
     return estimate_without_history(declared, marks.profile)
 

@@ -23,12 +23,14 @@ from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
+from pytest_rmqha.upgrade.findings import UpgradeStepReport
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 """On a test, the notes that it has added. On the config, those of the whole run."""
 _STACK_NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 """The notes that are known only once the stack runs."""
 RUNBOOK: pytest.StashKey[tuple[RunbookStep, ...]] = pytest.StashKey()
+UPGRADE_STEP: pytest.StashKey[UpgradeStepReport] = pytest.StashKey()
 CAMPAIGN: pytest.StashKey[CampaignResult] = pytest.StashKey()
 MIRRORED_RACE = (
     "mirrored queues can lose confirmed messages in a partial partition, through a race in RabbitMQ 3.x (observed on "
@@ -47,6 +49,10 @@ def note_untested_power_cuts(config: pytest.Config, obstacle: str) -> None:
 
 def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:
     item.stash[RUNBOOK] = steps
+
+
+def add_upgrade_step(item: pytest.Item, report: UpgradeStepReport) -> None:
+    item.stash[UPGRADE_STEP] = report
 
 
 def collect_notes(item: pytest.Item) -> tuple[Note, ...]:

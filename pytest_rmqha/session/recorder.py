@@ -36,7 +36,7 @@ from pytest_rmqha.runs import manifest
 from pytest_rmqha.session import inapplicable
 from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.notes import CAMPAIGN, RUNBOOK, collect_notes
+from pytest_rmqha.session.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.session.stash import CHOSEN, CONFIGURATION, DESELECTED, MEASURED, RECORDS, RUN, SETTINGS
 
 MAX_MESSAGE = 2000
@@ -233,6 +233,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         exception=phases.error,
         notes=collect_notes(item),
         runbook=item.stash.get(RUNBOOK, ()),
+        upgrade=item.stash.get(UPGRADE_STEP, None),
         campaign=item.stash.get(CAMPAIGN, None),
         former_nodeid=find_former_nodeid(item.nodeid),
     )

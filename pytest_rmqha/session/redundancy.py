@@ -12,6 +12,7 @@ from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.location import format_locations
 from pytest_rmqha.report.caveats import SINGLE_BROKER
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, SETTINGS
+from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
 
 REDUNDANCY = "G14"
 NOT_HIGHLY_AVAILABLE = f"the topology {SINGLE_BROKER} has one broker by design, so high availability is not tested"
@@ -19,8 +20,9 @@ NOT_HIGHLY_AVAILABLE = f"the topology {SINGLE_BROKER} has one broker by design, 
 
 def check_session(config: pytest.Config) -> Verdict:
     stash = config.stash
-    series = replace(stash[SETTINGS].series, may_mirror=declares_mirroring(stash[CONFIGURATION]))
-    return check_redundancy(stash[CONFIGURATION], series, stash[AGREEMENT].lossy_queues)
+    files = load_gate_files(stash[SETTINGS], stash[CONFIGURATION])
+    series = replace(derive_gate_settings(stash[SETTINGS]).series, may_mirror=declares_mirroring(files))
+    return check_redundancy(files, series, stash[AGREEMENT].lossy_queues)
 
 
 def predict_failure(config: pytest.Config) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Manifest, StackIdentity
@@ -52,10 +53,13 @@ def load_settled(config: pytest.Config) -> Resumed:
 
 
 def _compute_input_digest(config: pytest.Config) -> str:
-    """Return the digest of the tested files. That of a rollout covers the deployed files too, if they can be read."""
+    """Return the digest of the tested files, with an upgrade's new files and a rollout's readable deployed ones."""
     settings = config.stash[SETTINGS]
     files = config.stash[CONFIGURATION]
     digest = compute_config_digest(settings, files)
+    if settings.new_config and settings.upgrade_steps:
+        new_files = load_files_for(settings, files, settings.upgrade_steps[-1].after)
+        digest = hashlib.sha256(f"{digest} {compute_config_digest(settings, new_files)}".encode()).hexdigest()
     if not settings.rollout:
         return digest
     try:

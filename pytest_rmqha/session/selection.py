@@ -33,6 +33,7 @@ from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothi
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, read
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
+from pytest_rmqha.session.upgrade import REHEARSAL, derive_gate_settings
 
 Objection = Reason | str
 """Why a test must not run. A plain string is short for a ``Reason`` with the code "not_applicable"."""
@@ -103,6 +104,10 @@ def explain_deselection(
         return "requires --rmq-campaign"
     if "replay" in marks.requires and settings.replay is None:
         return "requires --rmq-replay"
+    if "upgrade" not in marks.requires:
+        settings = derive_gate_settings(settings)
+    elif settings.upgrade_first and REHEARSAL not in marks.ids:
+        return "upgrades the stack itself, so it runs only with rmqha verify --upgrade-to"
     if reason := _explain_inapplicable(marks, settings, files, user_capabilities):
         return reason
     if (settings.campaign or settings.replay) and not marks.schedule_option:

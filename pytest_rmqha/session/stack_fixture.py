@@ -27,6 +27,7 @@ from pytest_rmqha.session.output import allure_view, failure_evidence, live
 from pytest_rmqha.session.output.status import LoadRates
 from pytest_rmqha.session.start_failure import explain_start_failure
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
+from pytest_rmqha.session.upgrade import require_upgraded_stack
 from pytest_rmqha.timeline import Journal
 from pytest_rmqha.topology import Topology
 
@@ -138,3 +139,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     """Note on every test how the files were adapted, so that no selection, shard or merge drops these notes."""
     if CONFIGURATION in item.config.stash and is_disposable(item.config.stash[SETTINGS]):
         add_notes(item, *item.config.stash[CONFIGURATION].site.notes)
+
+
+@pytest.hookimpl(specname="pytest_runtest_setup", tryfirst=True)
+def pytest_require_upgraded_stack(item: pytest.Item) -> None:
+    require_upgraded_stack(item, item.config.stash.get(STACK, None))

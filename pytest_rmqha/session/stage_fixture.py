@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.protocol import ManagedStack, RolloutControl
+from pytest_rmqha.backends.protocol import ChangeControl, ManagedStack, RolloutControl
 from pytest_rmqha.errors import (
     FaultWithheld,
     InvariantNotUpheld,
@@ -157,8 +157,12 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
     """Lease the stack for an experiment of this test, with ``load`` running beside it."""
     config = item.config
     marks = item.stash[MARKS]
+    rollout: ChangeControl | None
     if "rollout" in marks.requires:
         rollout = _start_rollout(config, stack)
+    elif "upgrade" in marks.requires:
+        make_ready(stack, marks)
+        rollout = stack.start_upgrade()
     else:
         rollout = None
         make_ready(stack, marks)

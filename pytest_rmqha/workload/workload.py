@@ -44,6 +44,8 @@ class Access:
     heartbeat: int = 20
     tls: bool = False
     direct: ServiceEndpoint | None = None
+    lifetime: float | None = None
+    """The seconds after which a client ends by itself. None means 15 minutes."""
 
 
 @dataclass(frozen=True)
@@ -197,6 +199,8 @@ class Workload:
         self._opened_vhost = vhost
         access = self.access
         options: dict[str, Any] = {}
+        if access.lifetime:
+            options["lifetime"] = access.lifetime
         if access.tls:
             options["tls"] = True
         if access.direct and (access.direct.port, access.direct.tls) != (access.port, access.tls):
@@ -269,6 +273,11 @@ class Workload:
             before = count()
             watch_for(duration, "any further confirm")
             return count() - before
+
+    def extend_lifetime(self, lifetime: float) -> None:
+        """Let the clients that start from now on run for this many seconds, instead of 15 minutes."""
+        self.access = dataclasses.replace(self.access, lifetime=lifetime)
+        self.open()
 
     def shorten_heartbeats(self) -> Workload:
         """Give the clients a heartbeat of 4 s before they start, for faults that leave stale sessions. Return self.

@@ -66,6 +66,7 @@ class RunningStack:
     logs: MemberLogs
     needs_rebuild: bool
     deleted_queues: set[tuple[str, str]]  # (vhost, name) of the user's queues that the run has deleted
+    is_upgraded: bool = False
     guard: Guard | None = None  # only servers have one
 
     @property

@@ -101,15 +101,13 @@ def _raise_limits(stack: Parts, service: str) -> None:
 
 
 def _has_stale_file(stack: Parts, service: str, path: str) -> bool:
-    """Return whether an earlier configuration of a rollout has left this file, which must then be overwritten."""
-    return stack.rolls_out and stack.engine.holds(service, path)
+    """Return whether an earlier configuration has left this file, which must then be overwritten."""
+    return stack.changes_release and stack.engine.holds(service, path)
 
 
 def restore_upstream_default(stack: Parts, service: str, files: Sequence[ConfigFile]) -> None:
     """Undo Debian's patch in a broker's container, unless ``files`` decide the matter: conf.d would override them."""
     image = stack.images["broker"]
-    if stack.next_version is not None and stack.composition.image_of(service) == stack.next_version.image:
-        image = stack.next_version.image
     content = "# Upstream's defaults, where Debian's build differs\n"
     if needs_upstream_default(image, files, stack.configuration.deployment):
         content += f"{UPSTREAM_DEFAULT}\n"

@@ -110,14 +110,16 @@ class RunningContainers:
         self._project = ComposeProject(f"{stack.project.name}-app", stack.reports, self._render)
         self._followers: list[LogFollower] = []
 
+    def copy_definitions(self) -> None:
+        source = choose_vhost(self._file, self._stack.configuration) or self._find_scripted_vhost()
+        if source:
+            copy_vhost(self._stack.cluster.any_answering().api, source, self._vhost, self._stack.timeline)
+
     def create(self) -> None:
         """Create the users, the hosts and the containers. This needs running brokers; ``start`` does not."""
         api = self._stack.cluster.any_answering().api
         hosts = self._stack.composition.hosts
         self._remove_containers()  # a run that was killed may have left some on a kept stack
-        source = choose_vhost(self._file, self._stack.configuration) or self._find_scripted_vhost()
-        if source:
-            copy_vhost(api, source, self._vhost, self._stack.timeline)
         for name in self._file.services:
             api.put_user(USER_PREFIX + name, self._password)
             api.put_permissions(self._vhost, USER_PREFIX + name)

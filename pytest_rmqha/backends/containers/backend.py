@@ -149,7 +149,7 @@ def make_stack(
         series=settings.series,
         secrets=secrets,
         dump_policy=settings.dump,
-        next_version=next_version.next_version(settings, files),
+        upgrade_path=next_version.prepare_path(settings, files, images["balancer"]),
         built_images=build_members(files, images),
         rolls_out=settings.rollout,
         disk_room=0 if settings.disks == "off" else measure_room(load),
@@ -180,7 +180,7 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
     refuse_unwritable(settings.reports)
     engine_check.require_engine()
     require_images(settings, topology)
-    next_version.require_upgrade_image(settings)
+    next_version.require_upgrade_images(settings)
     if settings.app is not None:
         application.require_images(read_application(settings.app))
 

@@ -241,7 +241,9 @@ def add_admin(stack: Parts) -> None:
 
 def add_check_user(stack: Parts) -> None:
     """Create the user for HAProxy's health check if a haproxy.cfg refers to ``${BROKER_CHECK}``."""
-    balancers = (*stack.configuration.balancers.values(), *stack.tested.configuration.balancers.values())
+    balancers = [*stack.configuration.balancers.values(), *stack.tested.configuration.balancers.values()]
+    if stack.upgrade_path is not None:
+        balancers += stack.upgrade_path.target.files.balancers.values()
     files = itertools.chain.from_iterable(balancers)
     if any(CHECK_VARIABLE in file.content for file in files):
         stack.nodes[0].api.put_user(CHECK_USER, stack.secrets.check, tags="policymaker")

@@ -65,6 +65,8 @@ def format_access_instructions(stack: Parts) -> list[str]:
 
 
 def _format_reuse(stack: Parts) -> str:
+    if stack.upgrade_path is not None and stack.series != stack.upgrade_path.steps[0].before:
+        return "it cannot be reused: it has been upgraded"
     if stack.configuration is not stack.tested.configuration:
         return "it cannot be reused: it runs the deployed files, to which the change was rolled back"
     if stack.needs_rebuild:

@@ -15,6 +15,7 @@ from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import BudgetSpent, DefinitionsRejected, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Symptom, blaming
+from pytest_rmqha.location import Location
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import await_match, format_value, seconds
@@ -126,17 +127,22 @@ def _raise_if_boots_keep_failing(stack: Parts, nodes: Iterable[Node]) -> None:
 
 
 def _raise_if_definitions_rejected(stack: Parts, node: Node, symptom: str) -> None:
-    """Raise DefinitionsRejected if the broker's last boot failed on the definitions that it loads."""
+    if location := locate_rejected_definition(stack, node):
+        raise DefinitionsRejected(f"{node} {symptom}, because it rejects the definitions", [location])
+
+
+def locate_rejected_definition(stack: Parts, node: Node) -> Location | None:
+    """Return the entry on which the broker's last boot failed, or None unless it failed on its definitions."""
     files = find_boot_definitions(stack.config_files[node.service])
     if not files:
-        return
+        return None
     _, heading, report = stack.engine.logs(node.service).rpartition("BOOT FAILED")
     boot_error = BOOT_ERROR.search(report)
     if not heading or boot_error is None:
-        return
+        return None
     rejection = explain_rejection(files, boot_error[1])
-    if rejection.is_recognised or IMPORT_FRAME.search(report):
-        raise DefinitionsRejected(f"{node} {symptom}, because it rejects the definitions", [rejection.location])
+    is_about_definitions = rejection.is_recognised or IMPORT_FRAME.search(report)
+    return rejection.location if is_about_definitions else None
 
 
 def _make_unreachable_error(stack: Parts, closed: Mapping[Node, Sequence[int]]) -> StackNotUp:

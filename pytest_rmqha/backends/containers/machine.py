@@ -5,13 +5,14 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Callable, Sequence
 
+from pytest_rmqha.backends.common.image_spec import ImageSpec
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import doctor
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.application import list_images
 from pytest_rmqha.backends.containers.doctor import MachineRequirement
 from pytest_rmqha.backends.containers.images.store import ensure, find_missing
-from pytest_rmqha.backends.containers.next_version import list_broker_images
+from pytest_rmqha.backends.containers.next_version import list_broker_images, list_named_images, list_preferred_images
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
@@ -65,14 +66,27 @@ def check_requirements(checks: Sequence[MachineRequirement], say: Say) -> list[M
 def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     """Pull or build the images that the run lacks. Only a missing image that the user named is the user's error."""
     topology = from_settings.declared_topology(settings, with_docker=True)
-    settings = from_settings.resolve_series(settings, topology)
+    resolved = from_settings.resolve_series(settings, topology)  # refuses what it can before anything is pulled
+    if settings.upgrade_to and not resolved.upgrade_steps:
+        _fetch(list_named_images(settings), registry, say)
+        resolved = from_settings.resolve_series(settings, topology)
+    settings = resolved
     if settings.is_series_assumed:
         say(f"ASSUMED: {describe_assumed_series(settings.version)}")
     settings = from_settings.pull_official_image(settings, topology, registry=registry, say=say)
+    for spec in find_missing(list_preferred_images(settings)):
+        try:
+            ensure([spec], registry=registry, say=say)
+        except (UserInputError, ToolFailed):  # the puller has reported the reason
+            say(f"broker: using Debian's build in place of {spec.tag}")
+
     specs = [*list_image_specs(settings, topology), *list_broker_images(settings)]
     if settings.app:
         specs += list_images(read_application(settings.app))
+    _fetch(specs, registry, say)
 
+
+def _fetch(specs: Sequence[ImageSpec], registry: str | None, say: Say) -> None:
     for spec in find_missing(specs):
         try:
             ensure([spec], registry=registry, say=say)

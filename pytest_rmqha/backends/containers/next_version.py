@@ -1,35 +1,60 @@
-"""Resolves ``--rmq-upgrade-to`` to a release series, an image and configuration files."""
+"""Resolves ``--rmq-upgrade-to`` and ``--rmq-upgrade-via`` to steps, each with an image and configuration files."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.backends.common.image_spec import ImageSpec, image_specs
+from pytest_rmqha.backends.common.files import read_deployment
+from pytest_rmqha.backends.common.image_spec import PACKAGED, ImageSpec, image_specs, official_image
+from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.backends.containers.images import store as image_store
+from pytest_rmqha.backends.containers.member_images import build_members
+from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, Series, find_series
-from pytest_rmqha.expectations.upgrades import refuse_upgrade
-from pytest_rmqha.runs.settings import Settings, configuration_folders
+from pytest_rmqha.expectations import upgrades
+from pytest_rmqha.expectations.series import SERIES, Series
+from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.upgrade.steps import UpgradeStep, Waypoint, plan_upgrade, select_broker_steps
 
 OPTION = "--rmq-upgrade-to"
+VIA_OPTION = "--rmq-upgrade-via"
 
 
 @dataclass(frozen=True)
-class NextVersion:
-    """The upgrade target. ``members`` has each broker's files: the user's, completed by that series' reference."""
+class BrokerVersion:
+    """A version of RabbitMQ, with the files and built images of the stack that runs it."""
 
     image: str
     series: Series
-    members: Mapping[str, list[ConfigFile]]
+    release: Release
+
+    @property
+    def files(self) -> Configuration:
+        return self.release.configuration
+
+    def with_files(self, files: Configuration) -> BrokerVersion:
+        return replace(self, release=replace(self.release, configuration=files))
+
+
+@dataclass(frozen=True)
+class UpgradePath:
+    """The steps of an upgrade, and the version that each rolling upgrade among them installs."""
+
+    steps: tuple[UpgradeStep, ...]
+    versions: Mapping[UpgradeStep, BrokerVersion]
+    precedes_gate: bool
+
+    @property
+    def target(self) -> BrokerVersion:
+        return list(self.versions.values())[-1]
 
 
 def resolve_upgrade(settings: Settings, running: str) -> Settings:
-    """Return the settings with the target release series, if it is known. ``running`` is the initial version.
+    """Return the settings with the steps from the version ``running``. Raise UserInputError if there is no path.
 
-    Raise UserInputError if the upgrade path is unsupported, or if the stack is reused.
+    There are no steps yet if the version of an image is unknown, as it may be before the image is pulled.
     """
     target = settings.upgrade_to
     if target is None:
@@ -41,43 +66,90 @@ def resolve_upgrade(settings: Settings, running: str) -> Settings:
             "a new stack, which is removed after the upgrade",
             "omit one of the two options",
         )
-    if target in (settings.version, settings.image):
-        raise UserInputError(OPTION, target, "a version other than the initial one", "specify a later version")
-    version = target if target in SERIES else image_store.detect_version(target)
-    if version:
-        refuse_upgrade(running, version)
-    return replace(settings, upgrade_line=find_series(version) or "")
+
+    waypoints: list[Waypoint] = []
+    previous = Waypoint(running, settings.image)
+    for option, name in _list_requests(settings):
+        if name in (previous.image, upgrades.series(previous.version)):
+            expected = "a version other than the previous one" if waypoints else "a version other than the initial one"
+            raise UserInputError(option, name, expected, "specify a later version")
+        waypoint = Waypoint(name) if name in SERIES else Waypoint(image_store.detect_version(name), name)
+        if not waypoint.version:
+            return settings
+        upgrades.refuse_upgrade(previous.version, waypoint.version, option)
+        waypoints.append(waypoint)
+        previous = waypoint
+
+    steps = plan_upgrade(settings.series, waypoints)
+    return replace(settings, upgrade_line=steps[-1].after.name, upgrade_steps=steps)
 
 
-def list_broker_images(settings: Settings) -> tuple[ImageSpec, ...]:
-    """Return the image to which the brokers are upgraded, or nothing without an upgrade."""
-    if settings.upgrade_to is None:
-        return ()
-    overrides = {} if settings.upgrade_to in SERIES else {"broker": settings.upgrade_to}
-    specs = image_specs(settings.upgrade_line or settings.version, overrides)
-    return tuple(spec for spec in specs if spec.role == "broker")
+def _list_requests(settings: Settings) -> list[tuple[str, str]]:
+    """Return each series or image that the user has named, in order, after the option that names it."""
+    requests = []
+    if settings.upgrade_via:
+        requests += [(VIA_OPTION, name) for name in settings.upgrade_via.split(",")]
+    if settings.upgrade_to:
+        requests.append((OPTION, settings.upgrade_to))
+    return requests
 
 
-def require_upgrade_image(settings: Settings) -> None:
-    """Raise UserInputError if the target image is missing or does not declare its RabbitMQ version."""
-    for spec in list_broker_images(settings):
+def list_named_images(settings: Settings) -> list[ImageSpec]:
+    """Return the images of the upgrade that the user has named. The steps depend on their versions."""
+    names = [name for _, name in _list_requests(settings) if name not in SERIES]
+    return [_specify_broker(settings.version, name) for name in names]
+
+
+def list_preferred_images(settings: Settings) -> list[ImageSpec]:
+    """Return the official images that replace Debian's builds if they are available."""
+    steps = [step for step in select_broker_steps(settings.upgrade_steps) if _prefers_official(settings, step)]
+    return [_specify_broker(step.after.name, official=True) for step in steps]
+
+
+def list_broker_images(settings: Settings) -> list[ImageSpec]:
+    """Return the image of each step that upgrades the brokers."""
+    specs = []
+    for step in select_broker_steps(settings.upgrade_steps):
+        official = _prefers_official(settings, step) and image_store.is_present(official_image(step.after.name))
+        specs.append(_specify_broker(step.after.name, step.image, official=official))
+    return specs
+
+
+def _prefers_official(settings: Settings, step: UpgradeStep) -> bool:
+    if step.image or settings.is_reference or step.after.name not in PACKAGED:
+        return False
+    return settings.deployment is None or not read_deployment(settings.deployment).runs_debian_build
+
+
+def _specify_broker(series: str, image: str | None = None, *, official: bool = False) -> ImageSpec:
+    overrides = {"broker": image} if image else {}
+    return next(spec for spec in image_specs(series, overrides, official=official) if spec.role == "broker")
+
+
+def require_upgrade_images(settings: Settings) -> None:
+    """Raise UserInputError if an image of the upgrade is missing or does not declare its RabbitMQ version."""
+    for spec in [*list_named_images(settings), *list_broker_images(settings)]:
         image_store.require_present([spec])
-        if not settings.upgrade_line:
+    for option, name in _list_requests(settings):
+        if name not in SERIES and not image_store.detect_version(name):
             raise UserInputError(
-                OPTION,
-                f"{spec.tag}, which does not declare its RabbitMQ version",
+                option,
+                f"{name}, which does not declare its RabbitMQ version",
                 "an image that sets RABBITMQ_VERSION, as the official images do",
                 "build it with ENV RABBITMQ_VERSION=<version>, or specify an official image or a release series",
             )
 
 
-def next_version(settings: Settings, files: Configuration) -> NextVersion | None:
-    """Return the upgrade target, if any. The cluster keeps its metadata store if the target series supports it."""
-    images = list_broker_images(settings)
-    if not images:
+def prepare_path(settings: Settings, files: Configuration, balancer_image: str) -> UpgradePath | None:
+    """Return the path of the upgrade, if there is one. A deployment's Dockerfiles are built on each version's image."""
+    if not settings.upgrade_steps:
         return None
-    store = settings.series.store if settings.series.store in Series(settings.upgrade_line).stores else None
-    upgraded = replace(settings, version=settings.upgrade_line, store=store, upgrade_to=None, upgrade_line="")
-    if files.deployment is None:
-        files = Configuration.read(files.topology, configuration_folders(upgraded), settings.config)
-    return NextVersion(images[0].tag, upgraded.series, files.brokers)
+    versions = {}
+    steps = select_broker_steps(settings.upgrade_steps)
+    for step, spec in zip(steps, list_broker_images(settings), strict=True):
+        # The last version keeps its files if a migration to Khepri follows.
+        series = settings.upgrade_steps[-1].after if step is steps[-1] else step.after
+        new_files = load_files_for(settings, files, series)
+        built_images = build_members(new_files, {"broker": spec.tag, "balancer": balancer_image})
+        versions[step] = BrokerVersion(spec.tag, series, Release(new_files, built_images))
+    return UpgradePath(settings.upgrade_steps, versions, settings.upgrade_first)

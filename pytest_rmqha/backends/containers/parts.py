@@ -39,7 +39,7 @@ from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, LinkAddress
 from pytest_rmqha.backends.containers.certificate import Certificates
 from pytest_rmqha.backends.containers.composition import Composition
-from pytest_rmqha.backends.containers.next_version import NextVersion
+from pytest_rmqha.backends.containers.next_version import BrokerVersion, UpgradePath
 from pytest_rmqha.backends.containers.project import Document
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.balancers import Balancer
@@ -87,7 +87,9 @@ class Parts(RunningStack):
     needs_rebuild: bool = False
     """Whether a scenario has left the stack unhealthy, so that it needs a rebuild."""
     failed_rebuilds: int = 0
-    next_version: NextVersion | None = None
+    upgrade_path: UpgradePath | None = None
+    initial_flags: frozenset[str] | None = None
+    """The feature flags that a new cluster enables, or None for its defaults."""
     deleted_queues: set[tuple[str, str]] = field(default_factory=set)
     """The vhosts and names of the user's queues that the run has deleted as surplus."""
     built_images: Mapping[str, str] = field(default_factory=dict)
@@ -103,8 +105,8 @@ class Parts(RunningStack):
     hides_image_settings: bool = False
     """Whether the brokers ignore the files that their image has in conf.d."""
     engine: Engine = field(init=False, repr=False)
-    tested: Release = field(init=False, repr=False, compare=False)
-    """The release under test."""
+    tested_version: BrokerVersion = field(init=False, repr=False, compare=False)
+    """The version and the release under test, to which a rebuild returns."""
 
     # ``assemble`` sets these for each release, as well as the handles that ``RunningStack`` declares.
     compose_digest: str = field(init=False, repr=False, compare=False)
@@ -123,17 +125,27 @@ class Parts(RunningStack):
         self.engine = Engine(self.run)
         self.reports.mkdir(parents=True, exist_ok=True)
         self.load_client = LoadClient(self.engine, self.timeline)
-        self.tested = Release(self.configuration, self.built_images)
-        self.assemble(self.tested)
+        release = Release(self.configuration, self.built_images)
+        self.tested_version = BrokerVersion(self.images["broker"], self.series, release)
+        self.assemble(release)
+
+    @property
+    def tested(self) -> Release:
+        return self.tested_version.release
+
+    @property
+    def changes_release(self) -> bool:
+        """Whether members may get other files and containers while the stack runs."""
+        return self.rolls_out or self.upgrade_path is not None
 
     def assemble(self, release: Release) -> None:
         """Derive the containers and their handles from a release. The stack must be down."""
-        self._adopt_release(release)
+        self.adopt_release(release)
         self._plan_containers()
         self._reset_dialling(self.composition)
         self._make_handles()
 
-    def _adopt_release(self, release: Release) -> None:
+    def adopt_release(self, release: Release) -> None:
         """Take the topology, the images and the members' files from the release."""
         self.configuration = release.configuration
         self.built_images = release.built_images
@@ -174,14 +186,17 @@ class Parts(RunningStack):
 
     def _make_composition(self, source: Mapping[str, Any]) -> Composition:
         cookie = self.secrets.cookie if self.configuration.needs_cookie else ""
+        variables = project.find_broker_variables(self.topology, self.series, self.configuration.members, cookie)
+        if self.initial_flags is not None:
+            variables[project.FEATURE_FLAGS] = ",".join(sorted(self.initial_flags))
         return Composition(
             engine=self.engine,
             configuration=self.configuration,
             source=source,
             images=self.images,
-            variables=project.find_broker_variables(self.topology, self.series, self.configuration.members, cookie),
+            variables=variables,
             service_images=dict(self.built_images),
-            replaces_brokers=self.next_version is not None or self.rolls_out,
+            replaces_brokers=self.changes_release,
             hides_image_settings=self.hides_image_settings,
         )
 

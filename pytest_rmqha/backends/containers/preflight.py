@@ -7,7 +7,7 @@ checked once.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from enum import StrEnum
 from typing import Any, NamedTuple
@@ -106,10 +106,31 @@ def preflight(
     ``files`` is keyed by service and ``images`` by role, or by service for a built image. ``imported`` is imported once
     the cluster has formed.
     """
+    members = _select_distinct_members(topology, files)
+    findings = _check_members(members, topology, images, files, labels, client)
+    return [*findings, *check_stack(topology, files, series, imported)]
+
+
+def check_brokers(
+    topology: Topology, images: Mapping[str, str], files: Mapping[str, Files], labels: Mapping[str, str]
+) -> list[Finding]:
+    """Return only what the brokers' own checks find. The arguments are those of ``preflight``."""
+    brokers = [(role, member) for role, member in _select_distinct_members(topology, files) if role == "broker"]
+    return _check_members(brokers, topology, images, files, labels)
+
+
+def _check_members(
+    members: Iterable[tuple[str, Member]],
+    topology: Topology,
+    images: Mapping[str, str],
+    files: Mapping[str, Files],
+    labels: Mapping[str, str],
+    client: Any = None,
+) -> list[Finding]:
     client = client or endpoint.connect(timeout=60)
     hosts = hosts_file(topology, files)
     findings = []
-    for role, member in _select_distinct_members(topology, files):
+    for role, member in members:
         container = PreflightContainer(
             client=client,
             member=member,
@@ -118,8 +139,7 @@ def preflight(
             environment=_build_script_variables(topology, member, hosts),
         )
         findings += _check_member(container, role, files[member.service])
-    distinct_findings = dict.fromkeys(findings)
-    return [*distinct_findings, *check_stack(topology, files, series, imported)]
+    return list(dict.fromkeys(findings))
 
 
 def _select_distinct_members(topology: Topology, files: Mapping[str, Files]) -> Iterator[tuple[str, Member]]:

@@ -23,6 +23,7 @@ from pytest_rmqha.topology import BrokerSpec, Pairs, Topology
 CLIENT = CLIENT_SERVICE
 TOXIPROXY = "rmqha-toxiproxy"
 COOKIE = "RABBITMQ_ERLANG_COOKIE"
+FEATURE_FLAGS = "RABBITMQ_FEATURE_FLAGS"
 DATA = "/var/lib/rabbitmq"
 DROP_INS = PurePosixPath("/etc/rabbitmq/conf.d")
 LOG_TO_CONSOLE = {"RABBITMQ_LOGS": "-"}
@@ -112,7 +113,7 @@ def find_broker_variables(
     # A new broker must stay on Mnesia where Khepri is the default, because there is no way back. This enables every
     # other stable flag (rabbit_ff_controller.erl, enable_default_task/0, v4.2.0).
     if series.store == MNESIA and not series.store_is_by_default:
-        variables["RABBITMQ_FEATURE_FLAGS"] = f"-{KHEPRI_FLAG}"
+        variables[FEATURE_FLAGS] = f"-{KHEPRI_FLAG}"
 
     # The distribution port must be that of the link proxies.
     if any(_may_move_distribution_port(broker, files[broker.service]) for broker in topology.brokers):

@@ -19,16 +19,13 @@ from pytest_rmqha.rollout.state import State
 from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, list_obstacles
 
 
-@dataclass(frozen=True)
-class Rollout:
-    """A stack that runs the ``deployed`` release. The two states are those after a fresh boot of each release."""
+@dataclass
+class Installer:
+    """Takes the members of a stack from the ``deployed`` release towards the ``tested`` one, or back."""
 
     stack: Parts
     deployed: Release
     tested: Release
-    deployed_state: State
-    tested_state: State
-    booted_at: float = 0.0
 
     def import_definitions(self, release: Release) -> str:
         """Import the release's definitions, and return what the broker rejected, if anything.
@@ -83,6 +80,15 @@ class Rollout:
         replaced = {*removed, *(file.target for file in files)}
         kept = [file for file in stack.config_files[member] if file.target not in replaced]
         stack.config_files = {**stack.config_files, member: [*kept, *files]}
+
+
+@dataclass
+class Rollout(Installer):
+    """A stack that runs the ``deployed`` release. The two states are those after a fresh boot of each release."""
+
+    deployed_state: State
+    tested_state: State
+    booted_at: float = 0.0
 
 
 def refuse_obstacles(deployed: Configuration, tested: Configuration) -> None:

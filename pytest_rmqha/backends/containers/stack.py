@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pytest_rmqha.backends import machine
@@ -17,7 +17,6 @@ from pytest_rmqha.backends.containers import (
     control,
     kept,
     listening,
-    project,
     rollout,
     variants,
 )
@@ -26,9 +25,11 @@ from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.exits import ExitMonitor
+from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight import preflight
+from pytest_rmqha.backends.containers.upgrade import Upgrade
 from pytest_rmqha.backends.containers.versions import check_running_version, image_tags, read_versions
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.clock import RemoteClock, now
@@ -42,6 +43,7 @@ from pytest_rmqha.rollout.state import State
 from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.timeline import EventKind
+from pytest_rmqha.upgrade.features import read_enabled
 from pytest_rmqha.waiting import seconds
 
 
@@ -53,6 +55,8 @@ class Stack(Parts):
     """
 
     tested_state: State | None = None
+    _upgrade: Upgrade | None = field(default=None, init=False, repr=False, compare=False)
+    """The upgrade of the present cluster, once it has begun."""
 
     @property
     def clock(self) -> RemoteClock:
@@ -127,27 +131,39 @@ class Stack(Parts):
         self.use_default_queue_type(vhost)
         return RunningContainers(self, file, vhost)
 
-    def upgrade(self, service: str) -> None:
-        """Replace a stopped broker's container with one of the next version, and do not start it.
+    def start_upgrade(self) -> Upgrade:
+        """Give the cluster the user's feature flags, and return the control of a new upgrade."""
+        deployment = self.configuration.deployment
+        if deployment is not None:
+            flags = choose_flags(self.nodes[0], deployment.feature_flags)
+            if flags != read_enabled(self.nodes[0]):
+                self.initial_flags = flags
+                self.rebuild()
+                require_flags(self.nodes[0], flags)
+        return self._get_upgrade()
 
-        As in a package upgrade, the name, host, variables and volumes stay the same. Raise ToolFailed or StackNotUp.
-        """
-        if self.next_version is None:
+    def upgrade(self, service: str) -> None:
+        """Replace a stopped broker's container with one of the next version, and do not start it."""
+        self._get_upgrade().install_next(service)
+
+    def _get_upgrade(self) -> Upgrade:
+        path = self.upgrade_path
+        if path is None:
             raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
-        previous_owner = bring_up.read_broker_ids(self, service)
-        self.logs.keep(service)
-        self.composition.service_images[service] = self.next_version.image
-        self.project.replace(service)
-        self.engine.forget()
-        bring_up.copy_broker_files(self, service, self.next_version.members[service])
-        owner = bring_up.read_broker_ids(self, service)
-        if owner != previous_owner:  # UIDs differ between images
-            uid, gid = owner
-            self.engine.on_host_of(service, "chown", "-R", f"{uid}:{gid}", project.DATA)
+        if self._upgrade is None:
+            self._upgrade = Upgrade(
+                stack=self,
+                deployed=self.tested,
+                tested=path.target.release,
+                steps=path.steps,
+                versions=dict(path.versions),
+                precedes_gate=path.precedes_gate,
+            )
+        return self._upgrade
 
     @property
     def upgrade_series(self) -> Series | None:
-        return self.next_version.series if self.next_version is not None else None
+        return self.upgrade_path.target.series if self.upgrade_path is not None else None
 
     def enter_network(self) -> None:
         super().enter_network()
@@ -166,7 +182,10 @@ class Stack(Parts):
         self.down()
         self.engine.forget()
 
-        if self.rolls_out:
+        if self.changes_release:
+            self._upgrade = None
+            self.images = {**self.images, "broker": self.tested_version.image}
+            self.series = self.tested_version.series
             self.assemble(release or self.tested)
         self.logs.earlier.clear()
         self.composition.service_images = dict(self.built_images)

@@ -374,7 +374,7 @@ class ServerStack(RunningStack):
         raise HarnessError("servers are never rebuilt, reconfigured or upgraded, so no further scenario can run")
 
     # Scenarios that need these require a disposable stack, so they are deselected.
-    upgrade = detour = prepare_application = start_rollout = rebuild
+    upgrade = detour = prepare_application = start_rollout = start_upgrade = rebuild
 
 
 def _is_link_open(path: LinkPath, timeout: float) -> bool:

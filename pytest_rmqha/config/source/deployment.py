@@ -78,3 +78,7 @@ class Deployment:
     """Whether the files come from installed packages, so an image's own settings are no part of the deployment."""
     runs_debian_build: bool = False
     """Whether the brokers are Debian's build of RabbitMQ rather than upstream's."""
+    feature_flags: Mapping[str, bool] = field(default_factory=dict)
+    """Whether each flag is enabled, as far as that was collected or stated. An upgrade starts from these."""
+    deprecated_features: tuple[str, ...] = ()
+    """The deprecated features that were in use on the servers."""

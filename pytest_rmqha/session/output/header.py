@@ -17,6 +17,7 @@ from pytest_rmqha.session.stash import (
     ENGINE,
     SETTINGS,
 )
+from pytest_rmqha.session.upgrade import format_steps
 
 
 def describe_tested_stack(config: pytest.Config) -> list[str]:
@@ -28,6 +29,7 @@ def describe_tested_stack(config: pytest.Config) -> list[str]:
     lines = [config.stash[ENGINE]] if ENGINE in config.stash else []
     lines += _describe_images(settings, files)
     lines += _describe_files(settings, files)
+    lines += format_steps(config)
     lines += describe_two_node_cluster(files.brokers, settings.series)
     if settings.own_files is not None:
         lines += config_base.format_header(config)

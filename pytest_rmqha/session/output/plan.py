@@ -20,6 +20,7 @@ from pytest_rmqha.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.upgrade import derive_gate_settings
 
 
 def format_plan(
@@ -34,7 +35,7 @@ def format_plan(
     if verbose:
         for number, (experiment, duration) in enumerate(zip(experiments, durations, strict=True), 1):
             lines += _format_heading(number, experiment, duration)
-            lines += _format_scenarios(experiment, settings, tests_per_id)
+            lines += _format_scenarios(experiment, derive_gate_settings(settings), tests_per_id)
     else:
         lines += wrap(f"scenarios (see -v for their faults and tests): {' '.join(tests_per_id)}", get_width())
     return [*lines, _format_total(experiments, durations, estimates.bring_up())]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.testing import EventKind, HarnessError, InvariantNotUpheld, Node, Stage, await_match, seconds
+from pytest_rmqha.testing import EventKind, InvariantNotUpheld, Node, Stage, seconds
 
 MAX_OUTPUT_LENGTH = 300
 
@@ -26,12 +26,4 @@ def await_healthy(stage: Stage) -> None:
     """Wait until every broker is a member, all replicas are synchronised and the balancers have all brokers UP."""
     what = "all brokers and queues to be healthy before the next step"
     with stage.timeline.waiting(what):
-        await_match(
-            lambda: stage.stack.steady.problems(metadata=False),
-            lambda problems: not problems,
-            what=what,
-            within=seconds(120),
-            every=0.5,
-            ignore=(HarnessError,),
-            error=InvariantNotUpheld,
-        )
+        stage.stack.steady.wait(within=seconds(120), error=InvariantNotUpheld, what=what, metadata=False)

@@ -8,41 +8,35 @@ the stack is in a *mixed state*, in which some hosts have the old files and othe
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple
 
 from experiments.maintenance.rolling_upgrade import await_quorum_without
-from experiments.workloads.queue_load import FILLING, MAX_FILLED, QueueLoad, list_coverage, to_target
-from experiments.workloads.user_queues import (
-    collect_affected_queues,
-    load_access,
-    plan_load,
-    user_queues,
-    with_policies,
+from experiments.maintenance.traffic import (
+    Backlog,
+    QueueChoice,
+    assess_traffic,
+    choose_filled,
+    list_backlog_notes,
+    read_queues,
+    run_traffic,
 )
+from experiments.workloads.queue_load import QueueLoad
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.objectives import LATEST
-from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
 from pytest_rmqha.rollout.state import State, StateComparison, compare_states, find_temporary
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
 from pytest_rmqha.testing import (
-    NOT_TESTED,
     Balancer,
     Event,
     Fault,
-    HarnessError,
     History,
     InvariantNotUpheld,
     Node,
     Note,
     ServiceState,
     Stage,
-    Stream,
     clock,
     drained_and_stopped,
     experiment,
@@ -58,9 +52,7 @@ from pytest_rmqha.topology import HAPROXY
 # The seconds for which the mixed state after a step is held, so that its timers can fire.
 MIN_HOLD = 3.0
 MAX_HOLD = 120.0
-MIN_DURATION = 2 * MIN_HOLD  # seconds for one step and its rollback
 HEALTHY_WITHIN = {DEFINITIONS: seconds(30), PROXIES: seconds(10), BROKERS: seconds(60)}
-MAY_DROP = "its TTL or length limit could drop messages during the rollout, so their loss was not judged"
 IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need must be enabled by an earlier change"
 
 
@@ -99,19 +91,6 @@ class Pass:
 
 
 @dataclass(frozen=True)
-class Backlog:
-    """The messages that a queue confirmed, and how many it must have confirmed for their survival to be evidence."""
-
-    queue: Queue
-    confirmed: int
-    required: int
-
-    @property
-    def is_evidence(self) -> bool:
-        return self.confirmed >= self.required
-
-
-@dataclass(frozen=True)
 class RolloutAndRollback:
     """Observations of both passes.
 
@@ -129,34 +108,15 @@ class RolloutAndRollback:
     restored: StateComparison | None
 
 
-@dataclass(frozen=True)
-class RolloutTraffic:
-    """The load that runs through both passes."""
-
-    load: QueueLoad
-    filled: Sequence[Target]  # the queues that hold a backlog
-    user_queues: Sequence[Queue]  # all of them, filled or not
-    began: float  # the time before the first message of the backlogs
-
-
-class BacklogAssessment(NamedTuple):
-    """The part of the load that can be judged, given each queue's own limits."""
-
-    history: History  # without the losses and waits that those limits explain
-    backlogs: tuple[Backlog, ...]
-    exempt: list[Target]  # the queues that were allowed to drop messages
-
-
 @experiment(seconds=150, under_load=True)
 def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
     """Roll the tested files out under load, roll them back, and compare each end state with a fresh boot."""
     rollout = stage.rollout
-    with _run_traffic(stage) as traffic:
+    with run_traffic(stage, "the rollout", lambda kinds: QueueChoice(choose_filled(kinds))) as traffic:
         load = traffic.load
-        standard_streams = tuple(load.workload.stream_of(queue) for queue in load.workload.queues)
         steps = plan_steps(rollout.deployed.configuration, rollout.tested.configuration)
-        forward = _run_pass(stage, load, _put_standby_first(stage, steps), rollout.tested)
-        queues_after_rollout = _read_queues(stage, traffic.filled, may_fail=forward.has_stopped_early)
+        forward = _run_pass(stage, load, put_standby_first(stage, steps), rollout.tested)
+        queues_after_rollout = read_queues(stage, traffic.filled, may_fail=forward.has_stopped_early)
 
         back = _run_pass(stage, load, _plan_rollback(stage, forward), rollout.deployed)
         if back.has_stopped_early and stage.stack.steady.problems():  # the queues cannot be read back
@@ -164,18 +124,15 @@ def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
             raise InvariantNotUpheld("; ".join(stop for stop in stops if stop))
 
     temporary = _find_temporary_objects(stage)
-    expired = _find_expired_queues(traffic.filled, queues_after_rollout, temporary)
-    backlog_age = clock.now() - traffic.began
-    assessment = assess_backlogs(load, traffic.filled, queues_after_rollout, expired, backlog_age)
-    _excuse_queue_limits(stage, load, assessment)
+    assessment = assess_traffic(stage, traffic, queues_after_rollout, temporary)
 
     return RolloutAndRollback(
         forward=forward,
         back=back,
         history=assessment.history,
-        standard_streams=standard_streams,
+        standard_streams=traffic.standard_streams,
         events=tuple(stage.timeline.events),
-        notes=_list_notes(traffic, assessment),
+        notes=list_backlog_notes(traffic, assessment),
         backlogs=assessment.backlogs,
         applied=_compare(
             forward, before=rollout.deployed_state, wanted=rollout.tested_state, opposite=back, temporary=temporary
@@ -194,162 +151,18 @@ def _find_temporary_objects(stage: Stage) -> set[str]:
     return find_temporary(boot_states, uptime, stage.stack.deleted_queues)
 
 
-def _find_expired_queues(filled: Sequence[Target], remaining: Sequence[Queue], temporary: set[str]) -> list[Queue]:
-    """Return the filled queues that have disappeared, and were allowed to."""
-    vanished = [target.queue for target in filled if target.queue not in remaining]
-    return [queue for queue in vanished if str(queue) in temporary]
-
-
 def _plan_rollback(stage: Stage, forward: Pass) -> list[RolloutStep]:
     """Return the steps that undo the rollout in reverse, so that the rollback passes through the same states."""
     steps = plan_steps(stage.rollout.tested.configuration, stage.rollout.deployed.configuration)
     if not forward.has_stopped_early:
         # The sort is stable, so the VIP's holder still comes last within its phase.
-        return sorted(_put_standby_first(stage, steps), key=lambda step: step.phase, reverse=True)
+        return sorted(put_standby_first(stage, steps), key=lambda step: step.phase, reverse=True)
 
     # Only the members that the rollout has reached are rolled back.
     needed = []
     for result in reversed(forward.results):
         needed += [step for step in steps if step.member == result.step.member]
     return needed
-
-
-def _excuse_queue_limits(stage: Stage, load: QueueLoad, assessment: BacklogAssessment) -> None:
-    """Keep the report from counting a full queue's rejections as an outage, or expired messages as lost."""
-    waiting_roles = {gap.role for gap in load.workload.history.gaps}
-    judged_roles = {gap.role for gap in assessment.history.gaps}
-    excused_roles = waiting_roles - judged_roles
-    load.workload.leave_out_waits(*excused_roles)
-
-    exempt_streams = load.list_streams(assessment.exempt)
-    if exempt_streams:
-        stage.expect_loss(*sorted(exempt_streams), reason=MAY_DROP)
-        load.workload.leave_out(lambda stream: stream in exempt_streams)
-
-
-def _list_notes(traffic: RolloutTraffic, assessment: BacklogAssessment) -> tuple[Note, ...]:
-    """Return the notes on which of the user's queues held a backlog."""
-    with_evidence = {backlog.queue for backlog in assessment.backlogs if backlog.is_evidence}
-    tested = [target for target in traffic.filled if target.queue in with_evidence]
-    exempt = [target.queue for target in assessment.exempt]
-    judged = [queue for queue in traffic.user_queues if queue not in exempt]
-
-    notes = list_coverage(judged, tested, "the rollout")
-    notes += [Note(NOT_TESTED, MAY_DROP, (str(queue),)) for queue in exempt]
-    return tuple(notes)
-
-
-@contextlib.contextmanager
-def _run_traffic(stage: Stage) -> Iterator[RolloutTraffic]:
-    """Run the standard load, and fill a test queue and the user's replicated queues, which are read only at the end."""
-    standard = [stage.quorum("quorum.load")]
-    if stage.series.has_mirrors:
-        standard.append(stage.mirrored("ha.load"))
-    api = stage.cluster.any_answering().api
-    backlog_queue = stage.replicated("ha.backlog")
-    backlog_target = to_target(api.queue(stage.cluster.vhost, backlog_queue))
-    standard_targets = [to_target(api.queue(stage.cluster.vhost, name)) for name in standard]
-
-    with user_queues(stage) as reported:
-        plan = plan_load(stage, reported.queues)
-        filled = [backlog_target, *choose_filled(plan.kinds)]
-        with load_access(stage, collect_affected_queues(filled)):
-            load = QueueLoad(stage, [*filled, *standard_targets], standard)
-            with load.workload.running():
-                began = clock.now()
-                load.fill(filled)
-                yield RolloutTraffic(load=load, filled=filled, user_queues=reported.queues, began=began)
-                load.read_back([target.queue for target in filled])
-            load.mark_unread()
-
-
-def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
-    """Return one of each kind of replicated queue that can keep a backlog throughout, the longest-lived first."""
-
-    def rank(target: Target) -> tuple[float, float]:
-        return -get_lifetime(target.queue), -target.queue.capacity(MESSAGE_BYTES)
-
-    def can_keep(queue: Queue) -> bool:
-        return (
-            len(queue.replicas.members) > 1
-            and queue.type != "stream"
-            and queue.capacity(MESSAGE_BYTES) >= 1
-            and not may_drop(queue, MIN_DURATION, FILLING)
-        )
-
-    best_of_each_kind = [min(kind, key=rank) for kind in kinds]
-    usable = [target for target in best_of_each_kind if can_keep(target.queue)]
-    return sorted(usable, key=rank)[:MAX_FILLED]
-
-
-def assess_backlogs(
-    load: QueueLoad,
-    filled: Sequence[Target],
-    after_rollout: Sequence[Queue],
-    expired: Collection[Queue],
-    duration: float,
-) -> BacklogAssessment:
-    """Separate what must be judged from what a queue's own limits explain.
-
-    ``after_rollout`` holds the filled queues under their new policies.
-    ``duration`` is the longest that a message has waited.
-    """
-    history = load.workload.history
-    backlogs = []
-    exempt = []
-    for target in filled:
-        queue = target.queue
-        # Queues compare by name, so these are the same queue under its old and its new policy.
-        versions = [queue] + [version for version in after_rollout if version == queue]
-        offered = _count_offered(load, filled, queue)
-        may_have_dropped = queue in expired or any(may_drop(version, duration, offered) for version in versions)
-        if may_have_dropped:
-            exempt.append(target)
-            continue
-
-        # A full queue rightly rejects its publishers.
-        if any(offered > version.capacity(MESSAGE_BYTES) for version in versions):
-            history = history.without_waits_of(*load.list_streams([target]))
-        backlogs.append(_count_backlog(queue, _find_streams(load, [target])))
-
-    exempt_streams = load.list_streams(exempt)
-    history = history.only(lambda name: name not in exempt_streams)
-    return BacklogAssessment(history, tuple(backlogs), exempt)
-
-
-def _count_offered(load: QueueLoad, filled: Sequence[Target], queue: Queue) -> int:
-    """Count the messages that may have reached the queue, including those that were meant for other queues."""
-    sources = [target for target in filled if queue in target.affected_queues]
-    return sum(stream.attempted for stream in _find_streams(load, sources))
-
-
-def _find_streams(load: QueueLoad, targets: Sequence[Target]) -> list[Stream]:
-    names = load.list_streams(targets)
-    return [stream for stream in load.workload.history.streams if stream.name in names]
-
-
-def _count_backlog(queue: Queue, streams: Sequence[Stream]) -> Backlog:
-    """Count the confirmed backlog. A queue with a low length limit need only have been half full."""
-    half_full = max(1, queue.capacity(MESSAGE_BYTES) / 2)
-    required = int(min(FILLING, half_full))
-    # In a short queue, the live traffic takes room from the backlog, so its messages count too.
-    is_short = required < FILLING
-    backlog_streams = [stream for stream in streams if stream.name.startswith("backlog.")]
-    counted = streams if is_short else backlog_streams
-    confirmed = sum(stream.confirmed.count() for stream in counted)
-    return Backlog(queue, confirmed, required)
-
-
-def _read_queues(stage: Stage, targets: Sequence[Target], *, may_fail: bool) -> list[Queue]:
-    """Return the queues with their current policies, or none if reading them ``may_fail`` and does."""
-    keys = {(target.queue.vhost, target.queue.name) for target in targets}
-    try:
-        entries = with_policies(stage.cluster, lambda entry: (entry["vhost"], entry["name"]) in keys)
-        return [Queue.from_api(entry) for entry in entries]
-    except HarnessError:
-        if may_fail:
-            return []
-        raise
 
 
 def _compare(run: Pass, *, before: State, wanted: State, opposite: Pass, temporary: set[str]) -> StateComparison | None:
@@ -360,7 +173,7 @@ def _compare(run: Pass, *, before: State, wanted: State, opposite: Pass, tempora
     return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=opposite.state)
 
 
-def _put_standby_first(stage: Stage, steps: Sequence[RolloutStep]) -> list[RolloutStep]:
+def put_standby_first(stage: Stage, steps: Sequence[RolloutStep]) -> list[RolloutStep]:
     """Sort the steps by phase. Within its phase, the VIP's holder comes last."""
     holder = stage.find_vip_holder()
     return sorted(steps, key=lambda step: (step.phase, step.member == holder))
@@ -370,14 +183,14 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], relea
     """Apply the steps in turn, and stop at the first that leaves the stack unhealthy."""
     results = []
     for step in steps:
-        result = _run_step(stage, load, step, release)
+        result = run_step(stage, load, step, release)
         results.append(result)
         if result.problem:
             return Pass(tuple(results), state=None)
     return Pass(tuple(results), state=stage.stack.read_state())
 
 
-def _run_step(stage: Stage, load: QueueLoad, step: RolloutStep, release: Release) -> StepResult:
+def run_step(stage: Stage, load: QueueLoad, step: RolloutStep, release: Release) -> StepResult:
     """Apply a step, hold the mixed state until its timers have fired, and check that the stack still works."""
     began = clock.now()
     if step.member and _get_member(stage, step).state() != ServiceState.RUNNING:

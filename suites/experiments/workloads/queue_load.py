@@ -215,6 +215,12 @@ class QueueLoad:
                 self._publish(target, f"{LIVE}.{number}", rate=TRICKLE, host=node.address)
         self._await_backlog(targets)
 
+    def fill_once(self, targets: Sequence[Target]) -> None:
+        """Publish a backlog to each queue, and nothing more."""
+        for target in targets:
+            self._publish(target, BACKLOG, limit=FILLING, window=100)
+        self._await_backlog(targets)
+
     def publish_steadily(self, limit: int) -> dict[str, Target]:
         """Publish up to ``limit`` messages to each queue, without a consumer. Return the queues by stream name."""
         for target in self.targets:

@@ -1,0 +1,46 @@
+"""Chooses the files for each version of an upgrade."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.rollout.steps import list_obstacles
+from pytest_rmqha.runs.settings import Settings
+
+
+def derive_settings(settings: Settings, series: Series) -> Settings:
+    """Return the settings of a stack that runs this series with the files of ``--rmq-new-config``, if there are any."""
+    derived = replace(settings, version=series.name, store=series.store)
+    new_files = settings.new_config
+    if new_files is None:
+        return derived
+    if settings.deployment is None:
+        return replace(derived, config=new_files)
+    if settings.deployment.is_file() and new_files.is_dir():
+        new_files /= settings.deployment.name
+    return replace(derived, deployment=new_files)
+
+
+def load_files_for(settings: Settings, current: Configuration, series: Series) -> Configuration:
+    """Load the files for a series. Raise UserInputError if the ``current`` stack cannot change to them."""
+    files = load_configuration(derive_settings(settings, series), current.topology)
+
+    # The path of the upgrade decides the brokers' image, whichever one the new files name.
+    obstacles = list_obstacles(_omit_broker_image(current), _omit_broker_image(files))
+    if obstacles:
+        raise UserInputError(
+            "--rmq-new-config",
+            f"{settings.new_config}, which changes {'; '.join(obstacles)}",
+            "the same stack, with corrected settings and definitions",
+            "copy the whole deployment, and make only the corrections in the copy",
+        )
+    return files
+
+
+def _omit_broker_image(files: Configuration) -> Configuration:
+    images = tuple((role, image) for role, image in files.topology.images if role != "broker")
+    return replace(files, topology=replace(files.topology, images=images))

@@ -1,0 +1,117 @@
+"""The ``UpgradeControl`` of containers: lets each version check the files, and replaces the brokers' containers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field, replace
+
+from pytest_rmqha.backends.containers import bring_up, listening, project
+from pytest_rmqha.backends.containers.next_version import BrokerVersion
+from pytest_rmqha.backends.containers.preflight import check_brokers
+from pytest_rmqha.backends.containers.rollout import Installer
+from pytest_rmqha.backends.protocol import FileCheck, Release
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.findings import UNCHECKED, Finding, select_errors
+from pytest_rmqha.errors import HarnessError, NoVerdict
+from pytest_rmqha.location import Location
+from pytest_rmqha.node import Node
+from pytest_rmqha.rollout.steps import plan_replacement
+from pytest_rmqha.upgrade.omissions import omit_boot_definitions, omit_lines, postpone_settings
+from pytest_rmqha.upgrade.steps import UpgradeStep
+
+
+@dataclass
+class Upgrade(Installer):
+    """One upgrade of a stack. ``versions`` is amended where a version rejects the user's files."""
+
+    steps: tuple[UpgradeStep, ...]
+    versions: dict[UpgradeStep, BrokerVersion]
+    precedes_gate: bool
+    _upgrades: Counter[str] = field(default_factory=Counter)
+    """How many of the versions each broker has received."""
+
+    def get_files(self, step: UpgradeStep) -> Configuration:
+        return self.versions[step].files
+
+    def get_image(self, step: UpgradeStep) -> str:
+        return self.versions[step].image
+
+    def check_files(self, step: UpgradeStep) -> FileCheck:
+        version = self.versions[step]
+        errors = self._find_errors(version)
+        is_target = step == list(self.versions)[-1]
+        if errors and not is_target:  # the new files may have settings that only the target knows
+            postponed = version.with_files(postpone_settings(version.files, self.deployed.configuration))
+            if postponed != version and not self._find_errors(postponed):
+                self.versions[step] = postponed
+                return FileCheck(rejected=(), can_continue=True)
+
+        # A broker reports unknown keys before it looks at any value, so one check may not find everything.
+        rejected: list[Finding] = []
+        while errors:
+            rejected += errors
+            amended = version.with_files(omit_lines(version.files, errors))
+            if amended == version:
+                break
+            version = amended
+            errors = self._find_errors(version)
+        self.versions[step] = version
+        return FileCheck(rejected=tuple(dict.fromkeys(rejected)), can_continue=not errors)
+
+    def _find_errors(self, version: BrokerVersion) -> list[Finding]:
+        images = {"broker": version.image, **version.release.built_images}
+        labels = self.stack.engine.helper_labels
+        findings = check_brokers(version.files.topology, images, version.files.members, labels)
+        for finding in findings:
+            if finding.severity == UNCHECKED:
+                raise NoVerdict(f"{version.image} could not check the files: {finding}")
+        return select_errors(findings)
+
+    def install_next(self, broker: str) -> None:
+        """Give a stopped broker the next version on the path."""
+        remaining = list(self.versions.values())[self._upgrades[broker] :]
+        if not remaining:
+            raise HarnessError(f"{broker} has reached the version of --rmq-upgrade-to already")
+        self._install(broker, remaining[0])
+        self._upgrades[broker] += 1
+
+    def _install(self, broker: str, version: BrokerVersion) -> None:
+        """Replace the container. As in a package upgrade, the name, the host and the volumes stay the same."""
+        stack = self.stack
+        previous_owner = bring_up.read_broker_ids(stack, broker)
+        stack.images = {**stack.images, "broker": version.image}
+        # This variable is meant for the first boot, and may name flags that the new version no longer has.
+        variables = stack.composition.variables
+        stack.composition.variables = {name: variables[name] for name in variables if name != project.FEATURE_FLAGS}
+
+        image = version.release.built_images.get(broker, version.image)
+        release = Release(version.files, {**stack.composition.service_images, broker: image})
+        self.prepare_start(plan_replacement(stack.configuration, version.files, broker), release)
+
+        owner = bring_up.read_broker_ids(stack, broker)
+        if owner != previous_owner:  # UIDs differ between images
+            uid, gid = owner
+            folders = sorted({project.DATA, stack.disks.folders.get(broker, project.DATA)})
+            stack.engine.on_host_of(broker, "chown", "-R", f"{uid}:{gid}", *folders)
+
+    def bypass_rejected_definitions(self, step: UpgradeStep, node: Node) -> Location | None:
+        location = listening.locate_rejected_definition(self.stack, node)
+        if location is None:
+            return None
+        for any_step, version in self.versions.items():
+            self.versions[any_step] = version.with_files(omit_boot_definitions(version.files))
+        node.stop_service()
+        self._install(node.service, self.versions[step])
+        return location
+
+    def complete(self, step: UpgradeStep) -> None:
+        self.stack.series = step.after
+
+    def adopt_target(self) -> None:
+        stack = self.stack
+        target = list(self.versions.values())[-1]
+        stack.tested_version = target
+        stack.initial_flags = None
+        stack.adopt_release(target.release)
+        stack.steady = replace(stack.steady, queue_count=target.files.queue_count)
+        stack.is_upgraded = True

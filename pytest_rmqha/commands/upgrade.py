@@ -1,0 +1,57 @@
+"""``rmqha upgrade`` rehearses an upgrade on a copy. It is ``rmqha verify`` with ``--upgrade-first``."""
+
+from __future__ import annotations
+
+import argparse
+
+from pytest_rmqha.commands import verify
+from pytest_rmqha.runs.options import OPTIONS
+
+HELP = """\
+Upgrade a copy of DEPLOYMENT step by step under load, report what will break, and write the runbook.
+Then run the gate on the upgraded cluster; --scenario R9 omits that. No server is touched.
+Every other option and the exit codes are those of rmqha verify."""
+SHOWN = ("new_config", "app", "plan", "version", "image", "store", "agreement", "reports", "lang")
+"""The options of ``rmqha verify`` that the help lists."""
+
+
+def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    # No word begins with this prefix, so every argument reaches run(), including options.
+    parser = subparsers.add_parser("upgrade", prefix_chars="\0", add_help=False)
+    parser.add_argument("words", nargs=argparse.REMAINDER)
+    parser.set_defaults(run=run)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Translate the arguments into those of ``rmqha verify``, and run that."""
+    if {"-h", "--help"} & set(arguments.words):
+        _print_help()
+        raise SystemExit(0)
+
+    known, others = _build_parser().parse_known_args(arguments.words)
+    words = [*others, "--rmq-upgrade-first", f"--rmq-upgrade-to={known.to}"]
+    if known.via:
+        words.append(f"--rmq-upgrade-via={','.join(known.via)}")
+    return verify.run(argparse.Namespace(words=words), command=verify.UPGRADE)
+
+
+def _build_parser() -> argparse.ArgumentParser:
+    parser = verify.UsageParser(
+        verify.UPGRADE,
+        usage="rmqha upgrade [DEPLOYMENT] --to SERIES|IMAGE [OPTIONS]",
+        description=HELP,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    parser.add_argument("--to", required=True, metavar="SERIES|IMAGE", help="the version to upgrade to")
+    parser.add_argument("--via", action="append", metavar="SERIES|IMAGE", help="a version on the way; may be repeated")
+    return parser
+
+
+def _print_help() -> None:
+    parser = _build_parser()
+    group = parser.add_argument_group("further options")
+    for option in OPTIONS:
+        if option.name in SHOWN:
+            verify.add_to_help(group, option)
+    parser.print_help()

@@ -1,0 +1,145 @@
+"""Declares the user's exchanges, queues and bindings over AMQP, as their applications would.
+
+They are declared twice. A running application declares objects that exist. A new installation, or one whose queue has
+expired, declares them afresh. A broker checks different things in the two cases.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass
+from urllib.parse import quote
+
+from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.rollout.state import Entry, State, list_ends
+from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.sources import Sources
+
+SECTIONS = ("exchanges", "queues", "bindings")
+"""In the order of declaration."""
+RESERVED_PREFIX = "amq."
+TIMEOUT = 30
+TRANSIENT_QUEUES = "transient_nonexcl_queues"
+MAKE_DURABLE = (
+    "Declare the queue as durable or exclusive, in the applications too. "
+    f"Until then, set deprecated_features.permit.{TRANSIENT_QUEUES} = true."
+)
+
+
+@dataclass(frozen=True)
+class Refusal:
+    """A broker's reply to a declaration that it has refused."""
+
+    reply: str
+    is_only_afresh: bool
+
+
+def collect_declarations(state: State, sources: Sources) -> dict[str, Entry]:
+    """Return what applications may declare, by description.
+
+    The files take precedence over the brokers' export, which omits transient objects and fills in defaults.
+    """
+    entries = dict(state)
+    for description, definition in sources.definitions.items():
+        entries[description] = definition.attributes
+
+    declarations = {}
+    for section in SECTIONS:
+        for description, entry in entries.items():
+            if entry.get("section") == section and not _is_built_in(entry):
+                declarations[description] = entry
+    return declarations
+
+
+def _is_built_in(entry: Entry) -> bool:
+    if entry["section"] == "bindings":
+        return not entry["source"]
+    return not entry["name"] or entry["name"].startswith(RESERVED_PREFIX)
+
+
+def declare_all(api: BrokerApi, declarations: Mapping[str, Entry], empty_vhost: str) -> dict[str, Refusal]:
+    """Declare the objects in their own vhosts, and afresh in a temporary one. Return the refusals by description."""
+    by_vhost: dict[str, dict[str, Entry]] = defaultdict(dict)
+    for description, entry in declarations.items():
+        by_vhost[entry["vhost"]][description] = entry
+
+    refusals = {}
+    for vhost, entries in by_vhost.items():
+        _create_like(api, empty_vhost, vhost)
+        for description, reply in _declare_afresh(api, empty_vhost, entries).items():
+            refusals[description] = Refusal(reply.replace(empty_vhost, vhost), is_only_afresh=True)
+        api.delete_vhost(empty_vhost)
+
+        for description, reply in api.declare(vhost, entries).items():
+            refusals[description] = Refusal(reply, is_only_afresh=False)
+    return _omit_consequences(refusals, declarations)
+
+
+def _create_like(api: BrokerApi, vhost: str, model: str) -> None:
+    """Create a vhost with the default queue type of ``model``. Its creator gets all permissions."""
+    queue_type = api.get(f"vhosts/{quote(model, safe='')}", TIMEOUT).get("default_queue_type", "undefined")
+    body = {} if queue_type == "undefined" else {"default_queue_type": queue_type}
+    api.ask("PUT", f"vhosts/{quote(vhost, safe='')}", body, timeout=TIMEOUT)
+
+
+def _declare_afresh(api: BrokerApi, vhost: str, entries: Mapping[str, Entry]) -> dict[str, str]:
+    """Return the replies to refused declarations. Creating a queue is slow, so one stands for all that are alike."""
+    representatives = _choose_representatives(entries)
+    requests: dict[str, Entry] = {}
+    for description, entry in entries.items():
+        if entry["section"] == "queues":
+            requests[description] = {**entry, "name": representatives[entry["name"]]}
+        elif entry["section"] == "bindings" and entry["destination_type"] == "queue":
+            destination = entry["destination"]
+            requests[description] = {**entry, "destination": representatives.get(destination, destination)}
+        else:
+            requests[description] = entry
+    return api.declare(vhost, requests)
+
+
+def _choose_representatives(entries: Mapping[str, Entry]) -> dict[str, str]:
+    """Map the name of each queue to that of the first one with the same properties."""
+    first_by_properties: dict[str, str] = {}
+    representatives = {}
+    for entry in entries.values():
+        if entry["section"] == "queues":
+            properties = json.dumps([entry.get(key) for key in ("durable", "auto_delete", "arguments")], sort_keys=True)
+            representatives[entry["name"]] = first_by_properties.setdefault(properties, entry["name"])
+    return representatives
+
+
+def _omit_consequences(refusals: Mapping[str, Refusal], declarations: Mapping[str, Entry]) -> dict[str, Refusal]:
+    """Omit the bindings of refused exchanges and queues."""
+    causes = {}
+    for description, refusal in refusals.items():
+        entry = declarations[description]
+        if entry["section"] != "bindings" or list_ends(entry).isdisjoint(refusals):
+            causes[description] = refusal
+    return causes
+
+
+def explain_refusal(description: str, entry: Entry, refusal: Refusal, sources: Sources) -> UpgradeFinding:
+    """Return the finding, at the line of the property that the broker's reply names."""
+    argument = _find_named_argument(entry, refusal.reply)
+    if TRANSIENT_QUEUES in refusal.reply:
+        location = sources.locate_object(description, MAKE_DURABLE, key="durable")
+    elif argument:
+        fix = f"Remove or replace {argument}, in the applications too. That requires deleting and declaring it again."
+        location = sources.locate_object(description, fix, key=argument)
+    else:
+        location = sources.locate_object(description, "Change what the reply names, in the applications too.")
+
+    when = " in an empty vhost" if refusal.is_only_afresh else ""
+    text = f"the broker refuses to declare {description}{when}: {refusal.reply}"
+    return UpgradeFinding(Impact.BREAKS_APPLICATIONS, text, location)
+
+
+def _find_named_argument(entry: Entry, reply: str) -> str | None:
+    """Return the argument that the reply names. It may write ``x-queue-master-locator`` as ``queue_master_locator``."""
+    hyphenated_reply = reply.replace("_", "-")
+    for argument in sorted(entry.get("arguments") or {}, key=len, reverse=True):
+        if argument.removeprefix("x-") in hyphenated_reply:
+            return str(argument)
+    return None

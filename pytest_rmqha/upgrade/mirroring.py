@@ -1,0 +1,52 @@
+"""Finds the mirroring policies that an upgrade to 4.x would leave without effect, and removes them from the copy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from urllib.parse import quote
+
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, matches_queue
+from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.queues.queue import Queue, describe
+from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.sources import Sources
+
+KINDS = {"policies": "policy", "operator-policies": "operator_policy parameter"}
+"""Maps each collection of the management API to the words with which a ``State`` describes its entries."""
+TIMEOUT = 30
+MIGRATE = "Move the queues to quorum queues, and remove the ha-* keys (docs/from-mirrored-to-quorum.md)."
+
+
+def is_mirrored(queue: Queue) -> bool:
+    return queue.type == "classic" and "ha-mode" in queue.effective_policy
+
+
+def find_mirroring(api: BrokerApi, queues: Sequence[Queue], sources: Sources) -> Iterator[UpgradeFinding]:
+    """Yield a finding for each mirroring policy. One that matches no queue may match those of an application."""
+    mirrored = [queue for queue in queues if is_mirrored(queue)]
+    for collection, kind in KINDS.items():
+        for policy in api.get(collection, TIMEOUT):
+            if not is_mirroring_policy(policy) or policy["vhost"].startswith(VHOST_PREFIX):
+                continue
+            description = describe(kind, policy["vhost"], policy["name"])
+            matching = [
+                queue for queue in mirrored if matches_queue(policy, {"vhost": queue.vhost, "name": queue.name})
+            ]
+            affected = format_list(matching) or "each classic queue that it matches"
+            text = f"RabbitMQ 4 has no mirrored queues, so despite {description}, {affected} would keep one replica"
+            location = sources.locate_object(description, MIGRATE, key="ha-mode")
+            yield UpgradeFinding(Impact.STOPS_UPGRADE, text, location)
+
+
+def remove_mirroring(api: BrokerApi) -> None:
+    """Remove the ha-* keys from every policy, and delete a policy that has no others."""
+    for collection in KINDS:
+        for policy in filter(is_mirroring_policy, api.get(collection, TIMEOUT)):
+            path = "/".join(quote(part, safe="") for part in (collection, policy["vhost"], policy["name"]))
+            remaining = {key: value for key, value in policy["definition"].items() if not key.startswith("ha-")}
+            if remaining:
+                api.ask("PUT", path, {**policy, "definition": remaining}, timeout=TIMEOUT)
+            else:
+                api.ask("DELETE", path, timeout=TIMEOUT)

@@ -1,0 +1,87 @@
+"""Finds the lines of the user's files to which a finding refers."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from pytest_rmqha.config.diagnosis.suspects import locate
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.site_settings import locate_line
+from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file
+from pytest_rmqha.location import Location
+from pytest_rmqha.rollout.state import NAMES, Entry, describe_entry
+
+SETTINGS_FILES = (".conf", ".config", "enabled_plugins")
+IMPORT_DEFAULTS = {"vhost": "/", "routing_key": "", "destination_type": "queue", "arguments": {}}
+"""The keys that describe an entry, but that a handwritten file may omit."""
+
+
+@dataclass(frozen=True)
+class Definition:
+    """An entry of a definitions file."""
+
+    file: ConfigFile
+    section: str
+    entry: Entry
+
+    @property
+    def attributes(self) -> Entry:
+        """The entry in the form that it has in a ``State``."""
+        return {**IMPORT_DEFAULTS, **self.entry, "section": self.section}
+
+
+class Sources:
+    """An index of one configuration. ``definitions`` is keyed by description, like a ``State``."""
+
+    def __init__(self, configuration: Configuration) -> None:
+        self.configuration = configuration
+        self.definitions: dict[str, Definition] = {}
+        for definition in _iter_definitions(configuration):
+            try:
+                description = describe_entry(definition.section, definition.attributes)
+            except KeyError:  # the broker rejects an incomplete entry, and says why
+                continue
+            self.definitions[description] = definition
+
+    def locate_object(self, description: str, fix: str, key: str = "name") -> Location:
+        """Return the line of an object's key, or of a key of its arguments or its policy definition."""
+        definition = self.definitions.get(description)
+        if definition is None:
+            return Location("definitions", text=f"{description} is not declared in a file", fix=fix)
+
+        text = description
+        arguments = definition.entry.get("arguments") or {}
+        if key in arguments:
+            text = f"{json.dumps(key)}: {json.dumps(arguments[key])}"
+        line = find_entry_line(definition.file, definition.section, definition.entry, key)
+        return locate(definition.file, line, text, why="", fix=fix)
+
+    def find_setting(self, key: str, fix: str) -> Location | None:
+        """Return the line that names an Erlang key or a plugin. rabbitmq.conf may write ``a_b`` as ``a.b``."""
+        spellings = re.escape(key).replace("_", "[_.]")
+        mention = re.compile(rf"\b{spellings}\b")
+        for file in self._iter_settings_files():
+            for number, line in file.bare_lines:
+                if mention.search(line):
+                    return locate_line(file, number, fix=fix)
+        return None
+
+    def locate_main_file(self, text: str, fix: str) -> Location:
+        """Return rabbitmq.conf as a whole, for a finding that no line causes."""
+        file = find_file(list(self._iter_settings_files()), "rabbitmq.conf")
+        return Location(file.short_origin if file else "rabbitmq.conf", text=text, fix=fix)
+
+    def _iter_settings_files(self) -> Iterator[ConfigFile]:
+        for files in self.configuration.brokers.values():
+            yield from (file for file in files if file.target.endswith(SETTINGS_FILES))
+
+
+def _iter_definitions(configuration: Configuration) -> Iterator[Definition]:
+    for file in configuration.definitions:
+        for section, entries in read_definitions(file).items():
+            if section in NAMES:
+                yield from (Definition(file, section, entry) for entry in entries)

@@ -1,0 +1,1 @@
+"""The rehearsal of an upgrade (R9). ``rehearsal`` has the experiment."""

@@ -1,0 +1,113 @@
+"""Asks the cluster the same questions after each step, and turns changed answers into findings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from experiments.upgrade.record import StepRecord
+from experiments.workloads.user_queues import EFFECTIVE_POLICY, with_policies
+from pytest_rmqha.config.deployment.collected import FILE_NAME
+from pytest_rmqha.location import Location
+from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.rollout.state import find_temporary
+from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, Note, Stage, clock, format_count, format_list, require
+from pytest_rmqha.upgrade.changes import Snapshot, find_changes, read_delivery_limits
+from pytest_rmqha.upgrade.declarations import Refusal, collect_declarations, declare_all, explain_refusal
+from pytest_rmqha.upgrade.features import is_permitted, read_deprecated_in_use
+from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.sources import Sources
+
+MIRRORING = "classic_queue_mirroring"
+"""The policies show this deprecated feature, and have findings of their own."""
+START_UP_ALLOWANCE = 120  # seconds for which a queue may have existed before the scenario
+
+
+class Inspector:
+    """Creating it takes the first answers, on the version from which the upgrade starts."""
+
+    def __init__(self, stage: Stage, sources: Sources) -> None:
+        self._stage = stage
+        self.sources = sources
+        self.snapshot = take_snapshot(stage)
+        self._first_state = self.snapshot.state
+        self._declarations = collect_declarations(self.snapshot.state, sources)
+        self._refusals = self._declare()
+
+        deployment = sources.configuration.deployment
+        self._used_on_servers = set(deployment.deprecated_features) - {MIRRORING} if deployment else set()
+
+    def list_untested(self) -> Iterator[Note]:
+        """Yield the declarations that say nothing about an upgrade. Call it before the first ``inspect``."""
+        for description, refusal in self._refusals.items():
+            yield Note(NOT_TESTED, f"its declaration fails before the upgrade too: {refusal.reply}", (description,))
+
+    def list_deprecated(self) -> Iterator[Note]:
+        node = self._stage.cluster.any_answering()
+        features = read_deprecated_in_use(node)
+        if features is None:
+            yield Note(NOT_TESTED, f"the deprecated features in use, which RabbitMQ {node.version} cannot list")
+        elif features:
+            yield Note(KNOWN_RISK, f"deprecated, and in use on RabbitMQ {node.version}", tuple(features))
+
+    def find_temporary(self) -> set[str]:
+        """Return the objects that a broker may have removed by itself by now."""
+        age = clock.now() - self._stage.started + START_UP_ALLOWANCE
+        return find_temporary([self._first_state, self.snapshot.state], age, self._stage.stack.deleted_queues)
+
+    def inspect(self, record: StepRecord) -> None:
+        """Add the findings of a step. The comparison comes first, because a declaration restores a dropped object."""
+        snapshot = take_snapshot(self._stage)
+        record.findings += find_changes(self.snapshot, snapshot, self.sources, self.find_temporary())
+        self.snapshot = snapshot
+
+        refusals = self._declare()
+        for description, refusal in refusals.items():
+            if description not in self._refusals:
+                entry = self._declarations[description]
+                record.findings.append(explain_refusal(description, entry, refusal, self.sources))
+        self._refusals = refusals
+        record.findings += self._find_denied_features()
+
+        declared = format_count(len(self._declarations), "object")
+        record.coverage = (
+            f"{declared} declared again and afresh, {len(snapshot.state)} definitions and settings compared"
+        )
+
+    def _declare(self) -> dict[str, Refusal]:
+        cluster = self._stage.cluster
+        with self._stage.timeline.waiting("the declarations of the applications"):
+            return declare_all(cluster.any_answering().api, self._declarations, f"{cluster.vhost}.empty")
+
+    def _find_denied_features(self) -> list[UpgradeFinding]:
+        """Ask about the features that clients use on the servers, because the copy does not have those clients."""
+        node = self._stage.cluster.any_answering()
+        denied = sorted(feature for feature in self._used_on_servers if not is_permitted(node, feature))
+        self._used_on_servers.difference_update(denied)
+
+        findings = []
+        for feature in denied:
+            fix = f"Stop using it and collect again, or set deprecated_features.permit.{feature} = true."
+            location = Location(FILE_NAME, text=f"deprecated_features: {feature}", fix=fix)
+            text = f"the brokers deny the deprecated feature {feature}, which is in use on the servers"
+            findings.append(UpgradeFinding(Impact.BREAKS_APPLICATIONS, text, location))
+        return findings
+
+
+def take_snapshot(stage: Stage) -> Snapshot:
+    """Read the cluster. Raise NoVerdict if a part is missing, because nothing could be found changed in it."""
+    queues = read_user_queues(stage)
+    state = stage.stack.read_state()
+    brokers_with_settings = {entry.get("broker") for entry in state.values()}
+    unread = [node for node in stage.cluster.nodes if node.service not in brokers_with_settings]
+    require(not unread, f"the running settings of {format_list(unread)} could not be read")
+    return Snapshot(state, queues, read_delivery_limits(stage.cluster.any_answering(), queues))
+
+
+def read_user_queues(stage: Stage) -> list[Queue]:
+    entries = with_policies(
+        stage.cluster, lambda entry: entry["durable"] and not entry["vhost"].startswith(VHOST_PREFIX)
+    )
+    unknown = [entry["name"] for entry in entries if EFFECTIVE_POLICY not in entry]
+    require(not unknown, f"no broker reported the policies of {format_list(unknown)}")
+    return [Queue.from_api(entry) for entry in entries]

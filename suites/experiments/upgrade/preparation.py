@@ -1,0 +1,106 @@
+"""What precedes the first broker's upgrade: each version checks the files, and the corrections are applied."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from experiments.maintenance.rolling_upgrade import await_healthy
+from experiments.maintenance.rollout import put_standby_first, run_step
+from experiments.maintenance.step_checks import to_runbook
+from experiments.upgrade.record import StepRecord
+from experiments.workloads.queue_load import QueueLoad
+from pytest_rmqha.backends.protocol import UpgradeControl
+from pytest_rmqha.config.source.findings import Finding
+from pytest_rmqha.location import Location
+from pytest_rmqha.results.model import RunbookStep
+from pytest_rmqha.rollout.steps import DEFINITIONS, PROXIES, RolloutPhase, RolloutStep, plan_steps
+from pytest_rmqha.testing import ASSUMPTION, NOT_TESTED, InvariantNotUpheld, Note, Stage, require_testable
+from pytest_rmqha.upgrade.commands import format_on_broker
+from pytest_rmqha.upgrade.corrections import list_outdated, plan_deletions
+from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.sources import Sources
+
+REMOVE_SETTING = "Remove or replace the setting before this step, and rehearse the result with --new-config."
+EMPTY_WHEN_DELETED = (
+    "was empty when the rehearsal deleted it. Move its clients and messages first (docs/from-mirrored-to-quorum.md)"
+)
+
+
+def list_assumptions(control: UpgradeControl) -> Iterator[Note]:
+    """Yield what is assumed about the state from which the upgrade starts."""
+    deployment = control.deployed.configuration.deployment
+    start = control.steps[0].before
+    if deployment is None or not deployment.feature_flags:
+        text = "all stable feature flags are enabled at first. Use rmqha collect, or feature_flags in rmqha.yaml"
+        yield Note(ASSUMPTION, text)
+    is_store_stated = deployment is not None and deployment.store == start.store
+    if len(start.stores) > 1 and not is_store_stated:
+        text = f"the upgrade starts on {start.store.capitalize()}. Use rmqha collect, or store in rmqha.yaml"
+        yield Note(ASSUMPTION, text)
+
+
+def check_files(control: UpgradeControl, record: StepRecord, reported: set[str]) -> None:
+    """Let the step's version check the files. ``reported`` collects the rejected lines, so each is reported once."""
+    result = control.check_files(record.step)
+    record.is_impassable = not result.can_continue
+    for error in result.rejected:
+        if error.place not in reported or record.is_impassable:
+            record.findings.append(_explain_rejection(error, record.step.after.version))
+    reported.update(error.place for error in result.rejected)
+
+
+def _explain_rejection(error: Finding, version: str) -> UpgradeFinding:
+    short_path = "/".join(Path(error.file).parts[-2:])
+    location = Location(short_path, error.line or None, error.text, fix=REMOVE_SETTING)
+    return UpgradeFinding(Impact.STOPS_UPGRADE, f"RabbitMQ {version} does not start with this setting", location)
+
+
+def correct_definitions(stage: Stage, control: UpgradeControl, record: StepRecord) -> list[Note]:
+    """Take the cluster to the new definitions. This precedes the load, so that the new queues get the backlogs."""
+    imports = _plan_phase(control, DEFINITIONS)
+    if not imports:
+        return []
+    files = control.deployed.configuration
+    node = stage.cluster.nodes[0]
+    old = Sources(files)
+    new = Sources(control.tested.configuration)
+
+    notes = []
+    deletions = plan_deletions(old, new, stage.stack.read_state())
+    for description, command in deletions.items():
+        typed = format_on_broker(files, node.service, shlex.join(command))
+        with record.acting(RunbookStep(f"delete {description}", host=node.hostname, commands=(typed,))):
+            node.run(*command)
+        if old.definitions[description].section == "queues":
+            notes.append(Note(NOT_TESTED, EMPTY_WHEN_DELETED, (description,)))
+    if remaining := [description for description in list_outdated(old, new) if description not in deletions]:
+        notes.append(Note(NOT_TESTED, "its removal or change, which an import cannot make", tuple(remaining)))
+
+    entry = to_runbook(imports[0])
+    commands = tuple(format_on_broker(files, node.service, command) for command in entry.commands)
+    with record.acting(replace(entry, host=node.hostname, commands=commands)):
+        rejection = control.import_definitions(control.tested)
+        reason = f"the new definitions are imported before the upgrade, but RabbitMQ {node.version} rejects {rejection}"
+        require_testable(not rejection, reason)
+        await_healthy(stage)
+    return notes
+
+
+def correct_proxies(stage: Stage, control: UpgradeControl, record: StepRecord, load: QueueLoad) -> None:
+    """Roll out the proxies' new files. They come first, because their health checks must suit both versions."""
+    for step in put_standby_first(stage, _plan_phase(control, PROXIES)):
+        host = stage.stack.topology.member(step.member).hostname
+        with record.acting(replace(to_runbook(step), host=host)):
+            result = run_step(stage, load, step, control.tested)
+            if result.problem:
+                error = InvariantNotUpheld(result.problem)
+                error.locations = step.locations
+                raise error
+
+
+def _plan_phase(control: UpgradeControl, phase: RolloutPhase) -> list[RolloutStep]:
+    steps = plan_steps(control.deployed.configuration, control.tested.configuration)
+    return [step for step in steps if step.phase == phase]

@@ -1,0 +1,95 @@
+"""The observations of an upgrade. They are filled in as it proceeds, so that an early end keeps them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+
+from experiments.maintenance.traffic import Backlog
+from pytest_rmqha.checkers.vip import Window
+from pytest_rmqha.errors import DiagnosedError
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.results.model import RunbookStep
+from pytest_rmqha.testing import Event, History, Note, Verdict, clock
+from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.steps import UpgradeStep
+
+
+@dataclass(frozen=True)
+class Action:
+    """An entry of the runbook, and when it was carried out."""
+
+    entry: RunbookStep
+    window: Window
+
+
+@dataclass
+class StepRecord:
+    """The observations of one step. A finding belongs to the step at which it takes effect, even if found earlier."""
+
+    step: UpgradeStep
+    findings: list[UpgradeFinding] = field(default_factory=list)
+    actions: list[Action] = field(default_factory=list)
+    verdicts: list[Verdict] = field(default_factory=list)
+    window: Window | None = None
+    """When the step ran under load, or None if it was not reached."""
+    coverage: str = ""
+    """What was examined for findings."""
+    is_complete: bool = False
+    is_impassable: bool = False
+    """Whether the step's version rejects the files in a way that the copy cannot work around."""
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        began = clock.now()
+        try:
+            yield
+        finally:
+            self.window = (began, clock.now())
+        self.is_complete = True
+
+    @contextlib.contextmanager
+    def acting(self, entry: RunbookStep) -> Iterator[None]:
+        """Add an entry to the runbook, with the duration of the block and any error that ends it."""
+        began = clock.now()
+        try:
+            yield
+        except DiagnosedError as error:
+            entry = replace(entry, problem=summarise(error))
+            raise
+        finally:
+            ended = clock.now()
+            self.actions.append(Action(replace(entry, seconds=ended - began), (began, ended)))
+
+
+@dataclass
+class Rehearsal:
+    """The observations of the whole upgrade."""
+
+    records: list[StepRecord]
+    notes: list[Note] = field(default_factory=list)
+    events: tuple[Event, ...] = ()
+    history: History | None = None
+    """None if the load never ran."""
+    standard_streams: tuple[str, ...] = ()
+    backlogs: tuple[Backlog, ...] = ()
+    error: DiagnosedError | None = None
+    """An error that is no step's finding: one of the harness, or a failure after the last step."""
+
+    @property
+    def current(self) -> StepRecord | None:
+        """The first step that is not complete, if there is one."""
+        return next((record for record in self.records if not record.is_complete), None)
+
+    def list_findings(self, impact: Impact) -> list[UpgradeFinding]:
+        findings = []
+        for record in self.records:
+            findings += [finding for finding in record.findings if finding.impact is impact]
+        return findings
+
+
+def summarise(error: DiagnosedError) -> str:
+    """Return the first line of an error's message, with secrets masked."""
+    first_line, _, _ = str(error.args[0]).partition("\n")
+    return clean(first_line)

@@ -1,0 +1,192 @@
+"""Takes the stack through every step of an upgrade, under load and on one set of data.
+
+Where a step has a finding that the copy can work around, the rehearsal continues, so that one run reports everything.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from experiments.maintenance.traffic import (
+    Kinds,
+    QueueChoice,
+    Traffic,
+    assess_traffic,
+    choose_filled,
+    choose_one_of_each,
+    list_backlog_notes,
+    read_queues,
+    run_traffic,
+)
+from experiments.upgrade import preparation
+from experiments.upgrade.application import WatchedApplication
+from experiments.upgrade.inspection import Inspector, read_user_queues, take_snapshot
+from experiments.upgrade.procedure import Procedure
+from experiments.upgrade.record import Rehearsal, StepRecord, summarise
+from experiments.workloads.queue_load import to_target
+from pytest_rmqha.backends.protocol import UpgradeControl
+from pytest_rmqha.errors import DiagnosedError
+from pytest_rmqha.execution.failure_causes import add_diagnosis
+from pytest_rmqha.execution.overload import explain_overload
+from pytest_rmqha.location import Location
+from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.testing import (
+    ASSUMPTION,
+    InvariantNotUpheld,
+    Note,
+    NoVerdict,
+    Stage,
+    await_match,
+    experiment,
+    seconds,
+)
+from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.mirroring import find_mirroring, is_mirrored, remove_mirroring
+from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.upgrade.steps import StepKind
+
+UNREPLICATED = "classic.backlog"
+READ_LOGS = "Read the brokers' logs in the run's evidence folder."
+WORKED_AROUND = "where it could, the copy left out what stops the upgrade, in order to rehearse the later steps"
+
+
+@experiment(seconds=180)
+def rehearse_upgrade(stage: Stage) -> Rehearsal:
+    """Upgrade the stack step by step, and ask each version what the applications will ask."""
+    control: UpgradeControl = stage.rollout
+    rehearsal = Rehearsal([StepRecord(step) for step in control.steps])
+    stage.may_mirror = stage.may_mirror and stage.upgrade_series.has_mirrors  # for the test queues
+    try:
+        _prepare(stage, control, rehearsal)
+        _upgrade_under_load(stage, control, rehearsal)
+    except DiagnosedError as error:
+        stage.abandon_stack()
+        _record_error(stage, rehearsal, error)
+        rehearsal.history = stage.histories[0] if stage.histories else None
+    rehearsal.events = tuple(stage.timeline.events)
+
+    if rehearsal.list_findings(Impact.STOPS_UPGRADE):
+        rehearsal.notes.append(Note(ASSUMPTION, WORKED_AROUND))
+    elif rehearsal.error is None and control.precedes_gate:
+        control.adopt_target()
+        stage.cancel_rebuild()
+    return rehearsal
+
+
+def _prepare(stage: Stage, control: UpgradeControl, rehearsal: Rehearsal) -> None:
+    """Do what needs no load."""
+    first = rehearsal.records[0]
+    rehearsal.notes += preparation.list_assumptions(control)
+    rejected_lines: set[str] = set()
+    images = []
+    for record in rehearsal.records:
+        if record.step.kind is StepKind.BROKERS:
+            images.append(control.get_image(record.step))
+            with stage.timeline.waiting(f"RabbitMQ {record.step.after.version} to check the files"):
+                preparation.check_files(control, record, rejected_lines)
+    first.coverage = f"the files were checked by {', '.join(images)}"
+    rehearsal.notes.append(Note(ASSUMPTION, "stands for the version that you will install", tuple(images)))
+    rehearsal.notes += preparation.correct_definitions(stage, control, first)
+
+
+def _upgrade_under_load(stage: Stage, control: UpgradeControl, rehearsal: Rehearsal) -> None:
+    application = WatchedApplication(stage)
+    with run_traffic(stage, "the upgrade", partial(_choose_queues, stage)) as traffic:
+        procedure = Procedure(
+            stage=stage,
+            control=control,
+            workload=traffic.load.workload,
+            application=application,
+            files=control.deployed.configuration,
+        )
+        inspector = _take_first_step(procedure, traffic, rehearsal)
+        for record in rehearsal.records[1:]:
+            if record.is_impassable:
+                break
+            _take_step(procedure, inspector, record)
+
+        application.check_messages(rehearsal.records[-1])
+        rehearsal.notes += [*inspector.list_deprecated(), *application.list_notes()]
+        queues_at_the_end = read_queues(stage, traffic.filled, may_fail=False)
+
+    assessment = assess_traffic(stage, traffic, queues_at_the_end, inspector.find_temporary())
+    rehearsal.history = assessment.history
+    rehearsal.backlogs = assessment.backlogs
+    rehearsal.standard_streams = traffic.standard_streams
+    rehearsal.notes += list_backlog_notes(traffic, assessment)
+
+
+def _choose_queues(stage: Stage, kinds: Kinds) -> QueueChoice:
+    """Give each kind a backlog, and live traffic if that reaches only queues which stay replicated."""
+
+    def stays_replicated(queue: Queue) -> bool:
+        loses_mirrors = is_mirrored(queue) and not stage.upgrade_series.has_mirrors
+        return len(queue.replicas.members) > 1 and not loses_mirrors
+
+    busy = [target for target in choose_filled(kinds) if all(map(stays_replicated, target.affected_queues))]
+    idle = [target for target in choose_one_of_each(kinds) if target not in busy]
+
+    home = stage.cluster.nodes[0]
+    stage.cluster.declare(UNREPLICATED, home=home)
+    idle.append(to_target(home.api.queue(stage.cluster.vhost, UNREPLICATED)))
+    return QueueChoice(busy, idle)
+
+
+def _take_first_step(procedure: Procedure, traffic: Traffic, rehearsal: Rehearsal) -> Inspector:
+    """Correct the proxies, enable the feature flags, and return the inspector with the initial state."""
+    stage = procedure.stage
+    first = rehearsal.records[0]
+    sources = Sources(procedure.control.tested.configuration)
+    for record in rehearsal.records:
+        if record.step.ends_mirroring:
+            record.findings += find_mirroring(stage.cluster.any_answering().api, traffic.user_queues, sources)
+
+    with first.running():
+        preparation.correct_proxies(stage, procedure.control, first, traffic.load)
+        procedure.application.start()
+        procedure.enable_stable_flags(first)
+        inspector = Inspector(stage, sources)
+        rehearsal.notes += [*inspector.list_untested(), *inspector.list_deprecated()]
+    return inspector
+
+
+def _take_step(procedure: Procedure, inspector: Inspector, record: StepRecord) -> None:
+    stage = procedure.stage
+    with record.running():
+        if record.step.ends_mirroring:
+            _stop_mirroring(stage)
+            inspector.snapshot = take_snapshot(stage)
+        if record.step.kind is StepKind.KHEPRI:
+            procedure.migrate_to_khepri(record)
+        else:
+            procedure.upgrade_brokers(record)
+        procedure.control.complete(record.step)
+        inspector.inspect(record)
+        procedure.application.restart(record)
+
+
+def _stop_mirroring(stage: Stage) -> None:
+    """Work around the mirroring policies, each of which is a finding already."""
+
+    def list_mirrored() -> list[Queue]:
+        classic_queues = [queue for queue in read_user_queues(stage) if queue.type == "classic"]
+        return [queue for queue in classic_queues if is_mirrored(queue) or len(queue.replicas.members) > 1]
+
+    remove_mirroring(stage.cluster.any_answering().api)
+    await_match(list_mirrored, lambda queues: not queues, what="the mirrors to stop", within=seconds(60), every=0.5)
+
+
+def _record_error(stage: Stage, rehearsal: Rehearsal, error: DiagnosedError) -> None:
+    """Make a failure of the stack a finding of the step that it ended."""
+    record = rehearsal.current
+    if record is None or not isinstance(error, InvariantNotUpheld):
+        rehearsal.error = error
+    elif overload := stage.measure_overload():
+        rehearsal.error = NoVerdict(explain_overload(overload, summarise(error)))
+    else:
+        add_diagnosis(stage.stack, error, stage)
+        location = (
+            error.locations[0] if error.locations else Location("evidence", text="no line is known", fix=READ_LOGS)
+        )
+        text = "; ".join([summarise(error), *error.findings])
+        record.findings.append(UpgradeFinding(Impact.STOPS_UPGRADE, text, location))

@@ -60,8 +60,10 @@ def parse_ssh_config(text: str | None) -> Path | None:
 def _collect(arguments: argparse.Namespace) -> int:
     ssh_config = parse_ssh_config(arguments.ssh_config)
     collect.require_empty(arguments.into)
-    reading = _read(list_hosts(arguments.hosts, arguments.inventory), str(ssh_config or ""))
+    reading = _read(list_hosts(arguments.hosts, arguments.inventory), str(ssh_config or ""), with_deprecated=True)
     collect.write_folder(reading, arguments.into)
+    if reading.record.deprecated_features:
+        print(f"deprecated features in use: {', '.join(reading.record.deprecated_features)}")
     for note in reading.record.substitutes:
         print(f"substituted: {note}")
     print(f"wrote {arguments.into}, which holds password hashes. To test a copy: rmqha verify {arguments.into}")
@@ -81,13 +83,15 @@ def _check(arguments: argparse.Namespace) -> int:
     return DRIFTED if drift else 0
 
 
-def _read(accesses: Iterable[SshAccess], ssh_config: str) -> collect.CollectedFolder:
+def _read(accesses: Iterable[SshAccess], ssh_config: str, *, with_deprecated: bool = False) -> collect.CollectedFolder:
     """Read the servers, and print their roles and the warnings."""
     with survey.connect(accesses, ssh_config) as connections:
         hosts = survey.on_each(connections, survey.survey_host)
         for host in hosts:
             print(f"{host.name}: {_describe_roles(host)}")
         reading = collect.read_servers([host for host in hosts if host.programs or host.stopped], ssh_config)
+        if with_deprecated:
+            collect.add_deprecated_features(reading, hosts)
     for warning in reading.warnings:
         print(f"warning: {warning}")
     return reading

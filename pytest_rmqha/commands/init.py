@@ -28,6 +28,12 @@ EXAMPLES = """
 
 # Whose package of RabbitMQ the servers run: upstream, or debian (also for Ubuntu's). Not for Compose projects.
 # build: upstream
+
+# The feature flags from which an upgrade starts (rabbitmqctl list_feature_flags). Other stable flags are enabled.
+# feature_flags: {detailed_queues_endpoint: disabled}
+
+# The metadata store: mnesia, or khepri if the feature flag khepri_db is enabled.
+# store: mnesia
 """
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
+from pytest_rmqha.config.deployment.cluster_state import align_khepri_flag, refuse_impossible_store
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.deployment.overrides import read_overrides
 from pytest_rmqha.config.deployment.problems import Problems
@@ -63,7 +64,9 @@ def load_configuration(settings: Settings, topology: Topology) -> Configuration:
 def load_unchecked_configuration(settings: Settings, topology: Topology) -> Configuration:
     """Load the run's configuration without checking it, and register its secrets for masking."""
     if settings.deployment is not None:
-        configuration = Configuration.of_deployment(read_deployment(settings.deployment))
+        # An option or an image may have selected a series that the files do not state.
+        deployment = align_khepri_flag(read_deployment(settings.deployment), settings.version)
+        configuration = Configuration.of_deployment(deployment)
     else:
         configuration = Configuration.read(topology, configuration_folders(settings), settings.config)
 
@@ -120,8 +123,12 @@ def adopt_deployment_series(settings: Settings, validate: FileValidator) -> Sett
 
 def resolve_store(settings: Settings, topology: Topology) -> Settings:
     """Return the settings with their metadata store. Raise UserInputError if the series or node types rule it out."""
-    if settings.deployment is not None and not settings.store and len(Series(settings.version).stores) > 1:
-        settings = replace(settings, store=read_deployment(settings.deployment).store or None)
+    if settings.deployment is not None and not settings.store:
+        deployment = read_deployment(settings.deployment)
+        if deployment.store and not deployment.version:  # the import could not check it
+            refuse_impossible_store(read_overrides(deployment.folder), settings.version)
+        if len(Series(settings.version).stores) > 1:
+            settings = replace(settings, store=deployment.store or None)
     settings.refuse_other_store()
     refuse_ram_nodes(topology, settings.series)
     return settings

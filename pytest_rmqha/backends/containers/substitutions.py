@@ -10,6 +10,7 @@ from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
+from pytest_rmqha.config.deployment.cluster_state import describe_disabled_flags
 from pytest_rmqha.config.deployment.describe import Description, describe
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.expectations.series import parse_version
@@ -26,6 +27,8 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
     obsolete_notes: set[str] = set()
     for role in option_images:
         obsolete_notes.update(deployment.image_notes.get(role, ()))
+    if settings.upgrade_first:  # the rehearsal starts with the deployment's own flags
+        obsolete_notes.update(describe_disabled_flags(deployment.feature_flags))
     assumptions = [text for text in description.assumptions if text not in obsolete_notes]
     substitutions = [text for text in description.substitutions if text not in obsolete_notes]
 

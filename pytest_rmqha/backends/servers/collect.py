@@ -8,6 +8,7 @@ import re
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import yaml
@@ -15,12 +16,21 @@ import yaml
 from pytest_rmqha.backends.servers import drift, host_files, substitutes
 from pytest_rmqha.backends.servers.definitions import export_definitions, omit_transient_queues
 from pytest_rmqha.backends.servers.remote_files import RemoteFile as RemoteFile
-from pytest_rmqha.backends.servers.survey import HAPROXY, RABBITMQ, Survey, on_each, require_one_cluster
+from pytest_rmqha.backends.servers.survey import (
+    HAPROXY,
+    RABBITMQ,
+    Survey,
+    evaluate,
+    on_each,
+    query_broker,
+    require_one_cluster,
+)
 from pytest_rmqha.backends.servers.unloaded_files import describe_unloaded_files
 from pytest_rmqha.config.deployment import collected, overrides
 from pytest_rmqha.config.deployment.collected import Collected, CollectedHost, SshAccess
 from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
+from pytest_rmqha.upgrade.features import LIST_DEPRECATED_IN_USE
 
 EXPORT = "definitions.json"
 HOST_SETTINGS = (host_files.HOSTS, host_files.HOSTNAME, host_files.SYSCTL, *host_files.HAPROXY_VARIABLES)
@@ -64,6 +74,28 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
 
     _add_warnings(reading, hosts, brokers, addresses)
     return reading
+
+
+def add_deprecated_features(reading: CollectedFolder, hosts: Sequence[Survey]) -> None:
+    """Record the deprecated features that any broker reports as in use. A failure to answer is only a warning.
+
+    They come and go with the clients, so a check for drift neither reads nor compares them.
+    """
+    features: set[str] = set()
+    for host in hosts:
+        if not host.broker:
+            continue
+        try:
+            answer = query_broker(partial(evaluate, host.ssh), LIST_DEPRECATED_IN_USE.removesuffix("."))
+        except HarnessError:
+            reading.warnings.append(
+                f"{host.name} did not list the deprecated features in use. "
+                "To see them, run there: rabbitmqctl list_deprecated_features --used"
+            )
+            continue
+        if isinstance(answer, list):  # before 3.13, the answer is "unsupported"
+            features.update(answer)
+    reading.record = reading.record.model_copy(update={"deprecated_features": sorted(features)})
 
 
 def _add_host_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> list[str]:

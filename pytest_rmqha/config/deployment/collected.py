@@ -104,6 +104,7 @@ class Collected(_Record):
     hosts: dict[str, CollectedHost] = Field(min_length=1)
     store: Literal["", "mnesia", "khepri"] = ""
     feature_flags: dict[str, bool] = {}
+    deprecated_features: list[str] = []
     substitutes: list[str] = []
 
 

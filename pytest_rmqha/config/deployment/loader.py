@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment import collected
+from pytest_rmqha.config.deployment.cluster_state import apply_stated_state
 from pytest_rmqha.config.deployment.compose.choices import format_command
 from pytest_rmqha.config.deployment.compose.project import import_compose
 from pytest_rmqha.config.deployment.compose.related_files import add_related_files
@@ -37,9 +38,8 @@ def load_deployment(folder: Path) -> Deployment:
         exempt_path(spelling)
 
     overrides = read_overrides(root)
-    if is_compose_file:
-        return _load_compose_file(root / path.name, overrides)
-    return _load_folder(root, overrides)
+    deployment = _load_compose_file(root / path.name, overrides) if is_compose_file else _load_folder(root, overrides)
+    return apply_stated_state(deployment, overrides)
 
 
 def _explain_unusable_path(given_path: Path) -> UserInputError:
@@ -91,14 +91,15 @@ def _load_folder(folder: Path, overrides: Overrides) -> Deployment:
 
 def _add_collected(deployment: Deployment, record: collected.Collected) -> Deployment:
     """Return the deployment with what ``rmqha collect`` recorded about the servers."""
-    substitutions = [*deployment.substitutions, *record.substitutes]
-    # The copy follows khepri_db through ``store``.
-    disabled = [flag for flag, is_enabled in record.feature_flags.items() if not is_enabled and flag != "khepri_db"]
-    if disabled:
-        substitutions.append(f"The copy enables feature flags that the servers have not: {', '.join(disabled)}.")
-
     ignored = tuple(name for name in deployment.ignored if name != collected.FILE_NAME)
-    return replace(deployment, store=record.store, ignored=ignored, substitutions=tuple(substitutions))
+    return replace(
+        deployment,
+        store=record.store,
+        feature_flags=record.feature_flags,
+        deprecated_features=tuple(record.deprecated_features),
+        ignored=ignored,
+        substitutions=(*deployment.substitutions, *record.substitutes),
+    )
 
 
 def _reject_overlooked_cluster(deployment: Deployment, compose_files: Sequence[Path]) -> None:

@@ -19,6 +19,7 @@ from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.config.source.yaml_reader import get_line
 from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES
 
 FILE_NAME = "rmqha.yaml"
 MISSPELT_FILE_NAMES = ("rmqha.yml", "rmqha.yaml.txt", ".rmqha.yaml", ".rmqha.yml", "RMQHA.yaml")
@@ -28,11 +29,14 @@ MAX_PORT = 65535
 UPSTREAM = "upstream"
 DEBIAN = "debian"
 BUILDS = (UPSTREAM, DEBIAN)
+FLAG_STATES = {"true": True, "false": False, "enabled": True, "disabled": False}
 
 INTERFACE = re.compile(r"\w[\w.-]{0,14}", re.ASCII)
 """Matches ``ens192`` or ``bond0.100``. Linux allows 15 characters."""
 _VERSION = re.compile(r"\d{1,2}\.\d{1,2}(?:\.\d{1,3})?", re.ASCII)
 """Matches a release series such as ``3.13``, or a release such as ``4.1.2``."""
+_FLAG_NAME = re.compile(r"[a-z][a-z0-9_.]*")
+"""Matches ``stream_filtering`` or ``rabbitmq_4.0.0``."""
 _PORT = re.compile(r"[0-9]{1,5}")
 """Matches ``5672``, without the signs and underscores that ``int`` would accept."""
 
@@ -70,6 +74,16 @@ class Overrides:
     """The line of each key with a value, by its path, such as ``("hosts", "lb1", "address")``."""
     build: str = ""
     """Whose package of RabbitMQ the servers run: one of ``BUILDS``."""
+    feature_flags: Mapping[str, bool] = field(default_factory=dict)
+    """Whether each flag is enabled."""
+    store: str = ""
+
+    @property
+    def stated_store(self) -> str:
+        """Return the metadata store that ``khepri_db`` or ``store`` states, or an empty string."""
+        if KHEPRI_FLAG in self.feature_flags:
+            return KHEPRI if self.feature_flags[KHEPRI_FLAG] else MNESIA
+        return self.store
 
     def locate(self, *key: str) -> str:
         """Return the file and the line of a key, for an error."""
@@ -135,6 +149,19 @@ def _is_empty(node: yaml.Node) -> bool:
     return node.tag.endswith(":null")
 
 
+def _refuse_contradictory_store(overrides: Overrides) -> None:
+    if not overrides.store or overrides.store == overrides.stated_store:
+        return
+    state = "enabled" if overrides.feature_flags[KHEPRI_FLAG] else "disabled"
+    flag_place = overrides.locate("feature_flags", KHEPRI_FLAG)
+    raise UserInputError(
+        f"store in {overrides.locate('store')}",
+        overrides.store,
+        f"{overrides.stated_store}, because {KHEPRI_FLAG} is {state} in {flag_place}",
+        "remove the one that is wrong",
+    )
+
+
 class _OverridesReader:
     """Reads one file, and goes on after a mistake so that all of them are reported together."""
 
@@ -151,7 +178,9 @@ class _OverridesReader:
                 with self.problems.collecting():
                     values[key] = self._read_setting(key, node)
         self.problems.raise_if_any()
-        return Overrides(**values, lines=_locate_keys(root))
+        overrides = Overrides(**values, lines=_locate_keys(root))
+        _refuse_contradictory_store(overrides)
+        return overrides
 
     def _read_setting(self, key: str, node: yaml.Node) -> object:
         match key:
@@ -159,6 +188,10 @@ class _OverridesReader:
                 return self._read_text(node, key, _VERSION.fullmatch, "a RabbitMQ version such as 3.13 or 4.1.2")
             case "build":
                 return self._read_text(node, key, lambda text: text.lower() in BUILDS, "upstream or debian").lower()
+            case "store":
+                return self._read_text(node, key, lambda text: text.lower() in STORES, "mnesia or khepri").lower()
+            case "feature_flags":
+                return self._read_entries(node, key, self._read_flag)
             case "vip":
                 return self._read_text(node, key, is_ipv4, "an IPv4 address without a prefix length")
             case "entry_port":
@@ -181,6 +214,18 @@ class _OverridesReader:
             with self.problems.collecting():
                 entries[name] = read_entry(value, name)
         return entries
+
+    def _read_flag(self, node: yaml.Node, name: str) -> bool:
+        if not _FLAG_NAME.fullmatch(name):
+            raise UserInputError(
+                f"feature flag in {self.path}:{get_line(node)}",
+                name[:MAX_CHARACTERS_SHOWN],
+                "a name such as stream_filtering or rabbitmq_4.0.0",
+                "write each flag of 'rabbitmqctl list_feature_flags' as NAME: STATE, with a space after the colon",
+            )
+        expected = "true, false, enabled or disabled"
+        state = self._read_text(node, f"feature flag {name}", lambda text: text.lower() in FLAG_STATES, expected)
+        return FLAG_STATES[state.lower()]
 
     def _read_role(self, node: yaml.Node, name: str) -> str:
         return self._read_text(node, f"role of {name}", _is_role, "broker, proxy or ignore")

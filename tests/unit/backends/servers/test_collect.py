@@ -11,7 +11,7 @@ from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.collected_servers import CONF, FILES, read_fake_servers
-from tests.support.fake_servers import BROKERS, make_broker
+from tests.support.fake_servers import BROKERS, encode, make_broker
 
 
 @pytest.fixture
@@ -146,3 +146,21 @@ def test_only_small_folders_are_followed(tmp_path):
             *(f"{paths[0]}/{n}" for n in range(3)),
             paths[2],
         ]
+
+
+@pytest.mark.parametrize(
+    ("answer", "features", "warnings"),
+    [('["ram_node_type"]', ("ram_node_type",), 0), ("[]", (), 0), ('"unsupported"', (), 0), ("{badrpc", (), 1)],
+)
+def test_deprecated_features_are_recorded_and_are_no_drift(tmp_path, folder, answer, features, warnings):
+    host = make_broker("mq1").survey
+    host.ssh.answers = {"rabbit_deprecated_features": f'<<"{encode(answer)}">>'}
+    reading = read_fake_servers()
+    collect.add_deprecated_features(reading, [host])
+    collect.write_folder(reading, tmp_path / "new")
+
+    assert load_deployment(tmp_path / "new").deprecated_features == features
+    assert len(reading.warnings) == warnings
+    assert not host.ssh.changes
+    assert [*collect.list_drift(reading, folder)] == []
+    assert [*collect.list_drift(read_fake_servers(), tmp_path / "new")] == []

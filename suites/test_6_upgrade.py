@@ -20,7 +20,7 @@ from experiments.maintenance.step_checks import (
     leave_undecided,
     measure_outage,
 )
-from experiments.upgrade.record import Rehearsal, StepRecord
+from experiments.upgrade.record import Rehearsal, StepRecord, summarise
 from experiments.upgrade.rehearsal import rehearse_upgrade
 
 from pytest_rmqha.errors import DiagnosedError
@@ -109,11 +109,7 @@ def judge_unless_aborted(verdicts: Sequence[Verdict], error: DiagnosedError | No
         return
     failures = [verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN]
     if failures:
-        try:
-            judge(*failures)
-        except DiagnosedError as failure:
-            failure.add_note(f"Also: {error}")
-            raise
+        judge(*failures, leave_undecided("the_rehearsal_ended_normally", summarise(error)))
     raise error
 
 

@@ -29,7 +29,7 @@ def run(arguments: argparse.Namespace) -> int:
         raise SystemExit(0)
 
     known, others = _build_parser().parse_known_args(arguments.words)
-    words = [*others, "--rmq-upgrade-first", f"--rmq-upgrade-to={known.to}"]
+    words = [*others, verify.UPGRADE_FIRST, f"--rmq-upgrade-to={known.to}"]
     if known.via:
         words.append(f"--rmq-upgrade-via={','.join(known.via)}")
     return verify.run(argparse.Namespace(words=words), command=verify.UPGRADE)

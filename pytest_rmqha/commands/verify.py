@@ -27,6 +27,7 @@ from pytest_rmqha.runs.settings import Option, Settings, resolve
 VERIFY = "rmqha verify"
 ACCEPT = "rmqha accept"
 UPGRADE = "rmqha upgrade"
+UPGRADE_FIRST = "--rmq-upgrade-first"
 INSTALL = "--install-engine"
 FOLDER_OPTION = re.compile(r"--rmq-(?:servers|deployment)(?![\w-])")
 """Matches ``--rmq-servers``, for which ``rmqha accept`` takes DIR."""
@@ -229,7 +230,7 @@ def format_message(command: str, text: str) -> str:
     if command == ACCEPT:
         text = shorten_options(FOLDER_OPTION.sub("DIR", text))
     if command == UPGRADE:
-        text = shorten_options(text.replace("--rmq-upgrade-to", "--to").replace("--rmq-upgrade-via", "--via"))
+        text = shorten_options(shorten_upgrade_options(text))
     return f"{command}: {text}"
 
 
@@ -237,3 +238,7 @@ def shorten_options(text: str) -> str:
     for option in OPTIONS:
         text = text.replace(option.option, option.short)
     return text
+
+
+def shorten_upgrade_options(text: str) -> str:
+    return text.replace("--rmq-upgrade-to", "--to").replace("--rmq-upgrade-via", "--via")

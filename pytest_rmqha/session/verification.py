@@ -11,7 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.commands.verify import ACCEPT, AS_ACCEPT, VERIFY, format_message, shorten_options
+from pytest_rmqha.commands.verify import (
+    ACCEPT,
+    AS_ACCEPT,
+    UPGRADE,
+    UPGRADE_FIRST,
+    VERIFY,
+    format_message,
+    shorten_options,
+    shorten_upgrade_options,
+)
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.results.exit_code import NO_VERDICT, WRONG_USE, get_exit_code, get_exit_code_without_run
 from pytest_rmqha.session.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, is_dry_run
@@ -109,6 +118,9 @@ def _format_rerun_command(config: pytest.Config) -> str:
     if user_words and user_words[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
         program = ACCEPT
         user_words[0] = user_words[0].removeprefix("--rmq-servers=")
+    elif UPGRADE_FIRST in user_words and any(word.startswith("--rmq-upgrade-to=") for word in user_words):
+        program = UPGRADE
+        user_words = [shorten_upgrade_options(word) for word in user_words if word != UPGRADE_FIRST]
     return config.stash[SETTINGS].rerun_command(user_words, program)
 
 

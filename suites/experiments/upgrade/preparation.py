@@ -46,7 +46,7 @@ def check_files(control: UpgradeControl, record: StepRecord, reported: set[str])
     """Let the step's version check the files. ``reported`` collects the rejected lines, so each is reported once."""
     result = control.check_files(record.step)
     record.is_impassable = not result.can_continue
-    for error in result.rejected:
+    for error in sorted(result.rejected, key=lambda error: (error.file, error.line)):
         if error.place not in reported or record.is_impassable:
             record.findings.append(_explain_rejection(error, record.step.after.version))
     reported.update(error.place for error in result.rejected)

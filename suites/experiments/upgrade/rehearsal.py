@@ -44,6 +44,7 @@ from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
 from pytest_rmqha.upgrade.mirroring import find_mirroring, is_mirrored, remove_mirroring
 from pytest_rmqha.upgrade.sources import Sources
 from pytest_rmqha.upgrade.steps import StepKind
+from pytest_rmqha.waiting import is_timeout
 
 UNREPLICATED = "classic.backlog"
 READ_LOGS = "Read the brokers' logs in the run's evidence folder."
@@ -181,7 +182,7 @@ def _record_error(stage: Stage, rehearsal: Rehearsal, error: DiagnosedError) -> 
     record = rehearsal.current
     if record is None or not isinstance(error, InvariantNotUpheld):
         rehearsal.error = error
-    elif overload := stage.measure_overload():
+    elif is_timeout(error) and (overload := stage.measure_overload()):
         rehearsal.error = NoVerdict(explain_overload(overload, summarise(error)))
     else:
         add_diagnosis(stage.stack, error, stage)

@@ -42,7 +42,7 @@ from pytest_rmqha.testing import (
     judge,
     nothing_confirmed_is_lost,
 )
-from pytest_rmqha.upgrade.findings import Impact, UpgradeStepReport
+from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeStepReport
 from pytest_rmqha.upgrade.steps import StepKind
 
 pytestmark = [
@@ -50,11 +50,6 @@ pytestmark = [
     pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc"),
     pytest.mark.rmq_fresh_cluster,
 ]
-
-CHECK_NAMES = {
-    Impact.STOPS_UPGRADE: "nothing_stops_the_upgrade",
-    Impact.BREAKS_APPLICATIONS: "nothing_breaks_applications",
-}
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -119,7 +114,7 @@ def check_step(rehearsal: Rehearsal, record: StepRecord, budget: Budgets) -> lis
         situation = BALANCER_FAILOVER if record.step.kind is StepKind.PREPARE else BROKER_KILL
         verdicts += check_service(rehearsal.history, rehearsal.events, record.window, budget, situation)
     else:
-        verdicts.append(leave_undecided("the_step_ran", "the upgrade ended before this step was complete"))
+        verdicts.append(leave_undecided(STEP_RAN, "the upgrade ended before this step was complete"))
     return [replace(verdict, reason=f"at “{record.step.title}”, {verdict.reason}") for verdict in verdicts]
 
 

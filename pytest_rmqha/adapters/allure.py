@@ -137,6 +137,10 @@ def begin_scenario(title: str) -> bool:
     return is_new
 
 
+def set_title(title: str) -> None:
+    _find_result().name = title
+
+
 def set_description(html: str) -> None:
     _find_result().descriptionHtml = html
 

@@ -11,6 +11,7 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import Note, merge_notes
 from pytest_rmqha.report.caveats import collect_notes, describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
+from pytest_rmqha.report.upgrade import UpgradeView, view_upgrade
 from pytest_rmqha.results.causes import Change, list_changes
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.former_names import EXPERIMENT, list_former_names
@@ -20,6 +21,7 @@ from pytest_rmqha.results.model import (
     PASSED,
     RESULTS,
     UNDECIDED,
+    Check,
     Manifest,
     ScenarioRecord,
     name_outcome,
@@ -32,6 +34,7 @@ from pytest_rmqha.results.overall import (
     RunVerdict,
     overall_result,
 )
+from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.runs.compare.outcomes import NOT_RUN
 from pytest_rmqha.runs.manifest import Evidence, read_evidence
 
@@ -86,6 +89,14 @@ class Document:
     @property
     def impact(self) -> Impact:
         return Impact.of(self.manifest.scenarios)
+
+    @property
+    def upgrade(self) -> UpgradeView | None:
+        return view_upgrade(self.words, self.manifest, self.verdict)
+
+    @property
+    def repeating_checks(self) -> list[Check]:
+        return list_repeating_checks(self.manifest.scenarios)
 
     @property
     def sign(self) -> str:
@@ -151,14 +162,15 @@ class Document:
     def group_problems(self, result: str) -> list[list[ScenarioRecord]]:
         """Return the tests of promises that have this result, grouped where experiment and problems are the same."""
         groups: dict[object, list[ScenarioRecord]] = {}
-        for record in self.promises:
+        for record in omit_upgrade_findings(self.promises):
             if self.result(record) == result:
                 key = (record.outcome, record.measured.play, record.problems, record.locations)
                 groups.setdefault(key, []).append(record)
         return list(groups.values())
 
     def list_changes(self) -> list[Change]:
-        return list_changes(record for record in self.promises if self.result(record) != ACCEPTED)
+        records = omit_upgrade_findings(self.promises)
+        return list_changes(record for record in records if self.result(record) != ACCEPTED)
 
     def describe_caveats(self) -> list[str]:
         return describe_caveats(self.words, self.manifest)

@@ -64,6 +64,7 @@ ReasonCode = Literal[
     "passed_earlier",
     "failed_earlier",
     "withheld",
+    "not_upgraded",
 ]
 WITHHELD: Final = "withheld"
 """On servers, the test's fault could have harmed something that is not the run's."""

@@ -22,6 +22,7 @@ from pytest_rmqha.results.model import (
     ReasonCode,
     ScenarioRecord,
 )
+from pytest_rmqha.results.upgrade import assemble_upgrade
 
 TESTS_FAILED = 1
 NORMAL_EXITS = (None, 0, TESTS_FAILED, 2, 5)
@@ -61,6 +62,8 @@ class OpenReason(StrEnum):
     PASSED_EARLIER = "elsewhere"
     CAMPAIGN = "campaign"
     WITHHELD = "withheld"
+    NOT_UPGRADED = "not_upgraded"
+    UNFINISHED_UPGRADE = "unfinished_upgrade"
 
     NOT_REACHED = "not_reached"
     NOT_COLLECTED = "not_collected"
@@ -91,6 +94,7 @@ OPEN_BY_REASON: dict[ReasonCode, OpenReason] = {
     "passed_earlier": OpenReason.PASSED_EARLIER,
     "campaign": OpenReason.CAMPAIGN,
     "withheld": OpenReason.WITHHELD,
+    "not_upgraded": OpenReason.NOT_UPGRADED,
 }
 """The deselection reasons that leave a promise open. With any other, the test does not apply."""
 
@@ -147,6 +151,7 @@ def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> Overal
         *_find_open_on_servers(manifest),
         *_find_undecided(promises),
         *_find_failed_demonstrations(manifest),
+        *_find_unfinished_upgrade(manifest),
         *_find_deselected(manifest, promises),
         *_find_missing(manifest, promises),
         *_find_session_problems(manifest),
@@ -194,6 +199,14 @@ def _find_failed_demonstrations(manifest: Manifest) -> Iterator[OpenItem]:
     blind_ids = tuple(name for name in failed_ids if name not in unsafe_ids)
     if blind_ids:
         yield OpenItem(OpenReason.BLIND_DEMONSTRATION, blind_ids)
+
+
+def _find_unfinished_upgrade(manifest: Manifest) -> Iterator[OpenItem]:
+    """Yield the numbers of the missing steps. All share one scenario id, so no promise would be missing."""
+    upgrade = assemble_upgrade(manifest.scenarios)
+    if manifest.setting("upgrade_first") and upgrade and not upgrade.is_complete:
+        numbers = [str(step.report.number) for step in upgrade.steps if not step.report.is_complete]
+        yield OpenItem(OpenReason.UNFINISHED_UPGRADE, detail=", ".join(numbers))
 
 
 def _find_deselected(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:

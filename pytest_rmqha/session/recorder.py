@@ -16,6 +16,7 @@ from pytest_rmqha.config.diagnosis.fallback import BALANCER_FILES, BROKER_FILES,
 from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.location import Location, format_locations
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.report.upgrade import list_step_properties
 from pytest_rmqha.results.former_names import find_former_nodeid
 from pytest_rmqha.results.model import (
     ACCEPTED,
@@ -287,6 +288,8 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
     if record.measured.outage is not None:
         rows.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
     rows += [(f"rmq.{name}", getattr(record.measured, name)) for name in ("lost", "undecided", "duplicated", "unknown")]
+    if record.upgrade:
+        rows += list_step_properties(record.upgrade)
     return rows + [("rmq.verdict", line) for line in record.verdicts]
 
 

@@ -21,7 +21,7 @@ from pytest_rmqha.session.stash import SETTINGS, TOPOLOGY
 from pytest_rmqha.upgrade.steps import StepKind, UpgradeStep
 
 REHEARSAL = "R9"
-NOT_UPGRADED = Reason("runs on the upgraded cluster, but the upgrade did not get there", NOT_CHOSEN.code)
+NOT_UPGRADED = Reason("runs on the upgraded cluster, but the upgrade did not get there", "not_upgraded")
 
 
 def list_step_names(config: pytest.Config) -> list[str]:

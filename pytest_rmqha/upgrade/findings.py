@@ -17,6 +17,15 @@ class Impact(StrEnum):
     CHANGES_BEHAVIOUR = "changes_behaviour"
 
 
+CHECK_NAMES = {
+    Impact.STOPS_UPGRADE: "nothing_stops_the_upgrade",
+    Impact.BREAKS_APPLICATIONS: "nothing_breaks_applications",
+}
+"""The check that each kind of blocking finding fails."""
+STEP_RAN = "the_step_ran"
+"""The check that is undecided for a step that is not complete."""
+
+
 @dataclass(frozen=True)
 class UpgradeFinding:
     """Something that a step breaks or changes. ``location`` has the user's line, and the change to make."""

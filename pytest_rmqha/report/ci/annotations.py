@@ -13,17 +13,29 @@ from typing import NamedTuple
 from pytest_rmqha.catalogue import PROMISE, place
 from pytest_rmqha.location import Location
 from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.report.upgrade import format_finding
 from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Error, Manifest, ScenarioRecord
+from pytest_rmqha.results.upgrade import omit_upgrade_findings
 
 
 class AnnotationLevel(StrEnum):
-    """How serious an annotation is. The values are GitHub's workflow commands."""
+    """How serious an annotation is, the most serious first. The values are GitHub's workflow commands."""
 
     ERROR = "error"
     WARNING = "warning"
+    NOTICE = "notice"
 
 
-GITLAB_SEVERITIES = {AnnotationLevel.ERROR: "critical", AnnotationLevel.WARNING: "major"}
+GITLAB_SEVERITIES = {
+    AnnotationLevel.ERROR: "critical",
+    AnnotationLevel.WARNING: "major",
+    AnnotationLevel.NOTICE: "info",
+}
+TITLES = {
+    AnnotationLevel.ERROR: "failed",
+    AnnotationLevel.WARNING: "undecided",
+    AnnotationLevel.NOTICE: "found a change of behaviour",
+}
 REFUSAL_RANK = -1
 """A line that prevented the start comes before every suspect line."""
 
@@ -124,9 +136,8 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
     for entry in _list_entries(manifest, checkout):
         groups.setdefault(entry.key, []).append(entry)
 
-    def importance(key: _AnnotationKey) -> tuple[bool, int]:
-        is_warning = key.level is AnnotationLevel.WARNING
-        return is_warning, min(entry.rank for entry in groups[key])
+    def importance(key: _AnnotationKey) -> tuple[int, int]:
+        return list(AnnotationLevel).index(key.level), min(entry.rank for entry in groups[key])
 
     annotations = []
     for key in sorted(groups, key=importance):
@@ -140,10 +151,22 @@ def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:
     for location in manifest.refused_locations:
         yield _describe_refusal(location, checkout)
     for record in manifest.scenarios:
+        yield from _describe_upgrade_findings(record, checkout)
+    for record in omit_upgrade_findings(manifest.scenarios):
         if record.outcome not in SUCCESSFUL:
             problems = record.problems or (Error("", record.outcome),)
             for problem in problems:
                 yield from _describe_problem(record, problem, checkout)
+
+
+def _describe_upgrade_findings(record: ScenarioRecord, checkout: Checkout) -> Iterator[_Entry]:
+    if record.upgrade is None:
+        return
+    for finding in record.upgrade.findings:
+        level = AnnotationLevel.ERROR if finding.is_blocking else AnnotationLevel.NOTICE
+        file = checkout.find(finding.location.file)
+        key = _AnnotationKey(level, file, finding.location.line or 1) if file else _AnnotationKey(level)
+        yield _Entry(key=key, rank=0, ids=record.ids, text=format_finding(record.upgrade, finding))
 
 
 def _describe_refusal(location: Location, checkout: Checkout) -> _Entry:
@@ -203,8 +226,7 @@ def _format_title(level: AnnotationLevel, entries: Sequence[_Entry]) -> str:
     ids = sorted({name for entry in entries for name in entry.ids}, key=place)
     if not ids:
         return "invalid configuration"
-    result = "failed" if level is AnnotationLevel.ERROR else "undecided"
-    return f"{' '.join(ids)} {result}"
+    return f"{' '.join(ids)} {TITLES[level]}"
 
 
 def format_github(annotations: Sequence[Annotation], _: Checkout) -> str:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.caveats import collect_notes, list_substitutions
 from pytest_rmqha.report.document import Document
+from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.model import FAILED, PASSED, FileChange, Manifest, ScenarioRecord
+from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView
+from pytest_rmqha.results.model import FAILED, PASSED, FileChange, Manifest, RunbookStep, ScenarioRecord
+from pytest_rmqha.results.upgrade import omit_upgrade_findings
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 """Matches a character that Markdown, HTML or a mention would interpret, such as ``*`` or ``@``."""
@@ -19,6 +22,8 @@ _BACKTICKS = re.compile("`+")
 """Matches a run of backticks, which could close a code span or block."""
 MAX_DIFF_LINES = 60
 """For each file. A job summary is limited to a few hundred kilobytes."""
+MAX_FINDINGS = 25
+"""For each impact of an upgrade."""
 
 
 class _FailureCells(NamedTuple):
@@ -35,10 +40,14 @@ def format_markdown(doc: Document) -> str:
     paragraphs.append(doc.describe_counts())
 
     paragraphs += [f"- {_format_code(line)}" for line in manifest.refused]
+    if doc.upgrade:
+        paragraphs += _format_upgrade(doc.upgrade)
     if failures := _format_failures(doc):
         paragraphs.append(failures)
     if fixes := _format_fixes(doc):
         paragraphs.append(fixes)
+    if doc.upgrade and doc.upgrade.result.has_runbook:
+        paragraphs += _format_runbook(doc.upgrade)
 
     paragraphs += [f"- {_escape(note)}" for note in _list_notes(manifest)]
     paragraphs += [_format_change(doc, change) for change in manifest.config_changes or ()]
@@ -54,9 +63,55 @@ def _list_notes(manifest: Manifest) -> list[str]:
     return notes
 
 
+def _format_upgrade(upgrade: UpgradeView) -> Iterator[str]:
+    """Yield the table of steps, and a list for each kind of finding."""
+    words = upgrade.words
+    yield f"### {_escape(upgrade.heading)}"
+    rows = [_format_row(map(_escape, row)) for row in upgrade.list_rows()]
+    yield "\n".join([_format_row(map(words, STEP_HEADS)), "|---|---|---|---|", *rows])
+
+    for impact, findings in upgrade.result.group_findings().items():
+        heading = words(f"impact_{impact}")
+        yield f"#### {heading} ({len(findings)})"
+        for report, finding in findings[:MAX_FINDINGS]:
+            step = _escape(upgrade.name_step(report))
+            parts = [f"- **{step}**: {_escape(finding.text)}", _format_code(str(finding.location))]
+            if finding.location.fix:
+                parts.append(_escape(words("fix", text=finding.location.fix)))
+            yield "<br>".join(parts)
+        if len(findings) > MAX_FINDINGS:
+            yield words("more_findings", n=len(findings) - MAX_FINDINGS)
+
+
+def _format_runbook(upgrade: UpgradeView) -> Iterator[str]:
+    words = upgrade.words
+    yield f"<details><summary>{words('upgrade_runbook')}</summary>"
+    if upgrade.runbook_warning:
+        yield f"> **{upgrade.runbook_warning}**"
+    yield words("upgrade_runbook_lead")
+    for step in upgrade.result.steps:
+        for number, entry in enumerate(step.runbook, step.first_entry):
+            yield from _format_runbook_entry(words, number, entry)
+    yield "</details>"
+
+
+def _format_runbook_entry(words: Words, number: int, entry: RunbookStep) -> Iterator[str]:
+    if entry.is_point_of_no_return:
+        yield f"> **{words('no_return')}**<br>{words('no_return_advice', n=number)}"
+    parts = [f"**{number}. {_escape(entry.action)}**"]
+    if entry.host:
+        parts.append(_escape(words("on_host", host=entry.host)))
+    if entry.problem:
+        parts.append(f"**{words(FAILED)}**: {_escape(entry.problem)}")
+    parts += [f"{words('file')}: {_format_code(file)}" for file in entry.files]
+    yield "<br>".join(parts)
+    if entry.commands:
+        yield _format_block([sanitise(command) for command in entry.commands], "sh")
+
+
 def _format_failures(doc: Document) -> str:
     """Return the table of the promises that did not pass, or "". Those with the same cells share a row."""
-    records = [record for record in doc.promises if record.outcome != PASSED]
+    records = [record for record in omit_upgrade_findings(doc.promises) if record.outcome != PASSED]
     if not records:
         return ""
     records.sort(key=lambda record: doc.result(record) != FAILED)  # failures first
@@ -118,8 +173,12 @@ def _format_diff(lines: Sequence[str]) -> str:
     shown = [sanitise(line) for line in lines[:MAX_DIFF_LINES]]
     if len(lines) > MAX_DIFF_LINES:
         shown.append(f"and {len(lines) - MAX_DIFF_LINES} more lines")
-    fence = _build_fence("".join(shown), shortest=3)
-    return "\n".join([f"{fence}diff", *shown, fence])
+    return _format_block(shown, "diff")
+
+
+def _format_block(lines: Sequence[str], language: str) -> str:
+    fence = _build_fence("".join(lines), shortest=3)
+    return "\n".join([fence + language, *lines, fence])
 
 
 def _format_code(text: str) -> str:

@@ -38,6 +38,7 @@ UNKNOWN = "–"
 TRANSLATED_REASONS = (
     "profile",
     "not_selected",
+    "not_upgraded",
     "shard",
     "campaign",
     "demonstration",
@@ -95,7 +96,8 @@ def list_facts(doc: Document) -> Iterator[tuple[str, str]]:
     yield words("when"), words("from_to", start=_format_time(manifest.started), end=_format_time(manifest.finished))
     yield words("run"), _describe_run(words, manifest)
     yield words("stack"), describe_stack(doc)
-    yield words("programs"), _describe_programs(manifest) or words("never_started")
+    programs = words("programs_before_upgrade" if manifest.setting("upgrade_first") else "programs")
+    yield programs, _describe_programs(manifest) or words("never_started")
     yield words("tested_with"), _describe_tools(manifest)
     yield words("configuration"), describe_configuration(doc)
     if application := manifest.setting("app"):
@@ -128,6 +130,8 @@ def _describe_tools(manifest: Manifest) -> str:
 def describe_stack(doc: Document) -> str:
     manifest = doc.manifest
     series = manifest.setting("version")
+    if doc.upgrade and doc.upgrade.precedes_gate:
+        series = f"{doc.upgrade.result.origin} → {doc.upgrade.result.target}"
     if deployment := manifest.deployment:
         name = PurePath(deployment.folder).name
         return doc.words("stack_of_deployment", name=name, series=series, entry_point=deployment.entry_point)

@@ -10,6 +10,7 @@ from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.document import AcceptedFailure, Document, build_document
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.rendering import quote_path, render
+from pytest_rmqha.report.upgrade import STEP_HEADS
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.manifest import DOCUMENT
 
@@ -31,6 +32,7 @@ def write(
         chart=build_outage_chart(doc),
         coverage=sum_coverage(manifest),
         content=content,
+        step_heads=STEP_HEADS,
         quote_path=quote_path,
     )
     file = into or folder / DOCUMENT

@@ -17,6 +17,7 @@ TEXTS: Mapping[str, str] = {
         "Every promise of the profile “{profile}” was tested. Some failures are accepted: see the conditions."
     ),
     "summary_not_safe": "Failed: {ids}. Do not rely on this stack until the failures are fixed.",
+    "summary_upgrade_failed": "Failed: {ids}. Fix the failures, and rehearse the upgrade again.",
     "summary_undecided": "No promise has failed, but the evidence is not sufficient for a verdict. Do not release yet.",
     "summary_incomplete": (
         "No promise has failed, but the profile “{profile}” is not fully covered. Do not release yet."
@@ -57,6 +58,8 @@ TEXTS: Mapping[str, str] = {
     ),
     "open_not_chosen": "Deselected on the command line: {ids}",
     "open_withheld": "Left out to protect the servers: {ids}",
+    "open_not_upgraded": "Not run, because the upgrade did not succeed: {ids}",
+    "open_unfinished_upgrade": "Steps of the upgrade that were not completed: {detail}",
     "open_changed": "The servers are not as they were before the run: {detail}",
     "open_unexplained": "No file explains these addresses, so their failover was not tested: {detail}",
     "open_shard": "In another shard: {ids}. Merge the shards with “rmqha report merge”.",
@@ -234,6 +237,49 @@ TEXTS: Mapping[str, str] = {
     "step_outage": "Outage",
     "dropped": "Connections dropped",
     "file_of": "{file} of {members}",
+    # Upgrades
+    "upgrade": "Upgrade from {origin} to {target}",
+    "upgrade_safe": "It is safe to upgrade from {origin} to {target}.",
+    "upgrade_not_safe": "Do not upgrade from {origin} to {target} yet: {reason}.",
+    "upgrade_unproven": "The upgrade from {origin} to {target} is not signed off: {reason}.",
+    "because_failed": "{step} failed",
+    "because_not_run": "{step} has no result",
+    "because_unfinished": "{step} was not completed",
+    "because_undecided": "{step} is undecided",
+    "because_accepted": "{step} relies on an accepted deviation",
+    "because_run": "every step passed, but the run as a whole did not",
+    "because_no_gate": "every step passed, but only “rmqha upgrade” tests the other promises on {target}",
+    "gate_on_target": "The other scenarios ran after the upgrade, on RabbitMQ {target}.",
+    "programs_before_upgrade": "Versions before the upgrade",
+    "step_titled": "step {n} ({title})",
+    "step_untitled": "step {n}",
+    "step_duration": "Duration",
+    "step_longest_outage": "Longest outage",
+    "step_not_reached": "not reached",
+    "step_unfinished": "not completed",
+    "impact_stops_upgrade": "Stops the upgrade",
+    "impact_breaks_applications": "Breaks applications",
+    "impact_changes_behaviour": "Changes behaviour",
+    "more_findings": "verdict.html has {n} more.",
+    "see_upgrade": "See the steps and findings of the upgrade, above.",
+    "upgrade_runbook": "Runbook of the upgrade",
+    "upgrade_runbook_lead": (
+        "These actions were rehearsed on the copy, in this order. Before each next one, wait until the cluster is "
+        "healthy. A feature flag cannot be disabled once it is enabled."
+    ),
+    "runbook_blocked": (
+        "Do not follow this runbook yet. Correct what stops the upgrade or breaks applications, and rehearse again. "
+        "The copy may have worked around those findings in ways that are not listed here."
+    ),
+    "runbook_partial": "Do not follow this runbook yet: it does not cover every step of the upgrade.",
+    "runbook_unproven": "Do not follow this runbook yet: this run does not sign off the upgrade.",
+    "no_return": "POINT OF NO RETURN",
+    "no_return_advice": (
+        "Back up the data folder of each broker before action {n}. RabbitMQ supports no downgrade, "
+        "and feature flags cannot be disabled either."
+    ),
+    "action": "Action",
+    "on_host": "Host: {host}",
     # Promises and demonstrations
     "promises": "Promises and measurements",
     "promises_lead": "A promise must hold on every highly available stack. Each row is one test on the running stack.",
@@ -259,6 +305,7 @@ TEXTS: Mapping[str, str] = {
     "scenarios": "Scenarios",
     "why_profile": "Requires the profile “{profile}”",
     "why_not_selected": "Deselected on the command line",
+    "why_not_upgraded": "Not run, because the upgrade did not succeed",
     "why_shard": "In shard {shard}",
     "why_campaign": "A campaign or replay ran instead of the profile",
     "why_demonstration": "Demonstrations run on the reference stack only",

@@ -18,6 +18,7 @@ from pytest_rmqha.location import REJECTED_DEFINITION, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.caveats import describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.upgrade import view_upgrade
 from pytest_rmqha.results.causes import Cause, Severity, rank_causes
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
@@ -53,7 +54,7 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
 
     sentences = [
         f"{name_result(result)}:",
-        *_explain_result(manifest, result),
+        *_explain_with_upgrade(manifest, result),
         *_describe_subject(manifest),
         *describe_caveats(ENGLISH, manifest),
     ]
@@ -95,6 +96,22 @@ def _describe_assumed_series(manifest: Manifest) -> list[str]:
     if version is None or version.source != "default":
         return []
     return [f"RabbitMQ {version.value} was assumed; state your series with --rmq-version."]
+
+
+def _explain_with_upgrade(manifest: Manifest, result: OverallResult) -> list[str]:
+    """Add the conclusion about an upgrade to the explanation. It comes first if the run was made for the upgrade."""
+    explanation = _explain_result(manifest, result)
+    upgrade = view_upgrade(ENGLISH, manifest, result.verdict)
+    if upgrade is None:
+        return explanation
+    if not upgrade.precedes_gate:
+        return [*explanation, *upgrade.conclude()]
+
+    conclusion, *remarks = upgrade.conclude()
+    reason, *details = explanation
+    conclusion = conclusion[0].lower() + conclusion[1:]
+    reason = reason[0].upper() + reason[1:]
+    return [conclusion, reason, *details, *remarks]
 
 
 def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
@@ -157,7 +174,7 @@ def _can_resume_help(manifest: Manifest) -> bool:
     needs_edit = manifest.untestable or manifest.uncollected or manifest.refused or manifest.exit_status == WRONG_USE
     if needs_edit:
         return False
-    if manifest.merged or manifest.cluster:
+    if manifest.merged or manifest.cluster or manifest.setting("upgrade_first"):
         return False
     if any(test.has_failed for test in manifest.left_out):
         return False
@@ -178,6 +195,8 @@ def _describe_gap(item: OpenItem) -> str:
     clauses = {
         OpenReason.NOT_CHOSEN: _count_promises(item.ids, "deselected on the command line"),
         OpenReason.WITHHELD: _count_promises(item.ids, "left out to protect the servers"),
+        OpenReason.NOT_UPGRADED: _count_promises(item.ids, "not tested because the upgrade did not succeed"),
+        OpenReason.UNFINISHED_UPGRADE: f"the upgrade has unfinished steps ({item.detail})",
         OpenReason.OTHER_SHARD: _count_promises(item.ids, "left to other shards"),
         OpenReason.NOT_REACHED: _count_promises(item.ids, "not reached"),
         OpenReason.NOT_COLLECTED: _count_promises(item.ids, "not collected"),

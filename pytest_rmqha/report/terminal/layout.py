@@ -60,3 +60,10 @@ def format_table(rows: Sequence[Sequence[str]], right: Container[int] = ()) -> l
             cells.append(align(cell, widths[index]))
         lines.append(COLUMN_SEPARATOR.join(cells).rstrip())
     return lines
+
+
+def format_outage(seconds: float | None) -> str:
+    """Return a cell such as "4.1 s", "none" if no client stalled, or "-" if nothing was measured."""
+    if seconds is None:
+        return "-"
+    return f"{seconds:.1f} s" if seconds else "none"

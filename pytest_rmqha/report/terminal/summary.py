@@ -19,7 +19,15 @@ from pytest_rmqha.report.document import describe_counts
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.report.terminal.layout import COLUMN_SEPARATOR, format_table, measure_columns, wrap, wrap_all
+from pytest_rmqha.report.terminal.layout import (
+    COLUMN_SEPARATOR,
+    format_outage,
+    format_table,
+    measure_columns,
+    wrap,
+    wrap_all,
+)
+from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
 from pytest_rmqha.results.causes import list_changes, list_problems
 from pytest_rmqha.results.experiments import Experiment, group_experiments, is_demonstration, list_ids
 from pytest_rmqha.results.model import (
@@ -37,6 +45,7 @@ from pytest_rmqha.results.model import (
     name_outcome,
     worst,
 )
+from pytest_rmqha.results.upgrade import omit_upgrade_findings
 
 WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
 """The situations of the scenarios that inject no fault."""
@@ -46,6 +55,7 @@ DESELECTED = {
     "profile": "by profile",
     "not_selected": "on the command line",
     "withheld": "to protect the servers",
+    "not_upgraded": "because the upgrade did not succeed",
     "shard": "by shard",
     "campaign": "by --rmq-campaign or --rmq-replay",
     "passed_earlier": "passed earlier",
@@ -56,7 +66,7 @@ MAX_TITLES = 3
 MAX_PREFLIGHT = 5
 MIN_TITLE_WIDTH = 20
 NUMBER_COLUMNS = (1, 2)
-"""The columns that are aligned to the right in the tables of faults and of rollout steps."""
+"""The columns that are aligned to the right in the table of faults."""
 
 
 class _SharedProblem(NamedTuple):
@@ -73,7 +83,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     experiments = group_experiments(records)
 
     blocks = [_format_faults(experiments, width)]
-    blocks += [_format_runbook(record) for record in records if record.runbook]
+    blocks += [format_rollout(record) for record in records if record.runbook and not record.upgrade]
     blocks.append(_format_campaign(manifest, width))
     blocks += _format_failures(manifest, width, verbose)
     if verbose and records:
@@ -82,7 +92,8 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
 
     notes = [*_list_notes(manifest, experiments, verbose), *_list_counts(manifest, verbose)]
     blocks.append(wrap_all(notes, width) + _format_commands(manifest))
-    blocks.append(_format_changes(records, width))
+    blocks += format_upgrade(manifest, width, verbose=verbose)
+    blocks.append(_format_changes(omit_upgrade_findings(records), width))
     blocks.append(_format_servers(manifest, width, verbose))
     blocks.append(_format_ending(manifest, document, width))
     return [clean(line) for line in _join_blocks(blocks)]
@@ -164,7 +175,7 @@ def _format_figures(experiment: Experiment) -> list[str]:
     result = name_outcome(experiment.outcome)
     if experiment.outcome not in SUCCESSFUL:
         result = result.upper()
-    return [_format_lost(experiment), _format_outage(experiment.outage), result]
+    return [_format_lost(experiment), format_outage(experiment.outage), result]
 
 
 def _format_lost(experiment: Experiment) -> str:
@@ -176,23 +187,6 @@ def _format_lost(experiment: Experiment) -> str:
         return lost
     unverified = f"{experiment.undecided} unverified"
     return f"{lost}, {unverified}" if experiment.lost else unverified
-
-
-def _format_outage(seconds: float | None) -> str:
-    """Return a cell such as "4.1 s", "none" if no client stalled, or "-" if nothing was measured."""
-    if seconds is None:
-        return "-"
-    return f"{seconds:.1f} s" if seconds else "none"
-
-
-def _format_runbook(record: ScenarioRecord) -> list[str]:
-    """Return the table of the steps of a rollout, with what each cost the clients."""
-    ids = " ".join(record.ids)
-    rows = [[f"steps of {ids}", "outage", "dropped", ""]]
-    for number, step in enumerate(record.runbook, 1):
-        remark = "FAILED" if step.problem else ""
-        rows.append([f"{number}. {step.action}", _format_outage(step.outage), str(step.dropped), remark])
-    return format_table(rows, right=NUMBER_COLUMNS)
 
 
 def _format_campaign(manifest: Manifest, width: int) -> list[str]:
@@ -208,7 +202,7 @@ def _format_campaign(manifest: Manifest, width: int) -> list[str]:
 def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[list[str]]:
     """Yield a block for each problem, with all the tests that have it."""
     tests_per_id = Counter(name for record in manifest.scenarios for name in record.ids)
-    for problem, records in _group_by_problem(manifest.scenarios).items():
+    for problem, records in _group_by_problem(omit_upgrade_findings(manifest.scenarios)).items():
         lines = wrap_all(_list_headings(records, problem.result, manifest), width, rest="    ")
         lines += wrap_all([problem.message, *problem.diagnosis.findings], width, first="  ")
         lines += _format_suspects(problem.diagnosis.locations, width, verbose)

@@ -15,7 +15,9 @@ from pytest_rmqha.report.caveats import describe_audit
 from pytest_rmqha.report.html import content, manual
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport
+from pytest_rmqha.report.upgrade import STEP_HEADS, format_step_row
+from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport, name_outcome
+from pytest_rmqha.results.upgrade import JudgedStep, list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.runs.shards import ON_EVERY_STACK
 from pytest_rmqha.session import recorder
 from pytest_rmqha.session.markers import MARKS
@@ -41,6 +43,9 @@ def finish(item: pytest.Item, record: ScenarioRecord) -> None:
     begin(item)  # a test whose setup failed was never called
     if not allure.is_active():
         return
+    if step := record.upgrade:
+        ids = " ".join(record.ids)
+        allure.set_title(f"{ids}: step {step.number} of {step.step_count}: {step.title}")
     run = item.config.stash[RUN]
     experiment = record.measured.play
     titles = {scenario.id: scenario.title for scenario in item.stash[MARKS].scenarios}
@@ -55,6 +60,10 @@ def finish(item: pytest.Item, record: ScenarioRecord) -> None:
 def describe_stack(config: pytest.Config, *, is_final: bool = False) -> None:
     """Write the environment. The changes to servers are attached once they are final, to the stack's teardown."""
     facts = dict(config.stash[RUN].facts["stack"])
+    settings = config.stash[SETTINGS]
+    if settings.upgrade_first and settings.upgrade_steps:
+        target = settings.upgrade_steps[-1].after.version
+        facts["upgrade"] = f"these are the initial versions; the scenarios after the upgrade run on RabbitMQ {target}"
     if servers := config.stash[RUN].facts.get("servers"):
         audit = describe_audit(LANGUAGES["en"], recorder.build_manifest(config, (), None))
         facts |= {"tested": f"the servers of the cluster {servers.cluster}, not a copy", "final audit": audit}
@@ -77,6 +86,10 @@ def _attach_changes(servers: ServersReport, audit: str) -> None:
 
 def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: Sequence[FaultOutage], svg: str) -> str:
     """Render the page, always in English. ``titles`` maps the test's ids to titles; ``svg`` is its chart, or empty."""
+    step_row = []
+    if record.upgrade:
+        step = JudgedStep(record.upgrade, name_outcome(record.outcome), record.runbook)
+        step_row = format_step_row(LANGUAGES["en"], step)
     return render(
         "scenario.html",
         words=LANGUAGES["en"],
@@ -84,5 +97,9 @@ def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: S
         record=record,
         scenarios=[(name, title, manual.build_url(name)) for name, title in titles.items()],
         faults=faults,
+        step_heads=STEP_HEADS,
+        step_row=step_row,
+        without_findings=omit_upgrade_findings([record]),
+        repeating_checks=list_repeating_checks([record]),
         chart=b64encode(svg.encode()).decode(),
     )

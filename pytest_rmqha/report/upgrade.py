@@ -1,0 +1,145 @@
+"""Words the result of an upgrade, for every kind of report."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.report.locales.translator import ENGLISH, Words
+from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest
+from pytest_rmqha.results.overall import RunVerdict
+from pytest_rmqha.results.upgrade import NOT_RUN, JudgedStep, UpgradeResult, assemble_upgrade
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeStepReport
+
+STEP_HEADS = ("step", "result", "step_duration", "step_longest_outage")
+NO_VALUE = "-"
+
+
+@dataclass(frozen=True)
+class UpgradeView:
+    """The upgrade of a run with this ``verdict``, in the language of ``words``."""
+
+    result: UpgradeResult
+    manifest: Manifest
+    verdict: RunVerdict
+    words: Words
+
+    @property
+    def precedes_gate(self) -> bool:
+        return bool(self.manifest.setting("upgrade_first"))
+
+    @property
+    def is_safe(self) -> bool:
+        """Whether every step has passed, and then the promises on the new version."""
+        is_safe_run = self.verdict in (RunVerdict.SAFE, RunVerdict.CONDITIONS)
+        return is_safe_run and self.precedes_gate and self.result.find_obstacle() is None
+
+    @property
+    def heading(self) -> str:
+        return self._translate("upgrade")
+
+    @property
+    def runbook_warning(self) -> str:
+        """Why the runbook must not be followed yet, or ""."""
+        if self.result.is_blocked:
+            return self.words("runbook_blocked")
+        if not self.result.is_complete:
+            return self.words("runbook_partial")
+        return "" if self.is_safe else self.words("runbook_unproven")
+
+    def conclude(self) -> list[str]:
+        """Return the sentences that say whether to upgrade, and on which version the other scenarios ran."""
+        if self.is_safe:
+            conclusion = self._translate("upgrade_safe")
+        elif self.verdict is RunVerdict.NOT_SAFE:
+            conclusion = self._translate("upgrade_not_safe", reason=self._explain())
+        else:
+            conclusion = self._translate("upgrade_unproven", reason=self._explain())
+        return [conclusion, *self._describe_other_scenarios()]
+
+    def list_rows(self) -> list[list[str]]:
+        """Return the table of steps, whose columns are ``STEP_HEADS``."""
+        return [format_step_row(self.words, step) for step in self.result.steps]
+
+    def name_step(self, report: UpgradeStepReport) -> str:
+        return name_step(self.words, report)
+
+    def _explain(self) -> str:
+        step = self.result.find_obstacle()
+        if step is None:
+            return self._translate("because_run" if self.precedes_gate else "because_no_gate")
+        if step.result in (FAILED, NOT_RUN):
+            key = f"because_{step.result}"
+        elif not step.report.is_complete:
+            key = "because_unfinished"
+        elif step.result == ACCEPTED:
+            key = "because_accepted"
+        else:
+            key = "because_undecided"
+        return self.words(key, step=self.name_step(step.report))
+
+    def _describe_other_scenarios(self) -> list[str]:
+        records = self.manifest.scenarios
+        own_ids = {record.ids for record in records if record.upgrade}
+        has_others = any(record.ids not in own_ids for record in records)
+        if self.precedes_gate and has_others and self.result.steps[-1].report.is_complete:
+            return [self._translate("gate_on_target")]
+        return []
+
+    def _translate(self, key: str, **values: object) -> str:
+        return self.words(key, origin=self.result.origin, target=self.result.target, **values)
+
+
+def view_upgrade(words: Words, manifest: Manifest, verdict: RunVerdict) -> UpgradeView | None:
+    """Return None for a run that reports no step of an upgrade."""
+    result = assemble_upgrade(manifest.scenarios)
+    if result is None:
+        return None
+    return UpgradeView(result=result, manifest=manifest, verdict=verdict, words=words)
+
+
+def name_step(words: Words, report: UpgradeStepReport) -> str:
+    """Return a name such as "step 2 (upgrade from 3.13 to 4.2)"."""
+    return words("step_titled" if report.title else "step_untitled", n=report.number, title=report.title)
+
+
+def format_step_row(words: Words, step: JudgedStep) -> list[str]:
+    cells = [name_step(words, step.report), _describe_result(words, step)]
+    if step.outage is None:
+        return [*cells, NO_VALUE, NO_VALUE]
+    return [*cells, words.seconds(step.report.seconds), words.outage(step.outage)]
+
+
+def _describe_result(words: Words, step: JudgedStep) -> str:
+    if step.report.is_complete or step.result == NOT_RUN:
+        return words(step.result)
+    progress = words("step_unfinished" if step.is_reached else "step_not_reached")
+    if step.result == FAILED:  # a finding can be known before its step is reached
+        return words(FAILED) + words("comma") + progress
+    return progress
+
+
+def format_finding(report: UpgradeStepReport, finding: UpgradeFinding) -> str:
+    """Return a finding as one masked line of English."""
+    impact = ENGLISH(f"impact_{finding.impact}")
+    # The parts are masked separately, because the mask of a quoted password can extend to the end of its line.
+    parts = [f"{impact} at {name_step(ENGLISH, report)}: {finding.text}.", f"See {finding.location}."]
+    if finding.location.fix:
+        parts.append(ENGLISH("fix", text=finding.location.fix))
+    return " ".join(sanitise(" ".join(clean(part).split())) for part in parts)
+
+
+def list_step_properties(report: UpgradeStepReport) -> list[tuple[str, object]]:
+    """Return the JUnit properties of a step. The other properties of its test describe the whole upgrade."""
+    rows: list[tuple[str, object]] = [
+        ("rmq.upgrade.step", f"{report.number}/{report.step_count}"),
+        ("rmq.upgrade.title", report.title),
+        ("rmq.upgrade.complete", str(report.is_complete).lower()),
+    ]
+    if report.seconds:
+        rows.append(("rmq.upgrade.seconds", round(report.seconds, 3)))
+        rows.append(("rmq.upgrade.outage.seconds", round(report.outage, 3)))
+    for finding in report.findings:
+        rows.append((f"rmq.upgrade.{finding.impact}", format_finding(report, finding)))
+    return rows

@@ -58,6 +58,12 @@ class UpgradeView:
             conclusion = self._translate("upgrade_unproven", reason=self._explain())
         return [conclusion, *self._describe_other_scenarios()]
 
+    def count_findings(self) -> str:
+        """Return a text such as "1 finding stops the upgrade, 2 findings change behaviour", or ""."""
+        groups = self.result.group_findings()
+        counts = [self.words.count(f"n_{impact}", len(findings)) for impact, findings in groups.items()]
+        return self.words("comma").join(counts)
+
     def list_rows(self) -> list[list[str]]:
         """Return the table of steps, whose columns are ``STEP_HEADS``."""
         return [format_step_row(self.words, step) for step in self.result.steps]

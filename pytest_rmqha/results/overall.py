@@ -202,11 +202,11 @@ def _find_failed_demonstrations(manifest: Manifest) -> Iterator[OpenItem]:
 
 
 def _find_unfinished_upgrade(manifest: Manifest) -> Iterator[OpenItem]:
-    """Yield the numbers of the missing steps. All share one scenario id, so no promise would be missing."""
+    """Yield the number of the first missing step. All steps share one scenario id, so no promise would be missing."""
     upgrade = assemble_upgrade(manifest.scenarios)
     if manifest.setting("upgrade_first") and upgrade and not upgrade.is_complete:
         numbers = [str(step.report.number) for step in upgrade.steps if not step.report.is_complete]
-        yield OpenItem(OpenReason.UNFINISHED_UPGRADE, detail=", ".join(numbers))
+        yield OpenItem(OpenReason.UNFINISHED_UPGRADE, detail=numbers[0])
 
 
 def _find_deselected(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:

@@ -62,11 +62,11 @@ class UpgradeResult:
         return any(step.runbook for step in self.steps)
 
     def find_obstacle(self) -> JudgedStep | None:
-        """Return the first step that failed, or else the first that did not pass."""
-        for step in self.steps:
-            if step.result == FAILED:
-                return step
-        return next((step for step in self.steps if not step.has_passed), None)
+        """Return the first step that failed, else the one at which the upgrade ended, else any that did not pass."""
+        obstacles = [step for step in self.steps if step.result == FAILED]
+        obstacles += [step for step in self.steps if not step.report.is_complete]
+        obstacles += [step for step in self.steps if not step.has_passed]
+        return obstacles[0] if obstacles else None
 
     def group_findings(self) -> dict[Impact, list[tuple[UpgradeStepReport, UpgradeFinding]]]:
         """Return the findings with their steps, the most severe impact first."""

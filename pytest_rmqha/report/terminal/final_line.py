@@ -24,6 +24,7 @@ from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
+from pytest_rmqha.results.upgrade import omit_upgrade_findings
 
 MAX_IDS = 8
 MAX_REASON = 140
@@ -108,10 +109,18 @@ def _explain_with_upgrade(manifest: Manifest, result: OverallResult) -> list[str
         return [*explanation, *upgrade.conclude()]
 
     conclusion, *remarks = upgrade.conclude()
-    reason, *details = explanation
-    conclusion = conclusion[0].lower() + conclusion[1:]
-    reason = reason[0].upper() + reason[1:]
-    return [conclusion, reason, *details, *remarks]
+    sentences = [conclusion[0].lower() + conclusion[1:]]
+    if counts := upgrade.count_findings():
+        sentences.append(f"{counts}.")
+
+    has_other_failures = any(record.outcome == FAILED for record in omit_upgrade_findings(manifest.scenarios))
+    if upgrade.result.is_blocked and not has_other_failures:
+        most_severe, *_ = upgrade.result.group_findings().values()
+        sentences += _refer_to([finding.location for _, finding in most_severe])
+    else:
+        reason, *details = explanation
+        sentences += [reason[0].upper() + reason[1:], *details]
+    return sentences + remarks
 
 
 def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
@@ -196,7 +205,7 @@ def _describe_gap(item: OpenItem) -> str:
         OpenReason.NOT_CHOSEN: _count_promises(item.ids, "deselected on the command line"),
         OpenReason.WITHHELD: _count_promises(item.ids, "left out to protect the servers"),
         OpenReason.NOT_UPGRADED: _count_promises(item.ids, "not tested because the upgrade did not succeed"),
-        OpenReason.UNFINISHED_UPGRADE: f"the upgrade has unfinished steps ({item.detail})",
+        OpenReason.UNFINISHED_UPGRADE: f"step {item.detail} of the upgrade is not complete",
         OpenReason.OTHER_SHARD: _count_promises(item.ids, "left to other shards"),
         OpenReason.NOT_REACHED: _count_promises(item.ids, "not reached"),
         OpenReason.NOT_COLLECTED: _count_promises(item.ids, "not collected"),

@@ -64,7 +64,9 @@ def test_every_computed_key_exists(words: Words) -> None:
 
 def test_built_in_reasons_are_translated() -> None:
     """The reasons are worded as in the code that deselects tests."""
-    gate = SimpleNamespace(profile="gate", campaign=None, replay=None, servers=None, allow_clients=False)
+    gate = SimpleNamespace(
+        profile="gate", campaign=None, replay=None, servers=None, allow_clients=False, upgrade_first=False
+    )
     own = SimpleNamespace(**vars(gate), is_reference=False)
     nightly, shown = Marks(profile="nightly"), Marks(kind=catalogue.DEMONSTRATION)
     reasons = [

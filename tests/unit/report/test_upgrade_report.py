@@ -72,7 +72,7 @@ def test_safe_upgrade_has_one_runbook_in_order(render):
     ("manifest", "reason"),
     [
         (make_manifest(FIRST, BLOCKED), "step 2 (title 2) failed"),
-        (make_manifest(FIRST, UNREACHED), "step 2 (title 2) was not completed"),
+        (make_manifest(make_step(1, "undecided"), UNREACHED), "step 2 (title 2) was not completed"),
         (make_manifest(FIRST, make_step(2, is_complete=False)), "step 2 (title 2) was not completed"),
         (make_manifest(FIRST, make_step(2, "harness")), "step 2 (title 2) is undecided"),
         (make_manifest(FIRST, make_step(2, "accepted")), "step 2 (title 2) relies on an accepted deviation"),
@@ -97,7 +97,8 @@ def test_missing_step_leaves_the_run_without_a_verdict():
 def test_each_finding_is_listed_once(render):
     text = render(make_manifest(FIRST, BLOCKED, make_failed_record("R9", STOPPED)))
 
-    assert text.count(LINE.fix) == 1
+    assert text.count(LINE.fix) == text.count(STOPS.text) == 1
+    assert "1 finding stops the upgrade, 1 finding changes behaviour" in text
     assert text.lower().index("stops the upgrade (1)") < text.lower().index("changes behaviour (1)")
     assert "rabbitmq.conf:9" in text
     assert "No cause was identified" not in text

@@ -161,7 +161,7 @@ class Stage:
     application_file: Path | None = None
     applications: list[Application] = field(default_factory=list)
     rollout: Any = None
-    """The ``RolloutControl`` or ``UpgradeControl`` of a scenario that requires ``rollout`` or ``upgrade``."""
+    """The ``RolloutControl`` of a scenario that requires ``rollout``, or the ``UpgradeControl`` of R9."""
     clean_up: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
     """These callbacks run when the lease ends, after the faults have been healed."""
     load: LoadRun | None = None

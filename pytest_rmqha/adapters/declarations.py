@@ -48,7 +48,12 @@ def declare(endpoint: AmqpEndpoint, vhost: str, entries: Mapping[str, Entry]) ->
 
 def _iter_answers(endpoint: AmqpEndpoint, vhost: str, entries: Mapping[str, Entry]) -> Iterator[str | None]:
     """Yield the refusal of each entry, or None. A refusal closes the channel or the connection."""
-    connection = endpoint.connect(vhost, "rmqha.declarations")
+    try:
+        connection = endpoint.connect(vhost, "rmqha.declarations")
+    except pika.exceptions.ProbableAccessDeniedError:  # as with max-connections: 0
+        yield from ("it refuses connections to the vhost" for _ in entries)
+        return
+
     try:
         channel = connection.channel()
         for entry in entries.values():

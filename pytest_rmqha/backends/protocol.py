@@ -59,6 +59,8 @@ class FileCheck:
 
     rejected: tuple[Finding, ...]
     can_continue: bool
+    premature: tuple[Finding, ...] = ()
+    """The rejected lines of ``--rmq-new-config`` that the target accepts. They are not among ``rejected``."""
 
 
 class ChangeControl(Protocol):

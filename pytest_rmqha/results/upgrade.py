@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.results.causes import list_problems
 from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Check, RunbookStep, ScenarioRecord, name_outcome
-from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, Impact, UpgradeFinding, UpgradeStepReport
+from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeFinding, UpgradeImpact, UpgradeStepReport
 
 NOT_RUN = "not_run"
 """The result of a step whose test has no record."""
@@ -68,9 +68,11 @@ class UpgradeResult:
         obstacles += [step for step in self.steps if not step.has_passed]
         return obstacles[0] if obstacles else None
 
-    def group_findings(self) -> dict[Impact, list[tuple[UpgradeStepReport, UpgradeFinding]]]:
+    def group_findings(self) -> dict[UpgradeImpact, list[tuple[UpgradeStepReport, UpgradeFinding]]]:
         """Return the findings with their steps, the most severe impact first."""
-        groups: dict[Impact, list[tuple[UpgradeStepReport, UpgradeFinding]]] = {impact: [] for impact in Impact}
+        groups: dict[UpgradeImpact, list[tuple[UpgradeStepReport, UpgradeFinding]]] = {
+            impact: [] for impact in UpgradeImpact
+        }
         for step in self.steps:
             for finding in dict.fromkeys(step.report.findings):
                 groups[finding.impact].append((step.report, finding))

@@ -47,6 +47,7 @@ from pytest_rmqha.session.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, ju
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
+from pytest_rmqha.session.upgrade import REHEARSAL
 from pytest_rmqha.workload.load import Load
 
 MAX_REBUILDS = 2
@@ -160,9 +161,10 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
     rollout: ChangeControl | None
     if "rollout" in marks.requires:
         rollout = _start_rollout(config, stack)
-    elif "upgrade" in marks.requires:
+    elif "upgrade" in marks.requires and REHEARSAL in marks.ids:
         make_ready(stack, marks)
         rollout = stack.start_upgrade()
+        reduce_queues(item, stack)
     else:
         rollout = None
         make_ready(stack, marks)

@@ -5,14 +5,15 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.expectations.series import parse_version
+from pytest_rmqha.location import Location
 from pytest_rmqha.node import Node
 from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.rollout.state import SHOWN_VALUE, Entry, State, StateDifference, list_differences
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
 
 # Erlang that prints base64-encoded JSON, with one row per quorum queue: [vhost, name, limit or "undefined"].
@@ -31,7 +32,7 @@ REPORTS_LIMITS_SINCE = (3, 13)
 
 
 @dataclass(frozen=True)
-class Snapshot:
+class ClusterSnapshot:
     """The cluster between two steps."""
 
     state: State
@@ -52,7 +53,7 @@ def read_delivery_limits(node: Node, queues: Sequence[Queue]) -> dict[str, int]:
 
 
 def find_changes(
-    before: Snapshot, after: Snapshot, sources: Sources, temporary: Collection[str]
+    before: ClusterSnapshot, after: ClusterSnapshot, sources: Sources, temporary: Collection[str]
 ) -> list[UpgradeFinding]:
     """Return the findings of one step. The ``temporary`` objects may disappear by themselves."""
     findings: list[UpgradeFinding] = []
@@ -81,25 +82,43 @@ def _explain_setting(old: Entry, new: Entry | None, sources: Sources) -> Iterato
     key = old["key"]
     name = f"{old['application']}.{key}"
     if new is None and old["application"] == "plugins":
-        if location := sources.find_setting(key, "Install a release of the plugin for this version, or do without it."):
-            yield UpgradeFinding(Impact.BREAKS_APPLICATIONS, f"the plugin {key} no longer runs", location)
+        yield _explain_lost_plugin(key, sources)
     elif new is None:
         if location := sources.find_setting(key, "Remove the setting after this step."):
-            yield UpgradeFinding(Impact.CHANGES_BEHAVIOUR, f"the brokers no longer have the setting {name}", location)
+            yield UpgradeFinding(
+                UpgradeImpact.CHANGES_BEHAVIOUR, f"the brokers no longer have the setting {name}", location
+            )
     elif SHOWN_VALUE in old and SHOWN_VALUE in new:
         fix = "State the old value if you depend on it."
         location = sources.find_setting(key, fix) or sources.locate_main_file(f"{key} is not set", fix)
         text = f"the setting {name} changes from {old[SHOWN_VALUE]} to {new[SHOWN_VALUE]}"
-        yield UpgradeFinding(Impact.CHANGES_BEHAVIOUR, text, location)
+        yield UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, text, location)
+
+
+def _explain_lost_plugin(plugin: str, sources: Sources) -> UpgradeFinding:
+    """Return a blocking finding if the user's files name the plugin. Otherwise it may be a mere dependency."""
+    text = f"the plugin {plugin} no longer runs"
+    fix = "Install and enable a release of the plugin for this version, or do without it."
+    if location := sources.find_setting(plugin, fix):
+        return UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, text, location)
+    location = Location("enabled_plugins", text="the image or another plugin had enabled it", fix=fix)
+    return UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, text, location)
 
 
 def _explain_object(difference: StateDifference, sources: Sources) -> Iterator[UpgradeFinding]:
     if difference.found is None:
         location = sources.locate_object(difference.name, "Create it again after this step, or stop relying on it.")
-        yield UpgradeFinding(Impact.BREAKS_APPLICATIONS, str(difference), location)
-    elif not _is_preserved(difference.expected, difference.found):
+        yield UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, str(difference), location)
+        return
+
+    # Which attributes an export has depends on the version, so only those in both are compared.
+    old = difference.expected or {}
+    new = difference.found
+    changed = {key: new[key] for key in old if key in new and not _is_preserved(old[key], new[key])}
+    if changed:
+        text = str(replace(difference, found={**old, **changed}))
         location = sources.locate_object(difference.name, "Check that the new value suits the applications.")
-        yield UpgradeFinding(Impact.CHANGES_BEHAVIOUR, str(difference), location)
+        yield UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, text, location)
 
 
 def _is_preserved(old: object, new: object) -> bool:
@@ -114,7 +133,9 @@ def _compare_replicas(old: Queue, new: Queue, sources: Sources) -> Iterator[Upgr
     new_count = len(new.replicas.members)
     if new_count < old_count:
         location = sources.locate_object(str(new), "Use a quorum queue or a stream, and restore its replicas.")
-        yield UpgradeFinding(Impact.STOPS_UPGRADE, f"{new} keeps {new_count} of its {old_count} replicas", location)
+        yield UpgradeFinding(
+            UpgradeImpact.STOPS_UPGRADE, f"{new} keeps {new_count} of its {old_count} replicas", location
+        )
 
 
 def _compare_policies(old: Queue, new: Queue, sources: Sources) -> Iterator[UpgradeFinding]:
@@ -128,11 +149,11 @@ def _compare_policies(old: Queue, new: Queue, sources: Sources) -> Iterator[Upgr
         locations = locate_settings(sources.configuration.definitions, affected, [key], why="", fix=fix)
         location = locations[0] if locations else sources.locate_object(str(new), fix)
         text = f"in the effective policy of {new}, {key} changes from {old_value} to {new_value}"
-        yield UpgradeFinding(Impact.CHANGES_BEHAVIOUR, text, location)
+        yield UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, text, location)
 
 
 def _compare_delivery_limits(
-    queue: Queue, before: Snapshot, after: Snapshot, sources: Sources
+    queue: Queue, before: ClusterSnapshot, after: ClusterSnapshot, sources: Sources
 ) -> Iterator[UpgradeFinding]:
     old_limit = before.delivery_limits.get(str(queue), "none")
     new_limit = after.delivery_limits.get(str(queue), "none")
@@ -143,4 +164,4 @@ def _compare_delivery_limits(
     if str(queue) in after.delivery_limits and queue.setting("dead-letter-exchange") is None:
         text += ", and without a dead-letter exchange it drops a message that exceeds the limit"
         fix = "Set dead-letter-exchange and delivery-limit in a policy."
-    yield UpgradeFinding(Impact.CHANGES_BEHAVIOUR, text, sources.locate_object(str(queue), fix))
+    yield UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, text, sources.locate_object(str(queue), fix))

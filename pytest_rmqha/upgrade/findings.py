@@ -9,7 +9,7 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
 
 
-class Impact(StrEnum):
+class UpgradeImpact(StrEnum):
     """What a finding means for the upgrade, the most severe first. The values are stored."""
 
     STOPS_UPGRADE = "stops_upgrade"
@@ -18,8 +18,8 @@ class Impact(StrEnum):
 
 
 CHECK_NAMES = {
-    Impact.STOPS_UPGRADE: "nothing_stops_the_upgrade",
-    Impact.BREAKS_APPLICATIONS: "nothing_breaks_applications",
+    UpgradeImpact.STOPS_UPGRADE: "nothing_stops_the_upgrade",
+    UpgradeImpact.BREAKS_APPLICATIONS: "nothing_breaks_applications",
 }
 """The check that each kind of blocking finding fails."""
 STEP_RAN = "the_step_ran"
@@ -30,7 +30,7 @@ STEP_RAN = "the_step_ran"
 class UpgradeFinding:
     """Something that a step breaks or changes. ``location`` has the user's line, and the change to make."""
 
-    impact: Impact
+    impact: UpgradeImpact
     text: str
     location: Location
 
@@ -39,7 +39,7 @@ class UpgradeFinding:
 
     @property
     def is_blocking(self) -> bool:
-        return self.impact != Impact.CHANGES_BEHAVIOUR
+        return self.impact != UpgradeImpact.CHANGES_BEHAVIOUR
 
 
 @dataclass(frozen=True)

@@ -33,18 +33,6 @@ def omit_boot_definitions(configuration: Configuration) -> Configuration:
     return _rewrite_broker_files(configuration, lambda file: b"{}" if file.target in targets else file.content)
 
 
-def postpone_settings(new: Configuration, old: Configuration) -> Configuration:
-    """Return the new configuration with the brokers' old settings, for a version that does not know the new ones."""
-    definitions = {file.target for file in new.definitions}
-    members = dict(new.members)
-    for broker, old_files in old.brokers.items():
-        files = copy.copy(new.members[broker])  # with the member's host and variables
-        files[:] = [file for file in old_files if file.target not in definitions]
-        files += [file for file in new.members[broker] if file.target in definitions]
-        members[broker] = files
-    return replace(new, members=members)
-
-
 def _rewrite_broker_files(configuration: Configuration, rewrite: Callable[[ConfigFile], bytes]) -> Configuration:
     members = dict(configuration.members)
     for broker, files in configuration.brokers.items():

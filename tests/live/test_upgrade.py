@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 pytestmark = pytest.mark.timeout(1500)
 
@@ -83,7 +84,7 @@ class Rehearsal:
         command = [sys.executable, "-m", "pytest_rmqha.cli", "upgrade", folder.name, "--scenario=R9", *options]
         with (self.root / "output.txt").open("w") as output:
             self.code = subprocess.run(command, cwd=self.root, stdout=output, stderr=output).returncode
-        print((self.root / "output.txt").read_text())
+        sys.stdout.write((self.root / "output.txt").read_text())
         (manifest,) = self.root.glob("reports/2*/manifest.json")
         self.records = json.loads(manifest.read_text())["scenarios"]
         self.steps = [record["upgrade"] for record in self.records if record.get("upgrade")]
@@ -91,7 +92,7 @@ class Rehearsal:
         self.commands = []
         for record in self.records:
             for action in record["runbook"]:
-                self.commands += action["commands"]
+                self.commands += [line for line in action["commands"] if not line.startswith("#")]
 
     def list_findings(self, step, impact):
         return [finding for finding in self.steps[step]["findings"] if finding["impact"] == impact]
@@ -160,8 +161,18 @@ def test_khepri_on_3_13_stops_the_upgrade(tmp_path):
 
 def test_celery_stops_working_where_transient_queues_are_denied(tmp_path):
     folder = write_servers(tmp_path / "stack", {"version": "4.2"})
+    # Celery 5.7 has exclusive control queues by default, and is not affected.
+    program = (
+        CELERY.with_suffix(".py")
+        .read_text()
+        .replace("@app.task", "app.conf.control_queue_exclusive = False\n@app.task")
+    )
+    application = yaml.safe_load(CELERY.read_text())
+    application["services"]["consumer"] |= {"working_dir": "/srv", "volumes": ["./defaults.py:/srv/defaults.py"]}
+    (tmp_path / "defaults.py").write_text(program)
+    (tmp_path / "celery.yaml").write_text(json.dumps(application))
 
-    run = Rehearsal(folder, "--to=4.3", f"--app={CELERY}")
+    run = Rehearsal(folder, "--to=4.3", "--app=celery.yaml")
 
     assert run.code == NOT_SAFE
     assert "transient_nonexcl_queues" in str(run.list_findings(1, "breaks_applications"))

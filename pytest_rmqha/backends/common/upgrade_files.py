@@ -31,6 +31,8 @@ def load_files_for(settings: Settings, current: Configuration, series: Series) -
 
     # The path of the upgrade decides the brokers' image, whichever one the new files name.
     obstacles = list_obstacles(_omit_broker_image(current), _omit_broker_image(files))
+    if settings.new_config and current.definitions and not files.definitions:  # a runbook would delete every queue
+        obstacles.append("the definitions, of which it has none")
     if obstacles:
         raise UserInputError(
             "--rmq-new-config",

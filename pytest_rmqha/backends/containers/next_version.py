@@ -110,15 +110,21 @@ def list_broker_images(settings: Settings) -> list[ImageSpec]:
     """Return the image of each step that upgrades the brokers."""
     specs = []
     for step in select_broker_steps(settings.upgrade_steps):
-        official = _prefers_official(settings, step) and image_store.is_present(official_image(step.after.name))
+        is_preferred = _prefers_official(settings, step) and image_store.is_present(official_image(step.after.name))
+        official = is_preferred or _is_compose_project(settings)
         specs.append(_specify_broker(step.after.name, step.image, official=official))
     return specs
 
 
 def _prefers_official(settings: Settings, step: UpgradeStep) -> bool:
-    if step.image or settings.is_reference or step.after.name not in PACKAGED:
+    if step.image or settings.is_reference or _is_compose_project(settings) or step.after.name not in PACKAGED:
         return False
     return settings.deployment is None or not read_deployment(settings.deployment).runs_debian_build
+
+
+def _is_compose_project(settings: Settings) -> bool:
+    """Return whether the deployment relies on the official image's plugins and entrypoint, which Debian's lacks."""
+    return settings.deployment is not None and not read_deployment(settings.deployment).is_from_servers
 
 
 def _specify_broker(series: str, image: str | None = None, *, official: bool = False) -> ImageSpec:

@@ -138,7 +138,10 @@ class Stack(Parts):
             flags = choose_flags(self.nodes[0], deployment.feature_flags)
             if flags != read_enabled(self.nodes[0]):
                 self.initial_flags = flags
-                self.rebuild()
+                try:
+                    self.rebuild()
+                finally:
+                    self.initial_flags = None  # later scenarios get the usual cluster
                 require_flags(self.nodes[0], flags)
         return self._get_upgrade()
 

@@ -16,7 +16,7 @@ from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.location import Location
 from pytest_rmqha.node import Node
 from pytest_rmqha.rollout.steps import plan_replacement
-from pytest_rmqha.upgrade.omissions import omit_boot_definitions, omit_lines, postpone_settings
+from pytest_rmqha.upgrade.omissions import omit_boot_definitions, omit_lines
 from pytest_rmqha.upgrade.steps import UpgradeStep
 
 
@@ -37,26 +37,28 @@ class Upgrade(Installer):
         return self.versions[step].image
 
     def check_files(self, step: UpgradeStep) -> FileCheck:
-        version = self.versions[step]
-        errors = self._find_errors(version)
-        is_target = step == list(self.versions)[-1]
-        if errors and not is_target:  # the new files may have settings that only the target knows
-            postponed = version.with_files(postpone_settings(version.files, self.deployed.configuration))
-            if postponed != version and not self._find_errors(postponed):
-                self.versions[step] = postponed
-                return FileCheck(rejected=(), can_continue=True)
+        self.versions[step], result = self._omit_rejected(self.versions[step])
+        last_step = list(self.versions)[-1]
+        has_new_files = self.tested.configuration.own != self.deployed.configuration.own
+        if step == last_step or not has_new_files or not result.rejected or not result.can_continue:
+            return result
 
-        # A broker reports unknown keys before it looks at any value, so one check may not find everything.
+        _, on_target = self._omit_rejected(self.versions[last_step])
+        wrong_places = {error.place for error in on_target.rejected}
+        rejected = tuple(error for error in result.rejected if error.place in wrong_places)
+        premature = tuple(error for error in result.rejected if error.place not in wrong_places)
+        return replace(result, rejected=rejected, premature=premature)
+
+    def _omit_rejected(self, version: BrokerVersion) -> tuple[BrokerVersion, FileCheck]:
+        """Check the files repeatedly: a broker reports unknown keys before it looks at any value."""
         rejected: list[Finding] = []
-        while errors:
-            rejected += errors
+        while errors := self._find_errors(version):
+            rejected += [error for error in errors if error not in rejected]
             amended = version.with_files(omit_lines(version.files, errors))
             if amended == version:
-                break
+                return version, FileCheck(tuple(rejected), can_continue=False)
             version = amended
-            errors = self._find_errors(version)
-        self.versions[step] = version
-        return FileCheck(rejected=tuple(dict.fromkeys(rejected)), can_continue=not errors)
+        return version, FileCheck(tuple(rejected), can_continue=True)
 
     def _find_errors(self, version: BrokerVersion) -> list[Finding]:
         images = {"broker": version.image, **version.release.built_images}
@@ -111,7 +113,6 @@ class Upgrade(Installer):
         stack = self.stack
         target = list(self.versions.values())[-1]
         stack.tested_version = target
-        stack.initial_flags = None
         stack.adopt_release(target.release)
         stack.steady = replace(stack.steady, queue_count=target.files.queue_count)
         stack.is_upgraded = True

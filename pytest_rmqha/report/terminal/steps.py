@@ -10,9 +10,13 @@ from pytest_rmqha.report.terminal.layout import format_outage, format_table, wra
 from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView, name_step, view_upgrade
 from pytest_rmqha.results.model import Manifest, RunbookStep, ScenarioRecord
 from pytest_rmqha.results.overall import overall_result
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding, UpgradeStepReport
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
 
-MAX_FINDINGS = {Impact.STOPS_UPGRADE: 10, Impact.BREAKS_APPLICATIONS: 10, Impact.CHANGES_BEHAVIOUR: 5}
+MAX_FINDINGS = {
+    UpgradeImpact.STOPS_UPGRADE: 10,
+    UpgradeImpact.BREAKS_APPLICATIONS: 10,
+    UpgradeImpact.CHANGES_BEHAVIOUR: 5,
+}
 INDENT = "    "
 CONTINUATION = "      "
 

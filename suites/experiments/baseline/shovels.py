@@ -130,7 +130,7 @@ def fail_over_shovels(stage: Stage, results: ShovelResults, *, may_kill: bool) -
     while pending:
         stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
         shovels = [passage.shovel for passage in pending]
-        brokers = _await_running(stage, shovels, RECOVERED_WITHIN)
+        brokers = await_running(stage, shovels, RECOVERED_WITHIN)
         stopped = [shovel for shovel in shovels if shovel not in brokers]
         if stopped:
             reason = f"{format_list(stopped)} did not run within {RECOVERED_WITHIN} of a broker's return; see the logs"
@@ -176,7 +176,7 @@ def _kill_under_load(stage: Stage, victim: Node, passages: Sequence[Passage], re
 def _choose_passages(stage: Stage, inventory: Inventory, results: ShovelResults) -> list[Passage]:
     """Return the passages that messages can be followed through, and note in ``results`` why others cannot."""
     shovels = list_shovels(stage, inventory.parameters)
-    running = _await_running(stage, [shovel for shovel in shovels if not shovel.obstacle], STARTED_WITHIN)
+    running = await_running(stage, [shovel for shovel in shovels if not shovel.obstacle], STARTED_WITHIN)
     for number, shovel in enumerate(shovels):
         if not shovel.obstacle and shovel not in running:
             shovels[number] = replace(shovel, obstacle=NOT_RUNNING)
@@ -192,7 +192,7 @@ def _choose_passages(stage: Stage, inventory: Inventory, results: ShovelResults)
     return passages
 
 
-def _await_running(stage: Stage, shovels: Collection[Shovel], within: Budget) -> dict[Shovel, Node]:
+def await_running(stage: Stage, shovels: Collection[Shovel], within: Budget) -> dict[Shovel, Node]:
     """Wait for the shovels to run, and return the broker of each that does."""
     if not shovels:
         return {}

@@ -55,7 +55,7 @@ class QueueChoice(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Traffic:
+class MaintenanceTraffic:
     """The load that runs from the first step to the last."""
 
     load: QueueLoad
@@ -79,7 +79,7 @@ class BacklogAssessment(NamedTuple):
 
 
 @contextlib.contextmanager
-def run_traffic(stage: Stage, occasion: str, choose: Callable[[Kinds], QueueChoice]) -> Iterator[Traffic]:
+def run_traffic(stage: Stage, occasion: str, choose: Callable[[Kinds], QueueChoice]) -> Iterator[MaintenanceTraffic]:
     """Run the standard load, and fill a test queue and the chosen ones among the user's kinds of queue."""
     standard = [stage.quorum("quorum.load")]
     if stage.series.has_mirrors:
@@ -100,7 +100,9 @@ def run_traffic(stage: Stage, occasion: str, choose: Callable[[Kinds], QueueChoi
                 began = clock.now()
                 load.fill(busy)
                 load.fill_once(choice.idle)
-                yield Traffic(load=load, filled=filled, user_queues=reported.queues, began=began, occasion=occasion)
+                yield MaintenanceTraffic(
+                    load=load, filled=filled, user_queues=reported.queues, began=began, occasion=occasion
+                )
                 load.read_back([target.queue for target in filled])
             load.mark_unread()
 
@@ -126,7 +128,9 @@ def choose_filled(kinds: Kinds) -> list[Target]:
     return replicated[:MAX_FILLED]
 
 
-def assess_traffic(stage: Stage, traffic: Traffic, changed: Sequence[Queue], temporary: set[str]) -> BacklogAssessment:
+def assess_traffic(
+    stage: Stage, traffic: MaintenanceTraffic, changed: Sequence[Queue], temporary: set[str]
+) -> BacklogAssessment:
     """Assess the finished traffic, given the queues after the change and the objects that may expire."""
     expired = _find_expired_queues(traffic.filled, changed, temporary)
     backlog_age = clock.now() - traffic.began
@@ -141,7 +145,7 @@ def _find_expired_queues(filled: Sequence[Target], remaining: Sequence[Queue], t
     return [queue for queue in vanished if str(queue) in temporary]
 
 
-def _excuse_queue_limits(stage: Stage, traffic: Traffic, assessment: BacklogAssessment) -> None:
+def _excuse_queue_limits(stage: Stage, traffic: MaintenanceTraffic, assessment: BacklogAssessment) -> None:
     """Keep the report from counting a full queue's rejections as an outage, or expired messages as lost."""
     load = traffic.load
     waiting_roles = {gap.role for gap in load.workload.history.gaps}
@@ -155,7 +159,7 @@ def _excuse_queue_limits(stage: Stage, traffic: Traffic, assessment: BacklogAsse
         load.workload.leave_out(lambda stream: stream in exempt_streams)
 
 
-def list_backlog_notes(traffic: Traffic, assessment: BacklogAssessment) -> tuple[Note, ...]:
+def list_backlog_notes(traffic: MaintenanceTraffic, assessment: BacklogAssessment) -> tuple[Note, ...]:
     """Return the notes on which of the user's queues held a backlog."""
     with_evidence = {backlog.queue for backlog in assessment.backlogs if backlog.is_evidence}
     tested = [target for target in traffic.filled if target.queue in with_evidence]

@@ -2,15 +2,35 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
+from itertools import pairwise
 
 from experiments.application import check_recovery, shows_recovery
 from experiments.upgrade.record import StepRecord
 from pytest_rmqha.location import Location
-from pytest_rmqha.testing import BROKER_KILL, COLD_START, Application, Node, Note, Outcome, Stage, Verdict, clock
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    COLD_START,
+    Application,
+    Diagnosis,
+    Node,
+    Note,
+    Outcome,
+    Stage,
+    Verdict,
+    blame,
+    clock,
+)
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 
-CHANGE_APPLICATION = "Change what the application's log names, or permit the feature on the brokers."
+CHANGE_APPLICATION = "Change what the application asks of the broker, or permit the deprecated feature that it uses."
+HARDEN_APPLICATION = "Make the application confirm its messages and reconnect promptly (docs/applications.md)."
+REFUSAL = re.compile(
+    r"operation (?P<operation>\w+\.\w+) caused a \w+ exception (?:internal_error|precondition_failed|not_implemented): "
+    r'"?(?P<reason>[^\\\x1b]+)'  # up to an escaped line break or a colour code
+)
+"""Matches ``operation queue.declare caused a connection exception internal_error: "Feature `x` is deprecated.``"""
 
 
 class WatchedApplication:
@@ -50,21 +70,44 @@ class WatchedApplication:
 
     def check_messages(self, record: StepRecord) -> None:
         if self._instance is not None:
-            record.verdicts += self._instance.check_messages(is_working=self._is_working)
+            verdicts = self._instance.check_messages(is_working=self._is_working)
+            record.verdicts += [self._blame(verdict) for verdict in verdicts]
 
     def list_notes(self) -> list[Note]:
         return self._instance.list_notes() if self._instance is not None else []
 
     def _record(self, record: StepRecord, verdicts: list[Verdict]) -> None:
-        record.verdicts += verdicts
+        """Record a finding if the application has stopped working, and otherwise the verdicts on its delay."""
         self._is_working = shows_recovery(verdicts)
         failures = [verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN]
-        # On a starved machine, the verdicts become undecided, and a finding would overrule that.
-        if failures and not self._is_working and not self._stage.measure_overload():
-            record.findings.append(self._explain(failures[0]))
+        if not failures or self._is_working:
+            record.verdicts += [self._blame(verdict) for verdict in verdicts]
+        elif refusal := self._read_last_refusal():
+            self._add_finding(record, failures[0], f"a broker refused its {refusal}")
+        elif self._stage.measure_overload():  # it may only be slow, which leaves the verdicts undecided
+            record.verdicts += verdicts
+        else:
+            self._add_finding(record, failures[0], "; ".join(failures[0].findings))
 
-    def _explain(self, failure: Verdict) -> UpgradeFinding:
+    def _add_finding(self, record: StepRecord, failure: Verdict, evidence: str) -> None:
+        location = self._locate(evidence, CHANGE_APPLICATION)
+        record.findings.append(UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, failure.reason, location))
+
+    def _blame(self, verdict: Verdict) -> Verdict:
+        return blame(verdict, Diagnosis((self._locate("the application", HARDEN_APPLICATION),), verdict.findings))
+
+    def _locate(self, text: str, fix: str) -> Location:
         file = self._stage.application_file
         assert file is not None
-        location = Location("/".join(file.parts[-2:]), text="; ".join(failure.findings), fix=CHANGE_APPLICATION)
-        return UpgradeFinding(Impact.BREAKS_APPLICATIONS, failure.reason, location)
+        return Location("/".join(file.parts[-2:]), text=text, fix=fix)
+
+    def _read_last_refusal(self) -> str | None:
+        """Return a broker's reason for closing a connection of this instance. The application may not log it."""
+        assert self._instance is not None
+        vhost = f"vhost: '{self._stage.cluster.vhost}'"
+        for node in self._stage.cluster.nodes:
+            lines = node.read_log(self._instance.began)
+            for heading, detail in reversed(list(pairwise(lines))):
+                if vhost in heading and (refusal := REFUSAL.search(detail)):
+                    return f"{refusal['operation']}: {refusal['reason']}"
+        return None

@@ -4,22 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from experiments.baseline.shovels import await_running
+from experiments.upgrade.declarations import Refusal, collect_declarations, declare_all, explain_refusal
 from experiments.upgrade.record import StepRecord
-from experiments.workloads.user_queues import EFFECTIVE_POLICY, with_policies
+from experiments.workloads.user_queues import EFFECTIVE_POLICY, list_shovels, with_policies
 from pytest_rmqha.config.deployment.collected import FILE_NAME
 from pytest_rmqha.location import Location
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.rollout.state import find_temporary
 from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, Note, Stage, clock, format_count, format_list, require
-from pytest_rmqha.upgrade.changes import Snapshot, find_changes, read_delivery_limits
-from pytest_rmqha.upgrade.declarations import Refusal, collect_declarations, declare_all, explain_refusal
+from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, Note, Stage, clock, format_count, format_list, require, seconds
+from pytest_rmqha.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
 from pytest_rmqha.upgrade.features import is_permitted, read_deprecated_in_use
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
 
 MIRRORING = "classic_queue_mirroring"
 """The policies show this deprecated feature, and have findings of their own."""
+SHOVELS_WITHIN = seconds(60)
 START_UP_ALLOWANCE = 120  # seconds for which a queue may have existed before the scenario
 
 
@@ -31,8 +33,16 @@ class Inspector:
         self.sources = sources
         self.snapshot = take_snapshot(stage)
         self._first_state = self.snapshot.state
-        self._declarations = collect_declarations(self.snapshot.state, sources)
+        deleted = {describe("queue", vhost, name) for vhost, name in stage.stack.deleted_queues}
+        self._declarations = collect_declarations(self.snapshot.state, sources, deleted)
         self._refusals = self._declare()
+        self._accepted_count = len(self._declarations) - len(self._refusals)
+        replies = format_list([refusal.reply for refusal in self._refusals.values()])
+        require(self._accepted_count or not self._refusals, f"every declaration fails before the upgrade: {replies}")
+
+        parameters = [entry for entry in self.snapshot.state.values() if entry.get("section") == "parameters"]
+        internal_shovels = [shovel for shovel in list_shovels(stage, parameters) if shovel.is_internal]
+        self._running_shovels = list(await_running(stage, internal_shovels, SHOVELS_WITHIN))
 
         deployment = sources.configuration.deployment
         self._used_on_servers = set(deployment.deprecated_features) - {MIRRORING} if deployment else set()
@@ -63,21 +73,37 @@ class Inspector:
 
         refusals = self._declare()
         for description, refusal in refusals.items():
-            if description not in self._refusals:
+            earlier = self._refusals.get(description)
+            if earlier is None or (earlier.is_only_afresh and not refusal.is_only_afresh):
                 entry = self._declarations[description]
                 record.findings.append(explain_refusal(description, entry, refusal, self.sources))
         self._refusals = refusals
         record.findings += self._find_denied_features()
+        record.findings += self._find_stopped_shovels()
 
-        declared = format_count(len(self._declarations), "object")
+        declared = format_count(self._accepted_count, "object")
         record.coverage = (
             f"{declared} declared again and afresh, {len(snapshot.state)} definitions and settings compared"
         )
 
     def _declare(self) -> dict[str, Refusal]:
         cluster = self._stage.cluster
+        default_type = self.sources.configuration.site.default_queue_type or "classic"
         with self._stage.timeline.waiting("the declarations of the applications"):
-            return declare_all(cluster.any_answering().api, self._declarations, f"{cluster.vhost}.empty")
+            return declare_all(cluster.any_answering().api, self._declarations, f"{cluster.vhost}.empty", default_type)
+
+    def _find_stopped_shovels(self) -> list[UpgradeFinding]:
+        """Require that the shovels run again. They declare queues too, as an application does."""
+        running = await_running(self._stage, self._running_shovels, SHOVELS_WITHIN)
+        temporary = self.find_temporary()
+        findings = []
+        for shovel in self._running_shovels:
+            description = describe("shovel parameter", shovel.vhost, shovel.name)
+            if shovel not in running and description not in temporary:
+                location = self.sources.locate_object(description, "Correct what the brokers' logs say about it.")
+                findings.append(UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, f"{shovel} no longer runs", location))
+        self._running_shovels = list(running)
+        return findings
 
     def _find_denied_features(self) -> list[UpgradeFinding]:
         """Ask about the features that clients use on the servers, because the copy does not have those clients."""
@@ -90,18 +116,18 @@ class Inspector:
             fix = f"Stop using it and collect again, or set deprecated_features.permit.{feature} = true."
             location = Location(FILE_NAME, text=f"deprecated_features: {feature}", fix=fix)
             text = f"the brokers deny the deprecated feature {feature}, which is in use on the servers"
-            findings.append(UpgradeFinding(Impact.BREAKS_APPLICATIONS, text, location))
+            findings.append(UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, text, location))
         return findings
 
 
-def take_snapshot(stage: Stage) -> Snapshot:
+def take_snapshot(stage: Stage) -> ClusterSnapshot:
     """Read the cluster. Raise NoVerdict if a part is missing, because nothing could be found changed in it."""
     queues = read_user_queues(stage)
     state = stage.stack.read_state()
     brokers_with_settings = {entry.get("broker") for entry in state.values()}
     unread = [node for node in stage.cluster.nodes if node.service not in brokers_with_settings]
     require(not unread, f"the running settings of {format_list(unread)} could not be read")
-    return Snapshot(state, queues, read_delivery_limits(stage.cluster.any_answering(), queues))
+    return ClusterSnapshot(state, queues, read_delivery_limits(stage.cluster.any_answering(), queues))
 
 
 def read_user_queues(stage: Stage) -> list[Queue]:

@@ -15,15 +15,19 @@ from experiments.workloads.queue_load import QueueLoad
 from pytest_rmqha.backends.protocol import UpgradeControl
 from pytest_rmqha.config.source.findings import Finding
 from pytest_rmqha.location import Location
+from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.rollout.steps import DEFINITIONS, PROXIES, RolloutPhase, RolloutStep, plan_steps
-from pytest_rmqha.testing import ASSUMPTION, NOT_TESTED, InvariantNotUpheld, Note, Stage, require_testable
+from pytest_rmqha.testing import ASSUMPTION, KNOWN_RISK, NOT_TESTED, InvariantNotUpheld, Note, Stage, require_testable
 from pytest_rmqha.upgrade.commands import format_on_broker
-from pytest_rmqha.upgrade.corrections import list_outdated, plan_deletions
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.corrections import find_outdated, plan_deletion
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
 
 REMOVE_SETTING = "Remove or replace the setting before this step, and rehearse the result with --new-config."
+ADD_LATER = "Leave the setting out at this step, as the rehearsal did, and add it with the next version."
+IMPORTED_FIRST = "The new definitions are imported before the upgrade, so leave out what only the target accepts"
+DRAIN_FIRST = "# first stop the queue's publishers and let it run empty: deleting it discards its messages"
 EMPTY_WHEN_DELETED = (
     "was empty when the rehearsal deleted it. Move its clients and messages first (docs/from-mirrored-to-quorum.md)"
 )
@@ -48,14 +52,17 @@ def check_files(control: UpgradeControl, record: StepRecord, reported: set[str])
     record.is_impassable = not result.can_continue
     for error in sorted(result.rejected, key=lambda error: (error.file, error.line)):
         if error.place not in reported or record.is_impassable:
-            record.findings.append(_explain_rejection(error, record.step.after.version))
+            text = f"RabbitMQ {record.step.after.version} does not start with this setting"
+            record.findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, _locate(error, REMOVE_SETTING)))
     reported.update(error.place for error in result.rejected)
+    for error in result.premature:
+        text = f"RabbitMQ {record.step.after.version} does not know this new setting yet"
+        record.findings.append(UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, text, _locate(error, ADD_LATER)))
 
 
-def _explain_rejection(error: Finding, version: str) -> UpgradeFinding:
+def _locate(error: Finding, fix: str) -> Location:
     short_path = "/".join(Path(error.file).parts[-2:])
-    location = Location(short_path, error.line or None, error.text, fix=REMOVE_SETTING)
-    return UpgradeFinding(Impact.STOPS_UPGRADE, f"RabbitMQ {version} does not start with this setting", location)
+    return Location(short_path, error.line or None, error.text, fix=fix)
 
 
 def correct_definitions(stage: Stage, control: UpgradeControl, record: StepRecord) -> list[Note]:
@@ -65,27 +72,40 @@ def correct_definitions(stage: Stage, control: UpgradeControl, record: StepRecor
         return []
     files = control.deployed.configuration
     node = stage.cluster.nodes[0]
-    old = Sources(files)
-    new = Sources(control.tested.configuration)
-
-    notes = []
-    deletions = plan_deletions(old, new, stage.stack.read_state())
-    for description, command in deletions.items():
-        typed = format_on_broker(files, node.service, shlex.join(command))
-        with record.acting(RunbookStep(f"delete {description}", host=node.hostname, commands=(typed,))):
-            node.run(*command)
-        if old.definitions[description].section == "queues":
-            notes.append(Note(NOT_TESTED, EMPTY_WHEN_DELETED, (description,)))
-    if remaining := [description for description in list_outdated(old, new) if description not in deletions]:
-        notes.append(Note(NOT_TESTED, "its removal or change, which an import cannot make", tuple(remaining)))
+    notes = _delete_outdated(stage, control, record)
 
     entry = to_runbook(imports[0])
     commands = tuple(format_on_broker(files, node.service, command) for command in entry.commands)
     with record.acting(replace(entry, host=node.hostname, commands=commands)):
         rejection = control.import_definitions(control.tested)
-        reason = f"the new definitions are imported before the upgrade, but RabbitMQ {node.version} rejects {rejection}"
+        reason = f"RabbitMQ {node.version} rejects {rejection}. {IMPORTED_FIRST}"
         require_testable(not rejection, reason)
         await_healthy(stage)
+    return notes
+
+
+def _delete_outdated(stage: Stage, control: UpgradeControl, record: StepRecord) -> list[Note]:
+    """Delete what the import cannot change, and return notes on what that leaves untested."""
+    files = control.deployed.configuration
+    node = stage.cluster.nodes[0]
+    queues = [Queue.from_api(entry) for entry in node.api.queues()]
+    queue_types = {str(queue): queue.type for queue in queues}
+
+    notes = []
+    for description, entry in find_outdated(Sources(files), Sources(control.tested.configuration), queue_types).items():
+        is_queue = entry["section"] == "queues"
+        has_expired = is_queue and description not in queue_types
+        command = plan_deletion(entry, queue_types.get(description))
+        if command is None or has_expired:
+            notes.append(Note(NOT_TESTED, "its removal or change, which an import cannot make", (description,)))
+            continue
+
+        lines = [format_on_broker(files, node.service, shlex.join(command))]
+        if is_queue:
+            lines.insert(0, DRAIN_FIRST)
+            notes.append(Note(KNOWN_RISK, EMPTY_WHEN_DELETED, (description,)))
+        with record.acting(RunbookStep(f"delete {description}", host=node.hostname, commands=tuple(lines))):
+            node.run(*command)
     return notes
 
 

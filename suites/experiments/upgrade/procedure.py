@@ -36,7 +36,7 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.upgrade.commands import format_broker_upgrade, format_on_broker
 from pytest_rmqha.upgrade.features import list_pending, read_flags, would_migrate
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 
 SERVED_WITHIN = seconds(30)
 FAILED_BOOT = AllowedLog(re.compile("the broker ended|Crash dump is being written|BOOT FAILED"), "it is a finding")
@@ -117,7 +117,7 @@ class Procedure:
             if location is None:
                 raise
             text = f"RabbitMQ {record.step.after.version} does not start, because it rejects the definitions it loads"
-            record.findings.append(UpgradeFinding(Impact.STOPS_UPGRADE, text, location))
+            record.findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))
             self.stage.chaos.heal(fault)
 
     def _kill_leader(self, record: StepRecord) -> None:

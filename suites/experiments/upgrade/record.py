@@ -12,12 +12,12 @@ from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.testing import Event, History, Note, Verdict, clock
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.steps import UpgradeStep
 
 
 @dataclass(frozen=True)
-class Action:
+class TimedAction:
     """An entry of the runbook, and when it was carried out."""
 
     entry: RunbookStep
@@ -30,7 +30,7 @@ class StepRecord:
 
     step: UpgradeStep
     findings: list[UpgradeFinding] = field(default_factory=list)
-    actions: list[Action] = field(default_factory=list)
+    actions: list[TimedAction] = field(default_factory=list)
     verdicts: list[Verdict] = field(default_factory=list)
     window: Window | None = None
     """When the step ran under load, or None if it was not reached."""
@@ -60,7 +60,7 @@ class StepRecord:
             raise
         finally:
             ended = clock.now()
-            self.actions.append(Action(replace(entry, seconds=ended - began), (began, ended)))
+            self.actions.append(TimedAction(replace(entry, seconds=ended - began), (began, ended)))
 
 
 @dataclass
@@ -82,7 +82,7 @@ class Rehearsal:
         """The first step that is not complete, if there is one."""
         return next((record for record in self.records if not record.is_complete), None)
 
-    def list_findings(self, impact: Impact) -> list[UpgradeFinding]:
+    def list_findings(self, impact: UpgradeImpact) -> list[UpgradeFinding]:
         findings = []
         for record in self.records:
             findings += [finding for finding in record.findings if finding.impact is impact]

@@ -9,8 +9,8 @@ from functools import partial
 
 from experiments.maintenance.traffic import (
     Kinds,
+    MaintenanceTraffic,
     QueueChoice,
-    Traffic,
     assess_traffic,
     choose_filled,
     choose_one_of_each,
@@ -21,6 +21,7 @@ from experiments.maintenance.traffic import (
 from experiments.upgrade import preparation
 from experiments.upgrade.application import WatchedApplication
 from experiments.upgrade.inspection import Inspector, read_user_queues, take_snapshot
+from experiments.upgrade.mirroring import find_mirroring, is_mirrored, remove_mirroring
 from experiments.upgrade.procedure import Procedure
 from experiments.upgrade.record import Rehearsal, StepRecord, summarise
 from experiments.workloads.queue_load import to_target
@@ -40,8 +41,7 @@ from pytest_rmqha.testing import (
     experiment,
     seconds,
 )
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
-from pytest_rmqha.upgrade.mirroring import find_mirroring, is_mirrored, remove_mirroring
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
 from pytest_rmqha.upgrade.steps import StepKind
 from pytest_rmqha.waiting import is_timeout
@@ -66,7 +66,7 @@ def rehearse_upgrade(stage: Stage) -> Rehearsal:
         rehearsal.history = stage.histories[0] if stage.histories else None
     rehearsal.events = tuple(stage.timeline.events)
 
-    if rehearsal.list_findings(Impact.STOPS_UPGRADE):
+    if rehearsal.list_findings(UpgradeImpact.STOPS_UPGRADE):
         rehearsal.notes.append(Note(ASSUMPTION, WORKED_AROUND))
     elif rehearsal.error is None and control.precedes_gate:
         control.adopt_target()
@@ -133,7 +133,7 @@ def _choose_queues(stage: Stage, kinds: Kinds) -> QueueChoice:
     return QueueChoice(busy, idle)
 
 
-def _take_first_step(procedure: Procedure, traffic: Traffic, rehearsal: Rehearsal) -> Inspector:
+def _take_first_step(procedure: Procedure, traffic: MaintenanceTraffic, rehearsal: Rehearsal) -> Inspector:
     """Correct the proxies, enable the feature flags, and return the inspector with the initial state."""
     stage = procedure.stage
     first = rehearsal.records[0]
@@ -190,4 +190,4 @@ def _record_error(stage: Stage, rehearsal: Rehearsal, error: DiagnosedError) -> 
             error.locations[0] if error.locations else Location("evidence", text="no line is known", fix=READ_LOGS)
         )
         text = "; ".join([summarise(error), *error.findings])
-        record.findings.append(UpgradeFinding(Impact.STOPS_UPGRADE, text, location))
+        record.findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))

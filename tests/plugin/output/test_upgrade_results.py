@@ -15,14 +15,14 @@ STEPS = """
 from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.session.notes import add_upgrade_step
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding, UpgradeStepReport
+from pytest_rmqha.upgrade.findings import UpgradeImpact, UpgradeFinding, UpgradeStepReport
 
 @pytest.mark.rmq_scenario("R9")
 @pytest.mark.parametrize("number", [1, 2])
 def test_step(number, request):
     learn(["hunter-2f9c41d7"])
     location = Location("a.conf", number, "x = 1", fix="Rename hunter-2f9c41d7 now.")
-    findings = (UpgradeFinding(Impact.CHANGES_BEHAVIOUR, "<blink> changes", location),)
+    findings = (UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, "<blink> changes", location),)
     add_upgrade_step(request.node, UpgradeStepReport(number, 2, f"t{number}", "4.2", "4.3", True, 61, 1.5, findings))
     holds()
 """

@@ -15,12 +15,12 @@ from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, RunbookStep, Setting
 from pytest_rmqha.runs.merge import merge
 from pytest_rmqha.session.upgrade import NOT_UPGRADED
-from pytest_rmqha.upgrade.findings import CHECK_NAMES, Impact, UpgradeFinding, UpgradeStepReport
+from pytest_rmqha.upgrade.findings import CHECK_NAMES, UpgradeFinding, UpgradeImpact, UpgradeStepReport
 from tests.support.summaries import LOSS, make_failed_record, make_record
 
 LINE = Location("rabbitmq.conf", 7, "old_key = 1", fix="Remove the old key.")
-STOPS = UpgradeFinding(Impact.STOPS_UPGRADE, "it does not start", LINE)
-CHANGES = UpgradeFinding(Impact.CHANGES_BEHAVIOUR, "the limit is 20", replace(LINE, line=9, fix="Set a limit."))
+STOPS = UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, "it does not start", LINE)
+CHANGES = UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, "the limit is 20", replace(LINE, line=9, fix="Set a limit."))
 STOPPED = Check(CHECK_NAMES[STOPS.impact], "failed", STOPS.text, locations=(LINE,))
 GATE = make_record("N1")
 

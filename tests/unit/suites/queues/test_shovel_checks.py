@@ -71,7 +71,7 @@ def test_shovels_on_servers_are_only_listed(shovels):
 
 
 def test_shovel_that_is_not_running_is_listed(shovels, monkeypatch):
-    monkeypatch.setattr(shovels, "_await_running", lambda *_: {})
+    monkeypatch.setattr(shovels, "await_running", lambda *_: {})
 
     results = shovels.follow_shovels(MagicMock(is_disposable=True), INVENTORY)
 
@@ -81,7 +81,7 @@ def test_shovel_that_is_not_running_is_listed(shovels, monkeypatch):
 
 def test_broker_of_each_shovel_is_killed(shovels, monkeypatch):
     kill = MagicMock()
-    monkeypatch.setattr(shovels, "_await_running", lambda *_: {PASSAGES[0].shovel: "rmq3", PASSAGES[1].shovel: "rmq1"})
+    monkeypatch.setattr(shovels, "await_running", lambda *_: {PASSAGES[0].shovel: "rmq3", PASSAGES[1].shovel: "rmq1"})
     monkeypatch.setattr(shovels, "_kill_under_load", kill)
 
     shovels.fail_over_shovels(MagicMock(), shovels.ShovelResults(working=PASSAGES), may_kill=True)

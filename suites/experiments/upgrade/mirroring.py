@@ -10,7 +10,7 @@ from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, matche
 from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
 
 KINDS = {"policies": "policy", "operator-policies": "operator_policy parameter"}
@@ -37,7 +37,7 @@ def find_mirroring(api: BrokerApi, queues: Sequence[Queue], sources: Sources) ->
             affected = format_list(matching) or "each classic queue that it matches"
             text = f"RabbitMQ 4 has no mirrored queues, so despite {description}, {affected} would keep one replica"
             location = sources.locate_object(description, MIGRATE, key="ha-mode")
-            yield UpgradeFinding(Impact.STOPS_UPGRADE, text, location)
+            yield UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location)
 
 
 def remove_mirroring(api: BrokerApi) -> None:

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from urllib.parse import quote
 
 from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.rollout.state import Entry, State, list_ends
-from pytest_rmqha.upgrade.findings import Impact, UpgradeFinding
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
 
 SECTIONS = ("exchanges", "queues", "bindings")
@@ -36,8 +36,8 @@ class Refusal:
     is_only_afresh: bool
 
 
-def collect_declarations(state: State, sources: Sources) -> dict[str, Entry]:
-    """Return what applications may declare, by description.
+def collect_declarations(state: State, sources: Sources, deleted: Collection[str]) -> dict[str, Entry]:
+    """Return what applications may declare, by description, without the ``deleted`` queues and their bindings.
 
     The files take precedence over the brokers' export, which omits transient objects and fills in defaults.
     """
@@ -48,7 +48,10 @@ def collect_declarations(state: State, sources: Sources) -> dict[str, Entry]:
     declarations = {}
     for section in SECTIONS:
         for description, entry in entries.items():
-            if entry.get("section") == section and not _is_built_in(entry):
+            if entry.get("section") != section or _is_built_in(entry):
+                continue
+            involved = list_ends(entry) if section == "bindings" else {description}
+            if not any(name in deleted for name in involved):
                 declarations[description] = entry
     return declarations
 
@@ -59,15 +62,20 @@ def _is_built_in(entry: Entry) -> bool:
     return not entry["name"] or entry["name"].startswith(RESERVED_PREFIX)
 
 
-def declare_all(api: BrokerApi, declarations: Mapping[str, Entry], empty_vhost: str) -> dict[str, Refusal]:
-    """Declare the objects in their own vhosts, and afresh in a temporary one. Return the refusals by description."""
+def declare_all(
+    api: BrokerApi, declarations: Mapping[str, Entry], empty_vhost: str, default_type: str
+) -> dict[str, Refusal]:
+    """Declare the objects in their own vhosts, and afresh in a temporary one. Return the refusals by description.
+
+    ``default_type`` is the brokers' queue type for a vhost that has none of its own.
+    """
     by_vhost: dict[str, dict[str, Entry]] = defaultdict(dict)
     for description, entry in declarations.items():
         by_vhost[entry["vhost"]][description] = entry
 
     refusals = {}
     for vhost, entries in by_vhost.items():
-        _create_like(api, empty_vhost, vhost)
+        _create_like(api, empty_vhost, vhost, default_type)
         for description, reply in _declare_afresh(api, empty_vhost, entries).items():
             refusals[description] = Refusal(reply.replace(empty_vhost, vhost), is_only_afresh=True)
         api.delete_vhost(empty_vhost)
@@ -77,10 +85,11 @@ def declare_all(api: BrokerApi, declarations: Mapping[str, Entry], empty_vhost: 
     return _omit_consequences(refusals, declarations)
 
 
-def _create_like(api: BrokerApi, vhost: str, model: str) -> None:
+def _create_like(api: BrokerApi, vhost: str, model: str, default_type: str) -> None:
     """Create a vhost with the default queue type of ``model``. Its creator gets all permissions."""
     queue_type = api.get(f"vhosts/{quote(model, safe='')}", TIMEOUT).get("default_queue_type", "undefined")
-    body = {} if queue_type == "undefined" else {"default_queue_type": queue_type}
+    body = {"default_queue_type": default_type if queue_type == "undefined" else queue_type}
+    api.put_vhost(vhost)
     api.ask("PUT", f"vhosts/{quote(vhost, safe='')}", body, timeout=TIMEOUT)
 
 
@@ -133,7 +142,7 @@ def explain_refusal(description: str, entry: Entry, refusal: Refusal, sources: S
 
     when = " in an empty vhost" if refusal.is_only_afresh else ""
     text = f"the broker refuses to declare {description}{when}: {refusal.reply}"
-    return UpgradeFinding(Impact.BREAKS_APPLICATIONS, text, location)
+    return UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, text, location)
 
 
 def _find_named_argument(entry: Entry, reply: str) -> str | None:

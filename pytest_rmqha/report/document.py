@@ -13,7 +13,7 @@ from pytest_rmqha.report.caveats import collect_notes, describe_audit, describe_
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.upgrade import UpgradeView, view_upgrade
 from pytest_rmqha.results.causes import Change, list_changes
-from pytest_rmqha.results.experiments import UpgradeImpact
+from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.former_names import EXPERIMENT, list_former_names
 from pytest_rmqha.results.model import (
     ACCEPTED,
@@ -87,8 +87,8 @@ class Document:
         return self.overall.verdict
 
     @property
-    def impact(self) -> UpgradeImpact:
-        return UpgradeImpact.of(self.manifest.scenarios)
+    def impact(self) -> Impact:
+        return Impact.of(self.manifest.scenarios)
 
     @property
     def upgrade(self) -> UpgradeView | None:

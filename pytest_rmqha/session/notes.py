@@ -23,6 +23,7 @@ from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
+from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
 from pytest_rmqha.upgrade.findings import UpgradeStepReport
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
@@ -66,7 +67,7 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
 
 def _list_run_notes(settings: Settings, configuration: Configuration) -> list[Note]:
     return [
-        *known_risks(configuration, settings.series),
+        *known_risks(load_gate_files(settings, configuration), derive_gate_settings(settings).series),
         *list_series_notes(settings, datetime.now(UTC).date()),
         *list_image_notes(settings, configuration),
         *list_rollout_notes(settings, configuration),

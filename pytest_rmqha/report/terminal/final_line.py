@@ -21,7 +21,7 @@ from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.upgrade import view_upgrade
 from pytest_rmqha.results.causes import Cause, Severity, rank_causes
 from pytest_rmqha.results.exit_code import WRONG_USE
-from pytest_rmqha.results.experiments import Experiment, UpgradeImpact, list_ids
+from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
@@ -125,7 +125,7 @@ def _explain_with_upgrade(manifest: Manifest, result: OverallResult) -> list[str
 
 def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
     """Return the sentences that follow the verdict."""
-    impact = UpgradeImpact.of(manifest.scenarios)
+    impact = Impact.of(manifest.scenarios)
     if result.verdict is RunVerdict.SAFE:
         return ["every promise passed.", *_describe_impact(impact)]
     if result.verdict is RunVerdict.CONDITIONS:
@@ -235,7 +235,7 @@ def _format_ids(ids: Sequence[str]) -> str:
     return format_list(ids, MAX_IDS, " ")
 
 
-def _describe_conditions(records: Sequence[ScenarioRecord], impact: UpgradeImpact) -> list[str]:
+def _describe_conditions(records: Sequence[ScenarioRecord], impact: Impact) -> list[str]:
     accepted = [record for record in records if record.outcome == ACCEPTED]
     losing_ids = list_ids(record for record in accepted if _uses_recovery_point(record))
     deviating_ids = list_ids(record for record in accepted if _uses_deviation(record))
@@ -262,7 +262,7 @@ def _uses_deviation(record: ScenarioRecord) -> bool:
     return any(check.accepted and not check.is_about_recovery_point for check in record.checks)
 
 
-def _describe_impact(impact: UpgradeImpact, excuse: str = "which no promise forbids") -> list[str]:
+def _describe_impact(impact: Impact, excuse: str = "which no promise forbids") -> list[str]:
     """Describe the loss and the longest outage of a safe run, as far as they were measured."""
     sentences = []
     if impact.lost is not None or impact.unverified:
@@ -275,7 +275,7 @@ def _describe_impact(impact: UpgradeImpact, excuse: str = "which no promise forb
     return sentences
 
 
-def _describe_tolerated_loss(impact: UpgradeImpact, excuse: str) -> str:
+def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
     if impact.lost:
         text = _format_clause(impact.lost, "confirmed message", "lost") + f", {excuse}"
     elif impact.unverified:
@@ -288,7 +288,7 @@ def _describe_tolerated_loss(impact: UpgradeImpact, excuse: str) -> str:
     return text
 
 
-def _describe_failure(failed: Sequence[ScenarioRecord], impact: UpgradeImpact) -> list[str]:
+def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> list[str]:
     """Describe the most serious failure and its first suspect line.
 
     A known RabbitMQ bug is not blamed on the configuration.

@@ -118,8 +118,11 @@ class UpgradeControl(ChangeControl, Protocol):
     def check_files(self, step: UpgradeStep) -> FileCheck:
         """Let the step's version check its files, and leave out of them what it rejects."""
 
-    def bypass_rejected_definitions(self, step: UpgradeStep, node: Node) -> Location | None:
-        """If the broker has failed to boot on its definitions, stop it, empty them, and return the rejected entry."""
+    def omit_rejected_definitions(self, node: Node) -> Location | None:
+        """If the broker has failed to boot on its definitions, empty them from now on, and return the entry."""
+
+    def reinstall(self, step: UpgradeStep, node: Node) -> None:
+        """Stop a broker that has failed to boot, and give it the step's version and files again."""
 
     def complete(self, step: UpgradeStep) -> None:
         """Record that the cluster has the step's release series and metadata store."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from pytest_rmqha import dialling
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
@@ -75,8 +76,14 @@ def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -
 
 def drained_and_upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -> Fault:
     """Drain and stop the broker, and heal by starting the next version in its place."""
+    upgrade = upgraded(cluster, node, put_next)
+
+    def has_booted() -> bool:
+        # The management API answers before the definitions are imported, which can still fail the boot.
+        return upgrade.is_gone() and dialling.probe(node.address, node.services.amqp.port) == dialling.PortState.OPEN
+
     drain_and_stop = drained_and_stopped(cluster, node).inject
-    return replace(upgraded(cluster, node, put_next), title=f"{node} drained and upgraded", inject=drain_and_stop)
+    return replace(upgrade, title=f"{node} drained and upgraded", inject=drain_and_stop, is_gone=has_booted)
 
 
 def flags_enabled(cluster: Cluster, names: Sequence[str]) -> Fault:

@@ -175,6 +175,7 @@ def test_celery_stops_working_where_transient_queues_are_denied(tmp_path):
     run = Rehearsal(folder, "--to=4.3", "--app=celery.yaml")
 
     assert run.code == NOT_SAFE
+    assert run.steps[1]["is_complete"]
     assert "transient_nonexcl_queues" in str(run.list_findings(1, "breaks_applications"))
 
 

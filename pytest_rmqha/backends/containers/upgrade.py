@@ -96,15 +96,17 @@ class Upgrade(Installer):
             folders = sorted({project.DATA, stack.disks.folders.get(broker, project.DATA)})
             stack.engine.on_host_of(broker, "chown", "-R", f"{uid}:{gid}", *folders)
 
-    def bypass_rejected_definitions(self, step: UpgradeStep, node: Node) -> Location | None:
+    def omit_rejected_definitions(self, node: Node) -> Location | None:
         location = listening.locate_rejected_definition(self.stack, node)
         if location is None:
             return None
-        for any_step, version in self.versions.items():
-            self.versions[any_step] = version.with_files(omit_boot_definitions(version.files))
+        for step, version in self.versions.items():
+            self.versions[step] = version.with_files(omit_boot_definitions(version.files))
+        return location
+
+    def reinstall(self, step: UpgradeStep, node: Node) -> None:
         node.stop_service()
         self._install(node.service, self.versions[step])
-        return location
 
     def complete(self, step: UpgradeStep) -> None:
         self.stack.series = step.after

@@ -38,9 +38,11 @@ class WatchedApplication:
 
     def __init__(self, stage: Stage) -> None:
         # Its vhost gets the user's policies, which must not apply to the test queues.
-        self._stage = replace(stage, cluster=replace(stage.cluster, vhost=f"{stage.cluster.vhost}.application"))
+        self.vhost = f"{stage.cluster.vhost}.application"
+        self._stage = replace(stage, cluster=replace(stage.cluster, vhost=self.vhost))
         self._instance: Application | None = None
         self._is_working = False
+        self.notes: list[Note] = []
 
     def start(self) -> None:
         if self._stage.application_file is not None:
@@ -58,23 +60,24 @@ class WatchedApplication:
 
     def restart(self, record: StepRecord) -> None:
         """Replace the instance, and require that the new one does all that the first did."""
-        if self._instance is None:
+        if self._stage.application_file is None:
             return
-        self.check_messages(record)
-        profile = self._instance.profile
+        self.stop(record)
+        profile = self._stage.applications[0].profile
         self._instance = self._stage.create_application(is_restart=True)
         self._instance.profile = profile
         self._instance.start()
         when = f"after its restart on RabbitMQ {record.step.after}"
         self._record(record, check_recovery(self._stage, self._instance, COLD_START, when, since=clock.now()))
 
-    def check_messages(self, record: StepRecord) -> None:
+    def stop(self, record: StepRecord) -> None:
+        """Account for the messages of the running instance, and remove it."""
         if self._instance is not None:
             verdicts = self._instance.check_messages(is_working=self._is_working)
             record.verdicts += [self._blame(verdict) for verdict in verdicts]
-
-    def list_notes(self) -> list[Note]:
-        return self._instance.list_notes() if self._instance is not None else []
+            self.notes += self._instance.list_notes()
+            self._instance.containers.remove()
+            self._instance = None
 
     def _record(self, record: StepRecord, verdicts: list[Verdict]) -> None:
         """Record a finding if the application has stopped working, and otherwise the verdicts on its delay."""
@@ -90,13 +93,13 @@ class WatchedApplication:
             self._add_finding(record, failures[0], "; ".join(failures[0].findings))
 
     def _add_finding(self, record: StepRecord, failure: Verdict, evidence: str) -> None:
-        location = self._locate(evidence, CHANGE_APPLICATION)
+        location = self.locate(evidence, CHANGE_APPLICATION)
         record.findings.append(UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, failure.reason, location))
 
     def _blame(self, verdict: Verdict) -> Verdict:
-        return blame(verdict, Diagnosis((self._locate("the application", HARDEN_APPLICATION),), verdict.findings))
+        return blame(verdict, Diagnosis((self.locate("the application", HARDEN_APPLICATION),), verdict.findings))
 
-    def _locate(self, text: str, fix: str) -> Location:
+    def locate(self, text: str, fix: str) -> Location:
         file = self._stage.application_file
         assert file is not None
         return Location("/".join(file.parts[-2:]), text=text, fix=fix)
@@ -104,7 +107,7 @@ class WatchedApplication:
     def _read_last_refusal(self) -> str | None:
         """Return a broker's reason for closing a connection of this instance. The application may not log it."""
         assert self._instance is not None
-        vhost = f"vhost: '{self._stage.cluster.vhost}'"
+        vhost = f"vhost: '{self.vhost}'"
         for node in self._stage.cluster.nodes:
             lines = node.read_log(self._instance.began)
             for heading, detail in reversed(list(pairwise(lines))):

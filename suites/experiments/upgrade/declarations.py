@@ -24,6 +24,7 @@ TIMEOUT = 30
 TRANSIENT_QUEUES = "transient_nonexcl_queues"
 MAKE_DURABLE = (
     "Declare the queue as durable or exclusive, in the applications too. "
+    "A broker that denies such queues does not even start while one exists. "
     f"Until then, set deprecated_features.permit.{TRANSIENT_QUEUES} = true."
 )
 

@@ -116,7 +116,8 @@ class Inspector:
             fix = f"Stop using it and collect again, or set deprecated_features.permit.{feature} = true."
             location = Location(FILE_NAME, text=f"deprecated_features: {feature}", fix=fix)
             text = f"the brokers deny the deprecated feature {feature}, which is in use on the servers"
-            findings.append(UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, text, location))
+            # A broker does not start if it cannot deny a feature.
+            findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))
         return findings
 
 

@@ -11,6 +11,7 @@ from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_
 from experiments.maintenance.rollout import MAX_HOLD
 from experiments.maintenance.step_checks import to_runbook
 from experiments.upgrade.application import WatchedApplication
+from experiments.upgrade.failed_boot import remove_cause
 from experiments.upgrade.record import StepRecord
 from pytest_rmqha.backends.protocol import UpgradeControl
 from pytest_rmqha.checkers.logs import AllowedLog
@@ -36,8 +37,8 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.upgrade.commands import format_broker_upgrade, format_on_broker
 from pytest_rmqha.upgrade.features import list_pending, read_flags, would_migrate
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 
+MAX_WORKAROUNDS = 2
 SERVED_WITHIN = seconds(30)
 FAILED_BOOT = AllowedLog(re.compile("the broker ended|Crash dump is being written|BOOT FAILED"), "it is a finding")
 
@@ -108,17 +109,17 @@ class Procedure:
             self.workload.await_progress(within=SERVED_WITHIN)
 
     def _start_upgraded(self, record: StepRecord, node: Node, fault: Fault) -> None:
-        """Start the new version. If it rejects the definitions that it loads, report that and start it without them."""
-        try:
-            self.stage.chaos.heal(fault)
-        except InvariantNotUpheld:
-            self.stage.allow_logs(FAILED_BOOT)
-            location = self.control.bypass_rejected_definitions(record.step, node)
-            if location is None:
-                raise
-            text = f"RabbitMQ {record.step.after.version} does not start, because it rejects the definitions it loads"
-            record.findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))
-            self.stage.chaos.heal(fault)
+        """Start the new version, and again after each cause of a failed boot that the copy can work around."""
+        for _ in range(MAX_WORKAROUNDS):
+            try:
+                self.stage.chaos.heal(fault)
+                return
+            except InvariantNotUpheld:
+                self.stage.allow_logs(FAILED_BOOT)
+                has_timed_out = fault not in self.stage.chaos.active
+                if has_timed_out or not remove_cause(self.stage, record, node, self.application):
+                    raise
+        self.stage.chaos.heal(fault)
 
     def _kill_leader(self, record: StepRecord) -> None:
         stage = self.stage

@@ -106,8 +106,9 @@ def _upgrade_under_load(stage: Stage, control: UpgradeControl, rehearsal: Rehear
                 break
             _take_step(procedure, inspector, record)
 
-        application.check_messages(rehearsal.records[-1])
-        rehearsal.notes += [*inspector.list_deprecated(), *application.list_notes()]
+        rehearsal.notes += inspector.list_deprecated()
+        application.stop(rehearsal.records[-1])
+        rehearsal.notes += application.notes
         queues_at_the_end = read_queues(stage, traffic.filled, may_fail=False)
 
     assessment = assess_traffic(stage, traffic, queues_at_the_end, inspector.find_temporary())
@@ -186,8 +187,8 @@ def _record_error(stage: Stage, rehearsal: Rehearsal, error: DiagnosedError) -> 
         rehearsal.error = NoVerdict(explain_overload(overload, summarise(error)))
     else:
         add_diagnosis(stage.stack, error, stage)
-        location = (
-            error.locations[0] if error.locations else Location("evidence", text="no line is known", fix=READ_LOGS)
-        )
+        # During an upgrade, the brokers' files differ on purpose, so a mere difference is no suspect.
+        suspects = [location for location in error.locations if location.rule or record.step.kind is StepKind.PREPARE]
+        location = suspects[0] if suspects else Location("evidence", text="no line is known", fix=READ_LOGS)
         text = "; ".join([summarise(error), *error.findings])
         record.findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))

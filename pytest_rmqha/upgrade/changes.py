@@ -82,7 +82,8 @@ def _explain_setting(old: Entry, new: Entry | None, sources: Sources) -> Iterato
     key = old["key"]
     name = f"{old['application']}.{key}"
     if new is None and old["application"] == "plugins":
-        yield _explain_lost_plugin(key, sources)
+        if key.startswith("rabbit"):  # a broker lists libraries such as cowlib among its plugins
+            yield _explain_lost_plugin(key, sources)
     elif new is None:
         if location := sources.find_setting(key, "Remove the setting after this step."):
             yield UpgradeFinding(

@@ -6,7 +6,9 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
+from pytest_rmqha.config.deployment import collected, overrides
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.site_settings import locate_line
@@ -16,6 +18,7 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.rollout.state import NAMES, Entry, describe_entry
 
 SETTINGS_FILES = (".conf", ".config", "enabled_plugins")
+STATE_FILES = (overrides.FILE_NAME, collected.FILE_NAME)
 IMPORT_DEFAULTS = {"vhost": "/", "routing_key": "", "destination_type": "queue", "arguments": {}}
 """The keys that describe an entry, but that a handwritten file may omit."""
 
@@ -69,6 +72,18 @@ class Sources:
                 if mention.search(line):
                     return locate_line(file, number, fix=fix)
         return None
+
+    def locate_cluster_state(self, word: str, fix: str) -> Location:
+        """Return the line of rmqha.yaml or servers.yaml that names a store, a feature flag or a deprecated feature."""
+        folder = self.configuration.own
+        paths = [folder / name for name in STATE_FILES] if folder else []
+        for path in filter(Path.is_file, paths):
+            file = ConfigFile(name=path.name, origin=path, target="", content=path.read_bytes(), mode=0)
+            for number, line in enumerate(file.lines, 1):
+                statement, _, _comment = line.partition("#")
+                if word in statement.lower():
+                    return locate_line(file, number, fix=fix)
+        return self.locate_main_file(f"no line names {word}", fix)
 
     def locate_main_file(self, text: str, fix: str) -> Location:
         """Return rabbitmq.conf as a whole, for a finding that no line causes."""

@@ -155,7 +155,7 @@ def test_khepri_on_3_13_stops_the_upgrade(tmp_path):
     run = Rehearsal(write_servers(tmp_path / "stack", {"version": "3.13", "store": "khepri"}), "--to=4.2")
 
     assert run.code == NOT_SAFE
-    assert run.list_findings(1, "stops_upgrade")
+    assert '"store": "khepri"' in run.quote_lines(1, "stops_upgrade")[0]
     assert not run.steps[1]["is_complete"]
 
 

@@ -8,8 +8,6 @@ from experiments.baseline.shovels import await_running
 from experiments.upgrade.declarations import Refusal, collect_declarations, declare_all, explain_refusal
 from experiments.upgrade.record import StepRecord
 from experiments.workloads.user_queues import EFFECTIVE_POLICY, list_shovels, with_policies
-from pytest_rmqha.config.deployment.collected import FILE_NAME
-from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.rollout.state import find_temporary
 from pytest_rmqha.steady import VHOST_PREFIX
@@ -114,7 +112,7 @@ class Inspector:
         findings = []
         for feature in denied:
             fix = f"Stop using it and collect again, or set deprecated_features.permit.{feature} = true."
-            location = Location(FILE_NAME, text=f"deprecated_features: {feature}", fix=fix)
+            location = self.sources.locate_cluster_state(feature, fix)
             text = f"the brokers deny the deprecated feature {feature}, which is in use on the servers"
             # A broker does not start if it cannot deny a feature.
             findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))

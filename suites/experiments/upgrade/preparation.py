@@ -14,6 +14,7 @@ from experiments.upgrade.record import StepRecord
 from experiments.workloads.queue_load import QueueLoad
 from pytest_rmqha.backends.protocol import UpgradeControl
 from pytest_rmqha.config.source.findings import Finding
+from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG
 from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.results.model import RunbookStep
@@ -21,10 +22,12 @@ from pytest_rmqha.rollout.steps import DEFINITIONS, PROXIES, RolloutPhase, Rollo
 from pytest_rmqha.testing import ASSUMPTION, KNOWN_RISK, NOT_TESTED, InvariantNotUpheld, Note, Stage, require_testable
 from pytest_rmqha.upgrade.commands import format_on_broker
 from pytest_rmqha.upgrade.corrections import find_outdated, plan_deletion
+from pytest_rmqha.upgrade.features import read_enabled
 from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
 
 REMOVE_SETTING = "Remove or replace the setting before this step, and rehearse the result with --new-config."
+BUILD_SECOND_CLUSTER = "Build a second cluster of the new version, and move the definitions and messages to it."
 ADD_LATER = "Leave the setting out at this step, as the rehearsal did, and add it with the next version."
 IMPORTED_FIRST = "The new definitions are imported before the upgrade, so leave out what only the target accepts"
 DRAIN_FIRST = "# first stop the queue's publishers and let it run empty: deleting it discards its messages"
@@ -58,6 +61,15 @@ def check_files(control: UpgradeControl, record: StepRecord, reported: set[str])
     for error in result.premature:
         text = f"RabbitMQ {record.step.after.version} does not know this new setting yet"
         record.findings.append(UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, text, _locate(error, ADD_LATER)))
+
+
+def check_store(stage: Stage, control: UpgradeControl, record: StepRecord) -> None:
+    """Rule out the step from 3.13 on Khepri: 4.2.5 found no metadata in that store, and never rejoined."""
+    if KHEPRI_FLAG in read_enabled(stage.cluster.nodes[0]):
+        location = Sources(control.deployed.configuration).locate_cluster_state(KHEPRI, BUILD_SECOND_CLUSTER)
+        text = "RabbitMQ 4 cannot read the experimental Khepri store of 3.13"
+        record.findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))
+        record.is_impassable = True
 
 
 def _locate(error: Finding, fix: str) -> Location:

@@ -85,6 +85,8 @@ def _prepare(stage: Stage, control: UpgradeControl, rehearsal: Rehearsal) -> Non
             images.append(control.get_image(record.step))
             with stage.timeline.waiting(f"RabbitMQ {record.step.after.version} to check the files"):
                 preparation.check_files(control, record, rejected_lines)
+        if record.step.ends_mirroring:
+            preparation.check_store(stage, control, record)
     first.coverage = f"the files were checked by {', '.join(images)}"
     rehearsal.notes.append(Note(ASSUMPTION, "stands for the version that you will install", tuple(images)))
     rehearsal.notes += preparation.correct_definitions(stage, control, first)

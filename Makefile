@@ -87,7 +87,7 @@ mutants: images  ## run the mutants that have no current result (see tests/mutat
 # The released name of `make mutants`.
 gate: mutants
 
-bench: images  ## measure the harness: start-up time, message rates, ledger and overhead (RUN=folder of a run)
+bench: images  ## measure the harness: start-up time, message rates, ledger, a profile of the gate and overhead (RUN=folder of a run)
 	@$(PY) -m scripts.bench $(if $(RUN),--run $(RUN))
 
 soak: images  ## repeat a profile unattended, keeping each seed and its evidence (N=10 PROFILE=gate MINUTES=limit)

@@ -18,10 +18,10 @@ from pathlib import Path
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.runs import manifest as runs_manifest
 from pytest_rmqha.runs.settings import Settings, resolve
-from scripts.bench import bring_up, ledger, perftest, rates, share
+from scripts.bench import bring_up, ledger, perftest, profile, rates, share
 from scripts.bench.row import AT_LEAST, AT_MOST, Row, table, write
 
-PARTS = ("bring-up", "rates", "perftest", "ledger", "share")
+PARTS = ("bring-up", "rates", "perftest", "ledger", "profile", "share")
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -66,6 +66,22 @@ def measure_share(folder: Path | None) -> list[Row]:
     ]
 
 
+def profile_verification(settings: Settings) -> list[Row]:
+    """Profile ``rmqha verify``. Its times depend on the machine, so the only target is that the run passes."""
+    if obstacle := profile.explain_unsupported():
+        report(f"profile: skipped, because {obstacle}")
+        return []
+    report("profile: running rmqha verify")
+    result = profile.measure(ROOT, [])
+    print(profile.format_profile(result), flush=True)
+    profile.write_json(settings.reports / "profile.json", result)
+    detail = {"wall time": f"{result.wall:.0f} s", "CPU time of the harness": f"{result.cpu.harness:.0f} s"}
+    passed_runs = 1 if result.exit_code == 0 else 0
+    return [
+        Row(what="profiled runs that passed", measured=passed_runs, unit="", bound=AT_LEAST, target=1, detail=detail)
+    ]
+
+
 def compare_with_perftest(settings: Settings, scratch: Path, plan: rates.Plan) -> list[Row]:
     """Return the comparison, or say why there is none. If PerfTest fails, the target is missed."""
     cache = perftest.find_cache()
@@ -102,6 +118,8 @@ def run_benchmarks(parts: list[str], settings: Settings, run: Path | None, round
     if "ledger" in parts:
         report("ledger: ten million messages (about two minutes)")
         rows += ledger.measure()
+    if "profile" in parts:
+        rows += profile_verification(settings)
     if "share" in parts:
         rows += measure_share(run or newest_run(settings.reports))
     return rows

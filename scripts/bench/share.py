@@ -103,6 +103,11 @@ def sort_longest_first(durations: Mapping[str, float]) -> list[tuple[str, float]
 
 def read_share(folder: Path) -> Share:
     """Return the share of the run in ``folder``. Raise ValueError if it is unfinished or its timeline is empty."""
+    return share(*read_timeline(folder))
+
+
+def read_timeline(folder: Path) -> tuple[list[dict[str, Any]], float, float]:
+    """Return the events of a finished run, and the monotonic times at which it began and ended."""
     manifest = json.loads((folder / "manifest.json").read_text(encoding="utf-8"))
     lines = (folder / "timeline.jsonl").read_text(encoding="utf-8").splitlines()
     events = [json.loads(line) for line in lines if line.strip()]
@@ -113,7 +118,7 @@ def read_share(folder: Path) -> Share:
     to_monotonic = float(events[0]["at"]) - _parse_timestamp(events[0]["utc"])
     began = _parse_timestamp(manifest["started"]) + to_monotonic
     ended = _parse_timestamp(manifest["finished"]) + to_monotonic
-    return share(events, began, ended)
+    return events, began, ended
 
 
 def share(events: Sequence[Mapping[str, Any]], began: float, ended: float) -> Share:

@@ -10,8 +10,15 @@ DEADLINE ?= $(or $(RMQ_DEADLINE),120)
 RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
+SETUP := engine environment sshd
+# Many tests in these folders start processes, wait on sockets, render reports or import whole deployments.
+SLOW_FOLDERS := adapters backends commands config/deployment project report suites
+SLOW_TESTS := $(addprefix tests/unit/,$(SLOW_FOLDERS))
+CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py test_markdown_links.py test_options_doc.py)
+FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options scenarios claims report images apps engine environment sshd clean
+.PHONY: check fast test-images test-contract test-servers test-sabotage test-audit
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -45,12 +52,34 @@ nightly:  ## run `make verify` with the nightly profile
 matrix: engine environment  ## verify several release series in turn and compare them (LINES="3.10 4.0:khepri" PROFILE=gate)
 	@$(PY) -m scripts.matrix $(if $(findstring .,$(LINES))$(findstring command,$(origin LINES)),$(LINES)) --profile=$(PROFILE) --rmq-topology=$(TOPOLOGY) --rmq-deadline=$(DEADLINE)
 
-test: images sshd  ## run ruff, mypy and the unit, plugin, contract, server and sabotage tests, and a sample of the audit
-	@$(MAKE) --no-print-directory -j2 lint unit
+check:  ## run ruff, mypy and the fast tests (needs no engine)
+	@scripts/steps.sh environment "lint fast"
+
+# The set-up steps take turns because each may run apt-get. So do the steps with containers: the contract and server tests
+# choose from the same subnets, and brokers that compete for the cores miss their time limits.
+test:  ## run ruff, mypy and the unit, plugin, contract, server and sabotage tests, and a sample of the audit
+	@scripts/steps.sh $(SETUP) "unit lint test-images" test-contract test-servers test-sabotage test-audit
+
+test-images: images
+	$(PY) -m tests.servers.build_image
+
+test-contract:
 	$(PYTEST) tests/contract -q
+
+test-servers:
 	$(PYTEST) tests/servers/test_servers.py -q
+
+test-sabotage:
 	$(PYTEST) tests/sabotage -q
+
+test-audit:
 	$(PY) -m scripts.audit quick --folder reports/audit-quick
+
+# One step of scripts/steps.sh. --old-file keeps it from repeating the set-up.
+timed-%:
+	@outcome=" FAILED"; \
+	 trap 'printf "%6d s  %s\n" $$SECONDS "$*$$outcome" >>"$$STEP_TIMES"' EXIT; \
+	 $(MAKE) $(addprefix --old-file=,$(filter-out $*,$(SETUP))) $* && outcome=""
 
 lint: environment  ## run ruff and mypy
 	.venv/bin/ruff check .
@@ -60,6 +89,9 @@ lint: environment  ## run ruff and mypy
 
 unit: environment  ## run the tests that need no engine
 	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
+
+fast: environment  ## run the unit tests outside the slow folders
+	$(PYTEST) $(FAST_TESTS) -q -n auto --dist loadgroup
 
 sabotage: images  ## check that planted defects are detected
 	$(PYTEST) tests/sabotage -v

@@ -1,0 +1,7 @@
+"""Builds the image of the standard site ahead of its tests, so that ``make test`` can do other work meanwhile."""
+
+from pytest_rmqha.backends.containers.adapters.engine import Engine
+from tests.servers.imitation import SITES, build_image
+
+if __name__ == "__main__":
+    build_image(Engine("servers-image"), SITES["standard"])

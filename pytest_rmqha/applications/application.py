@@ -84,6 +84,10 @@ class Application:
         """Start the services, without waiting for them to connect."""
         self.containers.start()
 
+    def remove(self) -> None:
+        """End the services at once. The lease does this by itself when it ends."""
+        self.containers.remove()
+
     def has_tried(self) -> bool:
         """Return whether every judged service has tried to connect, or has ended."""
         containers = self.containers

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.backends.common.accounts import ADMIN
@@ -34,9 +34,7 @@ class Installer:
         """
         stack = self.stack
         configuration = release.configuration
-        targets = {file.target for file in configuration.definitions}
-        for broker, files in configuration.brokers.items():
-            self._replace_files(broker, [file for file in files if file.target in targets], ())
+        self._copy_definitions(configuration, configuration.brokers)
         api = stack.cluster.any_answering().api
         try:
             for file in configuration.definitions:
@@ -69,6 +67,11 @@ class Installer:
         if step.recreates or step.phase == BROKERS or not is_installed:
             adaptation.equip_clients(stack)
             bring_up.copy_files(stack, only=[step.member])
+
+    def _copy_definitions(self, configuration: Configuration, brokers: Iterable[str]) -> None:
+        targets = {file.target for file in configuration.definitions}
+        for broker in brokers:
+            self._replace_files(broker, [file for file in configuration.brokers[broker] if file.target in targets], ())
 
     def _replace_files(self, member: str, files: Sequence[ConfigFile], removed: Sequence[str]) -> None:
         stack = self.stack

@@ -102,6 +102,9 @@ class Upgrade(Installer):
             return None
         for step, version in self.versions.items():
             self.versions[step] = version.with_files(omit_boot_definitions(version.files))
+        # The new broker has denied its removed features in the whole cluster, so an old one would fail to boot too.
+        others = [other.service for other in self.stack.cluster.others(node)]
+        self._copy_definitions(omit_boot_definitions(self.tested.configuration), others)
         return location
 
     def reinstall(self, step: UpgradeStep, node: Node) -> None:

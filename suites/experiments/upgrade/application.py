@@ -76,7 +76,7 @@ class WatchedApplication:
             verdicts = self._instance.check_messages(is_working=self._is_working)
             record.verdicts += [self._blame(verdict) for verdict in verdicts]
             self.notes += self._instance.list_notes()
-            self._instance.containers.remove()
+            self._instance.remove()
             self._instance = None
 
     def _record(self, record: StepRecord, verdicts: list[Verdict]) -> None:

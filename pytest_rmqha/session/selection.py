@@ -329,9 +329,7 @@ def _deselect_unwanted(
 def _deselect_other_shards(selection: Selection, shard: ShardSelection, *, may_idle: bool) -> None:
     """Divide the experiments among the shards, and deselect the tests that this shard does not run."""
     items = sort_by_chapter(selection.selected)
-    # The checks of every stack are not divided, unless nothing else is selected.
-    assignable = [item for item in items if not shards.ON_EVERY_STACK.issuperset(item.stash[MARKS].ids)]
-    experiments = group_by_experiment(assignable or items)
+    experiments = _list_divided_experiments(items)
     if len(experiments) < shard.count and not may_idle:
         expected = f"at most {format_count(len(experiments), 'shard')}, one per selected experiment"
         raise UserInputError("--rmq-shard", shard, expected, "use fewer shards")
@@ -345,6 +343,19 @@ def _deselect_other_shards(selection: Selection, shard: ShardSelection, *, may_i
         return shards.why_elsewhere(min(shards_by_test[item]), shard_count)
 
     selection.deselect(find_objection)
+
+
+def preview_shards(selected: Sequence[pytest.Item], count: int) -> dict[pytest.Item, Collection[int]]:
+    """Return the shards that would run each test with ``count`` workers."""
+    items = sort_by_chapter(selected)
+    experiments = _list_divided_experiments(items)
+    return _find_shards_by_test(items, experiments, min(count, len(experiments)))
+
+
+def _list_divided_experiments(items: Sequence[pytest.Item]) -> Sequence[ExperimentGroup]:
+    """Leave out the checks of every stack, unless nothing else is selected."""
+    assignable = [item for item in items if not shards.ON_EVERY_STACK.issuperset(item.stash[MARKS].ids)]
+    return group_by_experiment(assignable or items)
 
 
 def _find_shards_by_test(

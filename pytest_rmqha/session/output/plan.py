@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+
+import pytest
 
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.checkers.notes import format_count
@@ -16,11 +18,18 @@ from pytest_rmqha.config.source.findings import Finding, format_findings, select
 from pytest_rmqha.expectations.scenarios import describe_expectations
 from pytest_rmqha.report.terminal.layout import get_width, wrap
 from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
+from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.parallel import sizing
+from pytest_rmqha.session.selection import preview_shards
+from pytest_rmqha.session.stash import SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings
+
+MIN_SAVING = 30.0
+"""The seconds that each further worker must save to be advised."""
 
 
 def format_plan(
@@ -39,6 +48,40 @@ def format_plan(
     else:
         lines += wrap(f"scenarios (see -v for their faults and tests): {' '.join(tests_per_id)}", get_width())
     return [*lines, _format_total(experiments, durations, estimates.bring_up())]
+
+
+def advise_workers(config: pytest.Config, experiments: Sequence[ExperimentGroup], estimates: Estimates) -> list[str]:
+    """Return a line with the ``-n`` to use and its saving, if the engine has room for several stacks."""
+    settings = config.stash[SETTINGS]
+    can_be_divided = len(experiments) > 1 and not settings.campaign  # each worker would run a whole campaign
+    if not settings.plan or not can_be_divided or not sizing.accepts_workers(config, settings):
+        return []
+    most_workers = min(sizing.count_advisable_stacks(settings), len(experiments))
+    if most_workers == 1:
+        return []
+
+    durations = [estimates.of(experiment.nodeids, experiment.estimate).seconds for experiment in experiments]
+    seconds_by_workers = {1: sum(durations)}
+    for count in range(2, most_workers + 1):
+        seconds_by_workers[count] = _estimate_longest_shard(experiments, durations, count)
+    workers = min(seconds_by_workers, key=lambda count: seconds_by_workers[count] + count * MIN_SAVING)
+    if workers == 1:
+        return []
+    total = minutes(seconds_by_workers[workers] + estimates.bring_up().seconds)
+    saving = minutes(seconds_by_workers[1] - seconds_by_workers[workers])
+    return [f"this engine has room for -n {workers}: about {total}, which saves {saving}"]
+
+
+def _estimate_longest_shard(experiments: Sequence[ExperimentGroup], durations: Sequence[float], count: int) -> float:
+    """Return the seconds of the busiest of ``count`` workers, with the division that a run would use."""
+    shards_by_test = preview_shards([item for experiment in experiments for item in experiment.items], count)
+    seconds_by_shard: defaultdict[int, float] = defaultdict(float)
+    for experiment, duration in zip(experiments, durations, strict=True):
+        for shard in shards_by_test[experiment.items[0]]:
+            seconds_by_shard[shard] += duration
+    longest = max(seconds_by_shard.values())
+    has_idle_clients = any(shards.IDLE_CLIENTS.intersection(experiment.ids) for experiment in experiments)
+    return max(longest, shards.IDLE_SECONDS) if has_idle_clients else longest
 
 
 def format_duration(experiments: Sequence[ExperimentGroup], estimates: Estimates) -> str:

@@ -133,7 +133,9 @@ def _format_plan(config: pytest.Config) -> list[str]:
     planned = group_by_experiment(chosen) if is_dry_run(config) else []
 
     lines = plan.format_problems(findings, verbose=verbose)
-    lines += plan.format_plan(planned, stash[SETTINGS], ending.load_estimates(config), verbose=verbose)
+    estimates = ending.load_estimates(config)
+    lines += plan.format_plan(planned, stash[SETTINGS], estimates, verbose=verbose)
+    lines += plan.advise_workers(config, planned, estimates)
     lines += resumed_run.format_earlier_problems(config)
     if verbose or not planned:
         lines += format_deselected(deselected)

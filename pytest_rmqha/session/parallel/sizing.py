@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
+import threading
 from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
@@ -18,6 +19,10 @@ from pytest_rmqha.runs.settings import Settings
 MEMORY_PER_STACK = 1.5 * 2**30
 MEMORY_OF_SYSTEM = 2**30
 """What another machine is assumed to need for itself. Docker reports only its total memory."""
+ADVISED_CORES_PER_STACK = 2
+"""With fewer, booting brokers can starve the machine, which leaves missed time limits undecided."""
+PLAN_TIMEOUT = 1.0
+"""The seconds for which a plan waits for the engine."""
 CAPACITY: pytest.StashKey[int] = pytest.StashKey()
 """The number of stacks that ``-n auto`` allows. Any further worker stays idle."""
 
@@ -46,6 +51,39 @@ def choose_workers(config: pytest.Config, settings: Settings) -> int | None:
     cores, memory = find_resources(machine)
     config.stash[CAPACITY] = count_stacks(settings.version, cores, memory)
     return config.stash[CAPACITY] if expects_scenarios else None
+
+
+def accepts_workers(config: pytest.Config, settings: Settings) -> bool:
+    """Return whether ``-n`` may be added to this command. ``beginning`` and ``controller`` do the refusing."""
+    needs_one_cluster = not is_disposable(settings) or settings.upgrade_first
+    needs_serial_run = settings.shard or settings.resume or settings.reuse or settings.keep != "never"
+    has_named_workers = config.getoption("tx", None) and not config.getoption("numprocesses", None)
+    return not (needs_one_cluster or needs_serial_run or has_named_workers)
+
+
+def count_advisable_stacks(settings: Settings) -> int:
+    """Return how many stacks the engine carries without starving, or 1 unless it answers at once."""
+    machine = _measure_machine_quickly(settings)
+    if machine is None:
+        return 1
+    cores, memory = find_resources(machine)
+    by_cores = max(1, cores // ADVISED_CORES_PER_STACK)
+    return min(by_cores, count_stacks(settings.version, cores, memory))
+
+
+def _measure_machine_quickly(settings: Settings) -> MachineSize | None:
+    """Ask in a thread that can be abandoned, because the client's time-out covers neither DNS nor SSH."""
+    backend = get_backend(settings)
+    answers: list[MachineSize | None] = []
+
+    def measure() -> None:
+        with contextlib.suppress(Exception):  # a plan needs no engine, whatever is wrong with it
+            answers.append(backend.measure_machine())
+
+    thread = threading.Thread(target=measure, daemon=True)
+    thread.start()
+    thread.join(PLAN_TIMEOUT)
+    return answers[0] if answers else None
 
 
 def count_stacks(series: str, cores: int, memory: int | None) -> int:

@@ -20,7 +20,7 @@ from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import Budget, await_match, format_error, format_value
+from pytest_rmqha.waiting import Budget, Extender, await_match, format_error, format_value
 
 NO_STATISTICS = "has not yet reported partitions and alarms for"
 """A broker's statistics appear some seconds after it boots."""
@@ -96,11 +96,13 @@ class SteadyState:
         when: str = "",
         check: Callable[[], None] = lambda: None,
         metadata: bool = True,
+        extend: Extender | None = None,
     ) -> None:
         """Wait until the stack is healthy, or raise ``error`` with the remaining problems.
 
         ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs
-        before each poll and may raise to end the wait. ``metadata`` is passed to ``problems``.
+        before each poll and may raise to end the wait. ``metadata`` is passed to ``problems``, and ``extend`` to
+        ``await_match``.
         """
         problems: list[Problem] = []
         within = extend_for_queues(within, self.queue_count)
@@ -113,7 +115,7 @@ class SteadyState:
 
         interval = slow_down_for_queues(POLL_INTERVAL, self.queue_count)
         try:
-            await_match(is_healthy, bool, what=what, within=within, every=interval)
+            await_match(is_healthy, bool, what=what, within=within, every=interval, extend=extend)
         except BudgetSpent:
             state = f"did not become healthy within {within}" if within.seconds else "is not healthy"
             summary = f"the stack {state} {when}".rstrip()

@@ -21,6 +21,10 @@ T = TypeVar("T")
 MAX_CHARACTERS = 600
 MAX_ITEMS = 8
 
+EXTENSION_STEP = 30.0  # seconds
+MAX_EXTENDED_FACTOR = 3
+"""With all of its extensions, a wait lasts at most this many times its budget."""
+
 
 class _Process:
     """Settings that apply to every wait in this process."""
@@ -80,7 +84,20 @@ def with_grace(budget: Budget) -> Budget:
     return Budget(budget.stated + _Process.grace, budget.measure)
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(frozen=True)
+class ExtensionRequest:
+    """The request of a wait that has reached its deadline for ``seconds`` more."""
+
+    what: str
+    began: float
+    seconds: float
+
+
+Extender = Callable[[ExtensionRequest], bool]
+"""Returns whether the request is granted."""
+
+
+@dataclass(eq=False)
 class ActiveWait:
     """A wait in progress."""
 
@@ -111,19 +128,25 @@ def await_match(
     *,
     what: str,
     within: Budget,
-    every: float = 0.2,
+    every: float | Callable[[float], float] = 0.2,
     error: type[Exception] = BudgetSpent,
     ignore: tuple[type[Exception], ...] = (),
     clock: Callable[[], float] = now,
     sleep: Callable[[float], None] = time.sleep,
+    extend: Extender | None = None,
 ) -> T:
     """Poll ``ask`` until its result satisfies ``matches``, and return that result.
 
     ``ask`` is called at least once, and a last time at the deadline. It is not interrupted, so it needs its own
     time-out. An exception listed in ``ignore`` counts as no match. On time-out, ``error`` is raised with the last
     result or exception. ``what`` completes the message "timed out after 10 s waiting for ...".
+
+    ``every`` is the pause between polls, or a function from the seconds waited to that pause. ``extend`` is asked for
+    more time at each deadline, unless ``within`` is a service level.
     """
-    wait = ActiveWait(what, clock() + within.seconds, clock)
+    began = clock()
+    extended_by = 0.0
+    wait = ActiveWait(what, began + within.seconds, clock)
     _ACTIVE_WAITS.append(wait)
     try:
         while True:
@@ -141,14 +164,29 @@ def await_match(
                 cause = caught
 
             if is_last_attempt:
-                timeout = error(f"timed out after {within} waiting for {what}{_format_last_attempt(result, cause)}")
-                setattr(timeout, _TIMED_OUT, True)
-                raise timeout from cause
+                more = _compute_next_extension(within, extended_by)
+                is_extended = extend is not None and more > 0 and extend(ExtensionRequest(what, began, more))
+                if not is_extended:
+                    waited = f"{within} and an extension of {extended_by:g} s" if extended_by else str(within)
+                    timeout = error(f"timed out after {waited} waiting for {what}{_format_last_attempt(result, cause)}")
+                    setattr(timeout, _TIMED_OUT, True)
+                    raise timeout from cause
+                extended_by += more
+                wait.deadline += more
             remaining = wait.deadline - clock()
             if remaining > 0:
-                sleep(min(every, remaining))
+                pause = every(clock() - began) if callable(every) else every
+                sleep(min(pause, remaining))
     finally:
         _ACTIVE_WAITS.remove(wait)
+
+
+def _compute_next_extension(budget: Budget, extended_by: float) -> float:
+    """Return the seconds that a wait may ask for. A service level gets none."""
+    if budget.measure:
+        return 0.0
+    left = budget.seconds * (MAX_EXTENDED_FACTOR - 1) - extended_by
+    return min(EXTENSION_STEP, left)
 
 
 def poll_until(ask: Callable[[], T], matches: Callable[[T], bool], **options: Any) -> T:

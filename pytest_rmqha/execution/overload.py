@@ -15,6 +15,8 @@ from typing import NamedTuple
 
 from pytest_rmqha import clock
 from pytest_rmqha.backends import machine
+from pytest_rmqha.backends.cpu import EXHAUSTED, STARVED, add_stolen_share, count_ticks_between, parse_cpu_times
+from pytest_rmqha.backends.cpu import CpuTimes as CpuTimes
 from pytest_rmqha.checkers.verdict import HOOKS, Outcome, Verdict, install_hook
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.lease import Stage
@@ -22,23 +24,9 @@ from pytest_rmqha.queues.size import MANY_QUEUES
 from pytest_rmqha.waiting import is_timeout
 from pytest_rmqha.workload.history import History
 
-STARVED = 0.85
-"""The share of time in which tasks waited for a core, or the hypervisor withheld it. See docs/performance.md."""
 SATURATED = 0.85
 """The share of busy time that counts as an overload with many queues or a stated load."""
-EXHAUSTED = 0.97
-"""The share of busy time that counts as an overload on a kernel that does not report pressure."""
-CPU_COLUMNS = ("user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal")
-"""The numbers in the first line of /proc/stat."""
 CLOCKS = "the_clocks_agree"
-
-
-class CpuTimes(NamedTuple):
-    """Clock ticks since boot. ``busy`` includes the ticks that the hypervisor has ``stolen``."""
-
-    busy: int
-    stolen: int
-    total: int
 
 
 class CpuPressure(NamedTuple):
@@ -71,7 +59,7 @@ class CpuMonitor:
         return self.describe_clock_doubt() or self._describe_starvation()
 
     def _describe_starvation(self) -> str:
-        ticks = _count_ticks_since(self._start)
+        ticks = count_ticks_between(self._start, read_cpu_times())
         if ticks.total <= 0:
             return ""
         busy_share = ticks.busy / ticks.total
@@ -103,24 +91,12 @@ class CpuMonitor:
             return None
         waited = pressure.waited - self._pressure.waited
         elapsed = pressure.at - self._pressure.at
-        # A task runs unhindered only while it has a core and the hypervisor lets that core run.
-        unhindered_share = max(0.0, 1 - waited / elapsed) * (1 - stolen_share)
-        return 1 - unhindered_share
+        return add_stolen_share(waited / elapsed, stolen_share)
 
 
 def read_cpu_times() -> CpuTimes:
     """Return the times of all cores together, or zeros without /proc."""
-    words = machine.read_proc("stat").split()[1:]
-    ticks = {column: int(word) for column, word in zip(CPU_COLUMNS, words, strict=False) if word.isdigit()}
-    if len(ticks) < len(CPU_COLUMNS):
-        return CpuTimes(0, 0, 0)
-    total = sum(ticks.values())
-    return CpuTimes(busy=total - ticks["idle"] - ticks["iowait"], stolen=ticks["steal"], total=total)
-
-
-def _count_ticks_since(start: CpuTimes) -> CpuTimes:
-    differences = [now - then for now, then in zip(read_cpu_times(), start, strict=True)]
-    return CpuTimes(*differences)
+    return parse_cpu_times(machine.read_proc("stat"))
 
 
 def read_pressure() -> CpuPressure | None:

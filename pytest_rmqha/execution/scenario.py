@@ -8,6 +8,7 @@ from functools import partial
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.backends.protocol import ManagedStack
+from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome, judge
 from pytest_rmqha.errors import InvariantNotUpheld
@@ -39,6 +40,8 @@ def open_stage(
     chaos = partial(Chaos, stack.timeline, on_step=allure.step, queue_count=queues)
     if stack.guard:
         chaos = partial(chaos, permit=stack.guard.before_fault)
+    else:  # on servers, a slow boot is a finding about those servers
+        chaos = partial(chaos, extend_recovery=BootExtender(stack.cluster.nodes, stack.timeline))
     leased = lease(stack, name, chaos, allowed_logs)
     with watch_for_overload(leased, queues, is_loaded=is_loaded) as stage:
         stage.application_file = settings.app

@@ -11,16 +11,23 @@ import contextlib
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
+from functools import partial
 
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed
 from pytest_rmqha.expectations.problems import blaming
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.timeline import EventKind, Timeline
-from pytest_rmqha.waiting import Budget, await_match
+from pytest_rmqha.waiting import Budget, Extender, await_match
 
 POLL_INTERVAL = 0.1  # seconds
+SLOWEST_BOOT_POLL = 0.5  # seconds
+BOOT_POLL_SHARE = 0.1
+"""The pause between polls of a booting broker, as a share of the time waited so far.
+
+Scenarios measure the time until a cluster is whole again by the end of this wait, so this is their relative error.
+"""
 
 Step = Callable[[str, str], AbstractContextManager[object]]
 
@@ -35,6 +42,7 @@ class Chaos:
     - ``on_step(act, title)`` wraps each injection or heal, and the wait for its effect, in a report step.
     - ``permit(fault, active_faults)`` is called before each injection, and raises a HarnessError to refuse it.
     - ``queue_count`` extends the time for recovery, which takes longer with many queues.
+    - ``extend_recovery`` is asked for more time when the wait for a recovery reaches its deadline.
     """
 
     def __init__(
@@ -46,6 +54,7 @@ class Chaos:
         sleep: Callable[[float], None] = time.sleep,
         queue_count: int = 0,
         permit: Callable[[Fault, tuple[Fault, ...]], None] = lambda _fault, _active: None,
+        extend_recovery: Extender | None = None,
     ) -> None:
         self.unhealed: list[Fault] = []
         """The faults whose heal failed. The stack cannot be reused while there are any."""
@@ -53,6 +62,7 @@ class Chaos:
         """Whether a fault was undone and the stack did not recover."""
 
         self._permit = permit
+        self._extend_recovery = extend_recovery
         self._timeline = timeline
         self._on_step = on_step
         self._clock = clock
@@ -212,12 +222,28 @@ class Chaos:
     def _await_recovery(self, fault: Fault) -> None:
         what = f"recovery from the fault “{fault}”"
         within = extend_for_queues(fault.gone_within, self._queue_count)
-        every = slow_down_for_queues(POLL_INTERVAL, self._queue_count)
+        every = partial(self._choose_recovery_pause, fault)
         with self._timeline.waiting(f"“{fault}” gone"):
-            self._poll(fault.is_gone, what=what, within=within, every=every, error=NotHealed)
+            self._poll(
+                fault.is_gone, what=what, within=within, every=every, error=NotHealed, extend=self._extend_recovery
+            )
+
+    def _choose_recovery_pause(self, fault: Fault, waited: float) -> float:
+        """Poll a broker less often as its boot goes on, because each poll takes CPU time from it."""
+        pause = POLL_INTERVAL
+        if FaultKind.BROKER in fault.kinds or FaultKind.HOST in fault.kinds:
+            pause = min(max(POLL_INTERVAL, waited * BOOT_POLL_SHARE), SLOWEST_BOOT_POLL)
+        return slow_down_for_queues(pause, self._queue_count)
 
     def _poll(
-        self, probe: Callable[[], bool], *, what: str, within: Budget, every: float, error: type[Exception]
+        self,
+        probe: Callable[[], bool],
+        *,
+        what: str,
+        within: Budget,
+        every: float | Callable[[float], float],
+        error: type[Exception],
+        extend: Extender | None = None,
     ) -> None:
         await_match(
             probe,
@@ -229,6 +255,7 @@ class Chaos:
             ignore=(HarnessError,),
             clock=self._clock,
             sleep=self._sleep,
+            extend=extend,
         )
 
     def _record(

@@ -34,6 +34,7 @@ from pytest_rmqha.backends.containers.member_setup import parse_user_ids as pars
 from pytest_rmqha.backends.containers.metadata_store import select_metadata_store
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.project import TOXIPROXY
+from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
@@ -183,7 +184,15 @@ def _start_in_turn(stack: Parts, joining: Sequence[Node]) -> None:
         is_done = functools.partial(_is_done_joining, stack, previous)
         # A time-out is no failure yet: the previous script may be waiting for the node that starts next.
         with contextlib.suppress(StackNotUp):
-            _await(is_done, bool, f"the start script of {previous}", seconds(90))
+            await_match(
+                is_done,
+                bool,
+                what=f"the start script of {previous}",
+                within=seconds(90),
+                error=StackNotUp,
+                ignore=(ToolFailed,),
+                extend=BootExtender([previous], stack.timeline),
+            )
         stack.project.start(node.service)
 
 

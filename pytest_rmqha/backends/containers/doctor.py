@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import platform
 import secrets
 import shutil
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +22,7 @@ from pytest_rmqha.backends.containers.adapters.engine import Engine, run_once
 from pytest_rmqha.backends.containers.adapters.engine_check import require_compose
 from pytest_rmqha.backends.containers.disks import ROOM
 from pytest_rmqha.backends.containers.images.store import find_missing
+from pytest_rmqha.backends.cpu import SAMPLE_SECONDS, CpuTimes, count_ticks_between, parse_cpu_times
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import series
 from pytest_rmqha.waiting import truncate
@@ -27,6 +30,10 @@ from pytest_rmqha.waiting import truncate
 GIB = 2**30
 MEMORY = 4.0  # GiB
 DISK = 5.0  # GiB
+BUSY_SHARE = 0.6
+IDLE_CORES = 2
+"""A machine is busy if other work takes ``BUSY_SHARE`` of its cores, and leaves fewer than this many."""
+SAMPLE_CPU = f"head -n 1 /proc/stat; sleep {SAMPLE_SECONDS}; head -n 1 /proc/stat"
 CREATE_CHAIN = (
     "nft add table inet rmqha && "
     "nft 'add chain inet rmqha cut { type filter hook input priority 0 ; }' && "
@@ -165,6 +172,38 @@ def _check_disk() -> CheckResult:
     free = shutil.disk_usage(root).free / GIB
     return CheckResult(passed=free >= DISK, detail=f"{free:.1f} GiB free in {root}, {DISK:.0f} GiB required")
 
+
+def _check_idle_cores() -> CheckResult:
+    info = _connect().info()
+    is_local = engine_check.engine_address().startswith("unix://") and info["KernelVersion"] == platform.release()
+    if is_local:
+        ticks = _sample_own_cpu()
+    elif image := _find_image("client"):
+        ticks = _sample_engine_cpu(image)
+    else:
+        return CheckResult(passed=None, detail=NEEDS_IMAGES)
+
+    busy_share = ticks.busy / ticks.total
+    idle_cores = info["NCPU"] * (1 - busy_share)
+    is_busy = busy_share >= BUSY_SHARE and idle_cores < IDLE_CORES
+    return CheckResult(passed=not is_busy, detail=f"the engine's machine is already {busy_share:.0%} busy")
+
+
+def _sample_own_cpu() -> CpuTimes:
+    stat = Path("/proc/stat")
+    before = parse_cpu_times(stat.read_text())
+    time.sleep(SAMPLE_SECONDS)
+    return count_ticks_between(before, parse_cpu_times(stat.read_text()))
+
+
+def _sample_engine_cpu(image: str) -> CpuTimes:
+    _, output = run_once(endpoint.connect(timeout=30), image, within=30, entrypoint=["sh"], command=["-c", SAMPLE_CPU])
+    before, after = output.strip().splitlines()
+    return count_ticks_between(parse_cpu_times(before), parse_cpu_times(after))
+
+
+IDLE_CPU = MachineRequirement("cpu", _check_idle_cores, "stop other jobs", stops=False)
+"""This is not among ``CHECKS``: the load of the moment does not make a machine unfit."""
 
 CHECKS: tuple[MachineRequirement, ...] = (
     MachineRequirement(

@@ -8,6 +8,7 @@ from typing import NoReturn
 
 from pytest_rmqha import dialling
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.config.diagnosis.rejections import explain_rejection
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
@@ -40,8 +41,9 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
     management_port = stack.services.management.port
     poller = _PortPoller(stack, (amqp_port, management_port), check)
     what = f"every broker to listen on {amqp_port} and {management_port}"
+    extend = BootExtender(stack.nodes, stack.timeline)
     try:
-        await_match(poller.poll, lambda pending: not pending, what=what, within=seconds(120), every=0.3)
+        await_match(poller.poll, lambda pending: not pending, what=what, within=seconds(120), every=0.3, extend=extend)
     except BudgetSpent as timeout:
         _raise_for_timeout(stack, poller.closed_ports, timeout)
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
@@ -18,7 +19,7 @@ RESTART_WITHIN = seconds(120)
 def enter(stack: Parts, name: str | None) -> None:
     """Apply a variant, or the plain reference if ``name`` is None.
 
-    The affected brokers stop and start together. Raise StackNotUp unless the stack is healthy within 120 s.
+    The affected brokers stop and start together. Raise StackNotUp unless the stack is healthy in time.
     """
     old_files = stack.config_files
     stack.variant = name
@@ -36,7 +37,10 @@ def enter(stack: Parts, name: str | None) -> None:
             _delete_obsolete_files(stack, member, old_files[member])
         _restart_with_new_files(stack, changed, title)
         when = f"with {title}"
-        stack.steady.wait(within=RESTART_WITHIN, error=StackNotUp, what=f"steady state {when}", when=when)
+        extend = BootExtender(stack.nodes, stack.timeline)
+        stack.steady.wait(
+            within=RESTART_WITHIN, error=StackNotUp, what=f"steady state {when}", when=when, extend=extend
+        )
     stack.needs_rebuild = False
 
 

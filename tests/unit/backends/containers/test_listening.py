@@ -17,6 +17,7 @@ from pytest_rmqha.errors import DefinitionsRejected, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
 from pytest_rmqha.waiting import await_match
 from tests.support.fakes import FakeClock
@@ -35,6 +36,7 @@ class Brokers:
         )
         patch.setattr(listening, "_is_open", lambda host, port: port in ports[host])
         self.nodes = [Named(name) for name in ports]
+        self.timeline = Timeline()
         self.services, self.series = DEFAULT_SERVICES, Series("3.10")
         self.engine = SimpleNamespace(
             state=lambda _: "running", exec=lambda *_: SimpleNamespace(code=0), logs=lambda _: ""
@@ -48,6 +50,7 @@ class Brokers:
 class Named:
     def __init__(self, name: str) -> None:
         self.service = self.address = name
+        self.containers = SimpleNamespace(logs=lambda *_, **__: "")
 
     def __str__(self) -> str:
         return self.service

@@ -1,0 +1,32 @@
+"""A run warns if the engine's machine is busy before it starts."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.backends.containers import doctor, machine
+from pytest_rmqha.backends.containers.adapters import endpoint
+
+WARNING = "WARNING: the engine's machine is already 90% busy, so time limits may be undecided. To do: stop other jobs."
+
+
+@pytest.mark.parametrize(
+    ("cores", "ticks", "expected"),
+    [(2, "90 0 0 10", [WARNING]), (2, "20 0 0 80", []), (64, "90 0 0 10", []), (2, "", [])],
+)
+def test_warning_needs_a_lack_of_idle_cores(
+    monkeypatch: pytest.MonkeyPatch, cores: int, ticks: str, expected: list[str]
+) -> None:
+    client = Mock(info=lambda: {"NCPU": cores, "KernelVersion": "another"})
+    output = f"cpu 0 0 0 0 0 0 0 0\ncpu {ticks} 0 0 0 0\n"
+    monkeypatch.setattr(endpoint, "connect", Mock())
+    monkeypatch.setattr(doctor, "_connect", lambda: client)
+    monkeypatch.setattr(doctor, "_find_image", lambda _role: "client")
+    monkeypatch.setattr(doctor, "run_once", Mock(return_value=(0, output)))
+    lines: list[str] = []
+
+    machine.warn_if_busy(lines.append)
+
+    assert lines == expected

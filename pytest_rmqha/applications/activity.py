@@ -128,18 +128,23 @@ _CONSUMER_ROWS = """\
     {{resource, Vhost, _, Queue}, Pid, _} <- [element(1, Entry)]]
 """
 
-# Runs Read on each connected node, and fails if none answers. In base64, Erlang's printing cannot change the JSON.
+# Evaluates the base64-encoded SOURCE on each connected node, and fails if none answers. It is sent as a syntax tree,
+# because during an upgrade a function from one version of Erlang does not run on another.
+# In base64, Erlang's printing cannot change the JSON.
 _ASK_NODES = """\
-Answers = [rpc:call(Node, erlang, apply, [Read, []], 2000) || Node <- [NODES], lists:member(Node, [node() | nodes()])],
-Rows = lists:append([Answer || Answer <- Answers, is_list(Answer)]),
-true = lists:any(fun erlang:is_list/1, Answers),
+{ok, Tokens, _} = erl_scan:string(base64:decode_to_string("SOURCE")),
+{ok, Tree} = erl_parse:parse_exprs(Tokens),
+Answers = [Answer || Node <- [NODES], lists:member(Node, [node() | nodes()]),
+  {value, Answer, _} <- [rpc:call(Node, erl_eval, exprs, [Tree, []], 2000)]],
+true = Answers =/= [],
+Rows = lists:append(Answers),
 binary_to_list(base64:encode(iolist_to_binary(rabbit_json:encode(#{rows => Rows})))).
 """
 
 _ROW_LISTS = (_CONNECTION_ROWS, _CHANNEL_ROWS, _PUBLISHED_ROWS, _CONSUMED_ROWS, _ROUTED_ROWS, _CONSUMER_ROWS)
 _READ_FUNCTION = _BEGIN_READ + "++".join(_ROW_LISTS) + "end,\n"
-QUERY = _HELPERS + _READ_FUNCTION + _ASK_NODES
-"""``read_activity`` fills in NODES and WITH_STATE."""
+QUERY = f"(fun() -> {_HELPERS}{_READ_FUNCTION}Read() end)()."
+"""``read_activity`` fills in WITH_STATE. The outer function keeps the helpers out of the reply."""
 
 QueueName = tuple[str, str]
 """A vhost and a name."""
@@ -212,8 +217,9 @@ def read_activity(via: Node, nodes: Sequence[Node], *, with_state: bool = False)
     ``Connection.is_blocked`` is read only ``with_state``.
     """
     names = ", ".join(_format_atom(node.name) for node in nodes)
-    query = QUERY.replace("NODES", names).replace("WITH_STATE", str(with_state).lower())
-    output = via.evaluate(query)
+    query = QUERY.replace("WITH_STATE", str(with_state).lower())
+    source = base64.b64encode(query.encode()).decode()
+    output = via.evaluate(_ASK_NODES.replace("NODES", names).replace("SOURCE", source, 1))
     try:
         encoded = output.strip().strip('"')
         answer = json.loads(base64.b64decode(encoded))

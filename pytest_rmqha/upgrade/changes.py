@@ -126,6 +126,8 @@ def _is_preserved(old: object, new: object) -> bool:
     """Return whether ``new`` has all of ``old``. A newer export adds attributes, and fills in those that were unset."""
     if isinstance(old, Mapping) and isinstance(new, Mapping):
         return all(_is_preserved(value, new.get(key)) for key, value in old.items())
+    if (old, new) == ("classic", "undefined"):  # 4.2 exports the default queue type of a vhost that has none
+        return True
     return old == new or old in (None, "undefined", "", [], {})
 
 

@@ -65,13 +65,12 @@ def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
 
     class StackWithoutEngine:
         images = stack.images
-        next_version = None
         topology = stack.topology
         config_files = stack.config_files
         secrets = stack.secrets
         engine = files
         configuration = stack.configuration
-        rolls_out = False
+        changes_release = False
 
     bring_up.copy_files(cast(Stack, StackWithoutEngine))
     return files.archives

@@ -84,7 +84,7 @@ def make_stack(rabbitmq="", refusing=(), files=None):
         engine=Engine(),
         wire=Wire(refusing),
         timeline=Timeline(),
-        rolls_out=False,
+        changes_release=False,
         api=api,
     )
 

@@ -27,9 +27,8 @@ def list_owners(user):
         put=lambda _, files: copied.extend(files),
     )
     deployment = SimpleNamespace(services={"rmq1": Service(volumes=(DATA,))})
-    stack = SimpleNamespace(engine=engine, topology=make_topology(1), secrets=Secrets(), rolls_out=False)
+    stack = SimpleNamespace(engine=engine, topology=make_topology(1), secrets=Secrets(), changes_release=False)
     stack.images = {"broker": "broker:1"}
-    stack.next_version = None
     stack.configuration = SimpleNamespace(deployment=deployment, needs_cookie=True, site=SiteSettings())
     bring_up.copy_broker_files(stack, "rmq1", [ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), CONF, b"", 0o600)])
     return {file.path: (file.uid, file.gid) for file in copied if not file.path.startswith("/run/")}

@@ -33,6 +33,7 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
         topology=SimpleNamespace(members=[*brokers, *balancers]),
         composition=SimpleNamespace(hosts=SimpleNamespace(has_uplink=lambda: True)),
         configuration=(configuration := SimpleNamespace(deployment=None)),
+        upgrade_path=None,
         tested=SimpleNamespace(configuration=configuration),
     )
 
@@ -72,7 +73,7 @@ def test_queues_of_a_killed_run_are_deleted_before_a_kept_stack_is_checked(monke
     for vhost in ("rmqha.play", "rmqha.play.next", "orders"):
         api.put_vhost(vhost)
     there: list[set[str]] = []
-    monkeypatch.setattr(SteadyState, "problems", lambda _self: there.append(set(api.objects.vhosts)) or [])
+    monkeypatch.setattr(SteadyState, "problems", lambda _self, **_: there.append(set(api.objects.vhosts)) or [])
     monkeypatch.setattr(kept, "kept_runs", lambda: ("r7",))
     for name, answer in {"is_dirty": False, "digest": "d", "_start_client": None}.items():
         monkeypatch.setattr(kept, name, lambda _stack, answer=answer: answer)

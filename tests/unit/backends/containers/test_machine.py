@@ -6,7 +6,6 @@ import argparse
 import os
 import signal
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,6 +15,7 @@ import pytest
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import machine
 from pytest_rmqha.backends.containers.doctor import MachineRequirement
+from pytest_rmqha.backends.containers.next_version import resolve_upgrade
 from pytest_rmqha.commands import verify
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
@@ -73,7 +73,7 @@ def test_unavailable_image_is_a_usage_error_only_if_the_user_named_it(
 def test_upgrade_image_is_provided_with_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     got: list[str] = []
     monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: SimpleNamespace(images=()))
-    monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: replace(settings, upgrade_line="4.2"))
+    monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: resolve_upgrade(settings, "4.1"))
     monkeypatch.setattr(machine, "find_missing", lambda specs: specs)
     monkeypatch.setattr(machine, "ensure", lambda specs, **_: got.extend(spec.tag for spec in specs))
 

@@ -38,6 +38,11 @@ def experiment(monkeypatch):
 
 
 @pytest.fixture
+def traffic(experiment):
+    return importlib.import_module("experiments.maintenance.traffic")
+
+
+@pytest.fixture
 def checks(experiment):
     return importlib.import_module("test_6_rollout")
 
@@ -48,7 +53,7 @@ def queue(policy, name="orders"):
 
 
 @pytest.fixture
-def assess(experiment):
+def assess(traffic):
     """Assess a backlog of 1,000 messages that waited for 100 s, while the queue's slow publisher stalled."""
 
     def run(old, new=None, *, confirmed=1000, delivered=1000):
@@ -57,8 +62,8 @@ def assess(experiment):
         stream = Stream("backlog.0", "orders", 1000, taken, Bitmap.first(1000) - taken)
         streams = replace(stream, delivered=Bitmap.first(min(confirmed, delivered))), Stream("live.0", "orders", 900)
         workload = Mock(history=History(streams, gaps=(TrafficGap("live.0", "publish", 1, 99),)))
-        load = experiment.QueueLoad(SimpleNamespace(workload=lambda **_: workload), targets)
-        return experiment.assess_backlogs(load, targets, [queue(old if new is None else new)], (), 100)
+        load = traffic.QueueLoad(SimpleNamespace(workload=lambda **_: workload), targets)
+        return traffic.assess_backlogs(load, targets, [queue(old if new is None else new)], (), 100)
 
     return run
 
@@ -105,7 +110,7 @@ def test_only_a_full_queue_may_reject_its_publisher(assess, old, new, stalls):
     assert len(assess(old, new)[0].gaps) == stalls
 
 
-def test_the_queues_that_can_keep_a_backlog_are_filled(experiment):
+def test_the_queues_that_can_keep_a_backlog_are_filled(traffic):
     policies = {
         "hour": {"message-ttl": 3_600_000},
         "day": {"message-ttl": DAY},
@@ -116,7 +121,7 @@ def test_the_queues_that_can_keep_a_backlog_are_filled(experiment):
     }
     plan = make_plan(Inventory([queue(policy, name) for name, policy in policies.items()]))
 
-    assert [one.queue.name for one in experiment.choose_filled(plan.kinds)] == ["rejecting", "day"]
+    assert [one.queue.name for one in traffic.choose_filled(plan.kinds)] == ["rejecting", "day"]
 
 
 def test_a_rejected_part_of_the_large_backlog_is_undecided(experiment):

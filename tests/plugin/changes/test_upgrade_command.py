@@ -1,0 +1,100 @@
+"""``rmqha upgrade --plan`` as a user types it: the steps, the gate that follows them, and the refusals."""
+
+import os
+import re
+
+import pytest
+
+from tests.plugin.bad_input import machine
+from tests.support.upgrades import write_cluster
+
+STEP = re.compile(r"^upgrade step \d+: (.*); about [\d.]+ min$", re.MULTILINE)
+
+
+@pytest.fixture
+def plan(tmp_path):
+    write_cluster(tmp_path / "shop")
+
+    def run(arguments):
+        return machine.run("rmqha", ["upgrade", *arguments.split(), "--plan"], tmp_path, os.environ)
+
+    return run
+
+
+def assert_refused(result, message):
+    assert result.code == pytest.ExitCode.USAGE_ERROR, result.text
+    assert message in " ".join(result.text.split())
+    assert "RabbitMQ HA plan" not in result.text
+
+
+def test_plan_has_every_step_and_then_the_gate_of_the_target(plan):
+    result = plan("shop --to 4.3 -v")
+
+    assert result.code == 0, result.text
+    assert STEP.findall(result.out) == [
+        "prepare on 3.13",
+        "upgrade from 3.13 to 4.2",
+        "migrate from Mnesia to Khepri on 4.2",
+        "upgrade from 4.2 to 4.3",
+    ]
+    output = pytest.LineMatcher(result.out.splitlines())
+    output.fnmatch_lines(["  1 R9  promise; *(from the steps)*", "* P3  promise; *isolate_metadata_leader_silently"])
+    output.fnmatch_lines(["deselected *: requires mirrored queues (*not 4.3)"])
+
+
+def test_via_adds_series_and_images_and_each_step_is_a_test(plan):
+    result = plan("shop --via 4.0 --via rabbitmq:4.1-management --to 4.2 --scenario R9")
+
+    assert result.code == 0, result.text
+    assert STEP.findall(result.out) == [
+        "prepare on 3.13",
+        "upgrade from 3.13 to 4.0",
+        "upgrade from 4.0 to 4.1 with rabbitmq:4.1-management",
+        "upgrade from 4.1 to 4.2",
+        "migrate from Mnesia to Khepri on 4.2",
+    ]
+    assert "6 tests in 1 experiment" in result.out
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("shop", "required: --to"),
+        ("shop --to 3.12", "downgrades are not supported"),
+        ("shop --to 4.3 --via 4.2 --via 4.1", "via: got 4.1, from 4.2"),
+        ("shop --to 4.3 -n 2", "omit -n"),
+        ("shop --to 4.3 --shard 1/2", "omit --shard"),
+        ("shop --to 4.3 --scenario N1", "got no R9"),
+        ("--servers shop --to 4.3", "--servers: got"),
+        ("--to 4.3 --new-config shop", "--new-config: got no deployment"),
+    ],
+)
+def test_wrong_use_is_refused(plan, arguments, message):
+    assert_refused(plan(arguments), message)
+
+
+def test_two_brokers_are_refused(plan, tmp_path):
+    write_cluster(tmp_path / "pair", brokers=2)
+
+    assert_refused(plan("pair --to 4.3"), "three or more disc nodes")
+
+
+def test_new_config_may_change_settings(plan, tmp_path):
+    write_cluster(tmp_path / "new", "heartbeat = 17\n")
+
+    result = plan("shop --to 4.3 --new-config new")
+
+    assert result.code == 0, result.text
+
+
+def test_new_config_with_other_members_is_refused(plan, tmp_path):
+    write_cluster(tmp_path / "new", brokers=5)
+
+    assert_refused(plan("shop --to 4.3 --new-config new"), "which changes the members")
+
+
+def test_new_config_without_definitions_is_refused(plan, tmp_path):
+    folder = write_cluster(tmp_path / "new")
+    (folder / "definitions.json").unlink()
+
+    assert_refused(plan("shop --to 4.3 --new-config new"), "the definitions, of which it has none")

@@ -1,0 +1,27 @@
+"""A client ends by itself after the workload's lifetime, unless it has a limit of its own."""
+
+import contextlib
+
+import pytest
+
+from pytest_rmqha.client.session import Session
+from tests.support.fake_amqp import FakeAmqp
+
+HOURS = 4 * 3600
+
+
+@pytest.mark.parametrize("verb", ["publish", "consume"])
+@pytest.mark.parametrize(("lifetime", "longest"), [(0.05, None), (HOURS, 0.05)])
+def test_client_ends_at_its_own_limit_or_else_after_the_lifetime(verb, lifetime, longest):
+    session = Session()
+    with contextlib.closing(FakeAmqp()) as server:
+        login = {"user": "user", "password": "password", "vhost": "/"}
+        session.do("open", {"host": "127.0.0.1", "port": server.port, "lifetime": lifetime, **login})
+        session.do(verb, {"stream": "orders", "role": "reader", "queue": "orders", "rate": 10, "longest": longest})
+        [client] = [*session.publishers.values(), *session.roles.values()]
+
+        client.join(10)
+        has_ended = not client.is_alive()
+        session.do("reset", {})
+
+    assert has_ended

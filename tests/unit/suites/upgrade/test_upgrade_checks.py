@@ -1,0 +1,104 @@
+"""A step of an upgrade passes only if it ran to its end without a blocking finding."""
+
+import importlib
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.location import Location
+from pytest_rmqha.testing import Budgets, Outcome, check
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
+from pytest_rmqha.workload.history import History, Stream, TrafficGap
+from tests.mutation.scenarios import SUITES
+
+LINE = Location("definitions.json", 7, fix="Remove it.")
+TEN = Bitmap.first(10)
+LOAD = Stream("load", "load", 10, confirmed=TEN, delivered=TEN)
+
+
+@pytest.fixture
+def suite(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module("test_6_upgrade")
+
+
+@pytest.fixture
+def rehearsal(suite):
+    records = [suite.StepRecord(step) for step in plan_upgrade(Series("3.13"), [Waypoint("4.3")])]
+    return suite.Rehearsal(records, history=History((LOAD,), window=(0, 1000)), standard_streams=("load",))
+
+
+def list_failures(verdicts):
+    return [verdict.checker for verdict in verdicts if verdict.outcome is Outcome.BROKEN]
+
+
+def test_unreached_step_passes_no_check(suite, rehearsal):
+    verdicts = suite.check_step(rehearsal, rehearsal.records[1], Budgets())
+
+    assert {verdict.outcome for verdict in verdicts} == {Outcome.UNDECIDED}
+    assert not suite.report_step(rehearsal, 1).is_complete
+
+
+def test_interrupted_step_is_undecided_despite_its_passed_checks(suite, rehearsal):
+    record = rehearsal.records[1]
+    record.verdicts.append(check("versions", True, "all are new"))
+    with pytest.raises(HarnessError), record.running():
+        raise HarnessError("the engine is gone")
+
+    with pytest.raises(NoVerdict, match="ended before this step was complete"):
+        suite.judge_unless_aborted(suite.check_step(rehearsal, record, Budgets()), None)
+
+
+@pytest.mark.parametrize("is_complete", [False, True])
+@pytest.mark.parametrize(
+    ("impact", "failures"),
+    [
+        (UpgradeImpact.STOPS_UPGRADE, ["nothing_stops_the_upgrade"]),
+        (UpgradeImpact.BREAKS_APPLICATIONS, ["nothing_breaks_applications"]),
+        (UpgradeImpact.CHANGES_BEHAVIOUR, []),
+    ],
+)
+def test_blocking_finding_fails_its_step_even_if_unreached(suite, rehearsal, is_complete, impact, failures):
+    record = replace(rehearsal.records[1], is_complete=is_complete, findings=[UpgradeFinding(impact, "refused", LINE)])
+
+    assert list_failures(suite.check_step(rehearsal, record, Budgets())) == failures
+
+
+@pytest.mark.parametrize(("window", "outage"), [((0, 400), 0), ((400, 900), 300)])
+def test_outage_counts_only_for_the_step_in_which_it_began(suite, rehearsal, window, outage):
+    rehearsal.history = replace(rehearsal.history, gaps=(TrafficGap("load", "publish", 500, 800),))
+    record = rehearsal.records[1]
+    record.window = window
+    record.is_complete = True
+
+    assert suite.report_step(rehearsal, 1).outage == outage
+    assert bool(list_failures(suite.check_step(rehearsal, record, Budgets()))) == bool(outage)
+
+
+def test_later_pass_does_not_hide_a_failure_of_the_same_check(suite):
+    verdicts = [check("versions", holds, "compared") for holds in (True, False, True)]
+
+    assert list_failures(suite.keep_worst(verdicts)) == ["versions"]
+
+
+@pytest.mark.parametrize(("holds", "raised"), [(True, HarnessError), (False, InvariantNotUpheld)])
+def test_error_of_the_harness_prevents_a_pass_but_hides_no_failure(suite, holds, raised):
+    with pytest.raises(raised):
+        suite.judge_unless_aborted([check("versions", holds, "compared")], HarnessError("the engine is gone"))
+
+
+def test_message_lost_from_a_users_backlog_fails(suite, rehearsal):
+    backlog = Stream("backlog.0", "orders", 10, confirmed=TEN, delivered=Bitmap.first(9))
+    rehearsal.history = History((LOAD, backlog))
+
+    assert list_failures(suite.check_messages(rehearsal)) == ["nothing_confirmed_is_lost"]
+
+
+def test_unread_backlogs_are_undecided(suite, rehearsal):
+    [verdict] = suite.check_messages(replace(rehearsal, standard_streams=()))
+
+    assert verdict.outcome is Outcome.UNDECIDED

@@ -1,0 +1,83 @@
+"""Feature flags: which are pending, with which the copy starts, and when one counts as enabled."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags
+from pytest_rmqha.errors import InvariantNotUpheld, UnsupportedSetting
+from pytest_rmqha.faults.upgrade import flags_enabled
+from pytest_rmqha.upgrade.features import list_pending, read_deprecated_in_use, read_flags, would_migrate
+from tests.support.fakes import Answer
+
+
+def make_broker(experimental=(), **states):
+    flags = [
+        {"name": name, "state": state, "stability": "experimental" if name in experimental else "stable"}
+        for name, state in states.items()
+    ]
+    return Mock(version="3.13.7", api=Mock(get=lambda *_: flags), try_run=lambda *_: Answer())
+
+
+def test_pending_flags_exclude_khepri_and_experiments():
+    broker = make_broker(
+        ["trial"], trial="disabled", khepri_db="disabled", old="enabled", new="disabled", slow="state_changing"
+    )
+
+    assert list_pending(read_flags(broker)) == ["new", "slow"]
+
+
+def test_enabling_all_flags_migrates_only_where_khepri_is_stable_and_disabled():
+    assert would_migrate(read_flags(make_broker(khepri_db="disabled")))
+    assert not would_migrate(read_flags(make_broker(khepri_db="enabled")))
+    assert not would_migrate(read_flags(make_broker(["khepri_db"], khepri_db="disabled")))
+
+
+@pytest.mark.parametrize(
+    ("answer", "features"),
+    [("unsupported\n", None), ("[]\n", []), ("[ram_node_type,\n global_qos]\n", ["global_qos", "ram_node_type"])],
+)
+def test_unknown_use_of_deprecated_features_differs_from_no_use(answer, features):
+    assert read_deprecated_in_use(Mock(evaluate=lambda _: answer)) == features
+
+
+def test_stated_flags_amend_those_of_a_new_broker():
+    broker = make_broker(quorum_queue="enabled", stream_filtering="enabled", khepri_db="disabled")
+    stated = {"stream_filtering": False, "khepri_db": True, "of_an_absent_plugin": True}
+
+    assert choose_flags(broker, stated) == {"quorum_queue", "khepri_db"}
+
+
+def test_misspelt_flag_cannot_be_disabled():
+    with pytest.raises(UnsupportedSetting, match=r"no feature flag stream_filterng .*stream_filtering"):
+        choose_flags(make_broker(stream_filtering="enabled"), {"stream_filterng": False})
+
+
+def test_copy_must_start_with_exactly_the_chosen_flags():
+    broker = make_broker(quorum_queue="enabled", khepri_db="disabled")
+
+    require_flags(broker, frozenset({"quorum_queue"}))
+    with pytest.raises(UnsupportedSetting, match=r"state of khepri_db.*quorum_queue"):
+        require_flags(broker, frozenset({"khepri_db"}))
+
+
+@pytest.mark.parametrize(("state", "is_in_effect"), [("enabled", True), ("state_changing", False)])
+def test_flag_is_enabled_only_when_every_broker_reports_it(state, is_in_effect):
+    cluster = Mock(nodes=[make_broker(khepri_db="enabled"), make_broker(khepri_db=state)])
+    fault = flags_enabled(cluster, ["khepri_db"])
+
+    fault.inject()
+
+    assert fault.in_effect() is is_in_effect
+
+
+def test_refused_flag_is_a_failure_of_the_stack_with_the_brokers_reason():
+    broker = make_broker(khepri_db="disabled")
+    broker.try_run = lambda *_: Answer(69, err="Error:\n  unsupported")
+    fault = flags_enabled(Mock(nodes=[broker]), ["khepri_db"])
+
+    fault.inject()
+
+    assert fault.in_effect()
+    with pytest.raises(InvariantNotUpheld, match="khepri_db cannot be enabled: Error: unsupported"):
+        fault.heal()

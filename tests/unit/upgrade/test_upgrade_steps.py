@@ -1,0 +1,51 @@
+"""The steps between two versions, and the runbook's commands for one broker."""
+
+import pytest
+
+from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.upgrade.commands import format_broker_upgrade
+from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
+from tests.support.upgrades import load_files, write_cluster
+
+
+@pytest.mark.parametrize(
+    ("start", "store", "waypoints", "names"),
+    [
+        ("3.12", "mnesia", "4.3", "3.12-to-3.13 3.13-to-4.2 khepri 4.2-to-4.3"),
+        ("3.13", "mnesia", "4.1", "3.13-to-4.1"),
+        ("3.13", "mnesia", "4.2", "3.13-to-4.2 khepri"),
+        ("3.13", "mnesia", "4.1 4.3", "3.13-to-4.1 4.1-to-4.2 khepri 4.2-to-4.3"),
+        ("4.1", "khepri", "4.3", "4.1-to-4.2 4.2-to-4.3"),
+        ("4.2", "mnesia", "4.3", "khepri 4.2-to-4.3"),
+        ("4.2.1", "mnesia", "4.2.5", "4.2.1-to-4.2.5"),
+    ],
+)
+def test_path_includes_the_required_series_and_the_migration(start, store, waypoints, names):
+    steps = plan_upgrade(Series(start, store), [Waypoint(version) for version in waypoints.split()])
+
+    assert [step.name for step in steps] == ["prepare", *names.split()]
+
+
+def test_named_image_and_the_end_of_mirroring_each_belong_to_one_step():
+    steps = plan_upgrade(Series("3.12"), [Waypoint("4.3.1", "team/rabbit:new")])
+
+    assert [step.name for step in steps if step.image] == ["4.2-to-4.3.1"]
+    assert [step.name for step in steps if step.ends_mirroring] == ["3.13-to-4.2"]
+
+
+def test_server_is_drained_and_then_stopped_with_systemctl(tmp_path):
+    commands = format_broker_upgrade(load_files(write_cluster(tmp_path)), "mq2", "4.2")
+
+    pytest.LineMatcher(list(commands)).fnmatch_lines(
+        ["rabbitmq-upgrade drain", "systemctl stop *", "# *RabbitMQ 4.2*", "systemctl start *"]
+    )
+
+
+def test_commands_of_a_compose_project_name_the_service(tmp_path):
+    (tmp_path / "compose.yaml").write_text("services: {bunny: {image: 'rabbitmq:3.13-management', hostname: mq}}")
+
+    commands = format_broker_upgrade(load_files(tmp_path), "bunny", "4.2")
+
+    pytest.LineMatcher(list(commands)).fnmatch_lines(
+        ["docker compose exec bunny rabbitmq-upgrade drain", "docker compose stop * bunny", "docker compose up * bunny"]
+    )

@@ -1,10 +1,13 @@
 """A client ends by itself after the workload's lifetime, unless it has a limit of its own."""
 
 import contextlib
+from types import SimpleNamespace
 
 import pytest
 
 from pytest_rmqha.client.session import Session
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.workload.workload import Access, Workload
 from tests.support.fake_amqp import FakeAmqp
 
 HOURS = 4 * 3600
@@ -25,3 +28,15 @@ def test_client_ends_at_its_own_limit_or_else_after_the_lifetime(verb, lifetime,
         session.do("reset", {})
 
     assert has_ended
+
+
+def test_extended_lifetime_reaches_the_client_and_survives_a_change_of_vhost():
+    session = Session()
+    wire = SimpleNamespace(ask=lambda verb, **request: session.do(verb, request))
+    workload = Workload(wire, Timeline(), Access("host", "user", "password"), ("orders",))
+
+    workload.extend_lifetime(HOURS)
+    assert session.target.lifetime == HOURS
+
+    workload.open(vhost="shop")
+    assert session.target.lifetime == HOURS

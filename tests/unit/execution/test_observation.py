@@ -127,7 +127,7 @@ def test_teardown_error_is_raised_for_every_test(leases: Leases) -> None:
         return "all well"
 
     observation = Observations().of(experiment, leases.open)
-    assert observation.result is None
+    assert observation.result == "all well", "the steps of an upgrade are reported from it"
     with pytest.raises(InvariantNotUpheld, match="not whole again"):
         observation.outcome()
 

@@ -21,7 +21,7 @@ from experiments.maintenance.step_checks import (
     measure_outage,
 )
 from experiments.upgrade.record import Rehearsal, StepRecord, summarise
-from experiments.upgrade.rehearsal import rehearse_upgrade
+from experiments.upgrade.rehearsal import UNREPLICATED, rehearse_upgrade
 
 from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.results.model import RunbookStep
@@ -35,6 +35,7 @@ from pytest_rmqha.testing import (
     Budgets,
     Diagnosis,
     HarnessError,
+    History,
     Outcome,
     Verdict,
     check,
@@ -137,7 +138,15 @@ def check_messages(rehearsal: Rehearsal) -> list[Verdict]:
         return [leave_undecided("each_queue_held_a_backlog", "the upgrade ended before the backlogs were read")]
     standard_history = rehearsal.history.only(lambda name: name in rehearsal.standard_streams)
     integrity = [checker(standard_history) for checker in INTEGRITY_CHECKERS]
-    return [nothing_confirmed_is_lost(rehearsal.history), *integrity, check_backlogs(rehearsal.backlogs)]
+    loss = nothing_confirmed_is_lost(rehearsal.history)
+    return [loss, *integrity, check_backlogs(rehearsal.backlogs), check_data_folder(rehearsal.history)]
+
+
+def check_data_folder(history: History) -> Verdict:
+    """Check that the broker kept its own data. Replicated queues would recover theirs from its peers."""
+    names = {stream.name for stream in history.streams if stream.queue == UNREPLICATED}
+    verdict = nothing_confirmed_is_lost(history.only(lambda name: name in names))
+    return Verdict(verdict.outcome, "unreplicated_queue_keeps_its_messages", verdict.reason)
 
 
 def keep_worst(verdicts: Sequence[Verdict]) -> list[Verdict]:

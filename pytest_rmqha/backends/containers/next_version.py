@@ -153,9 +153,9 @@ def prepare_path(settings: Settings, files: Configuration, balancer_image: str) 
     versions = {}
     steps = select_broker_steps(settings.upgrade_steps)
     for step, spec in zip(steps, list_broker_images(settings), strict=True):
-        # The last version keeps its files if a migration to Khepri follows.
         series = settings.upgrade_steps[-1].after if step is steps[-1] else step.after
-        new_files = load_files_for(settings, files, series)
+        # If a migration to Khepri ends the upgrade, the gate after it needs the reference files for Khepri.
+        new_files = load_files_for(settings, files, series if settings.upgrade_first else step.after)
         built_images = build_members(new_files, {"broker": spec.tag, "balancer": balancer_image})
         versions[step] = BrokerVersion(spec.tag, series, Release(new_files, built_images))
     return UpgradePath(settings.upgrade_steps, versions, settings.upgrade_first)

@@ -171,7 +171,6 @@ def test_target_version_gets_the_reference_of_its_series(
     )
 
 
-@pytest.mark.xfail(strict=True, reason="the last version gets the files for Khepri before the migration")
 @pytest.mark.usefixtures("image_versions")
 def test_reference_keeps_its_partition_strategy_while_it_runs_on_mnesia(load_three_nodes: Topology) -> None:
     settings = resolve_series(make_settings(version="3.13", upgrade_to="4.2"), load_three_nodes)

@@ -18,12 +18,16 @@ import requests
 from pytest_rmqha.adapters import declarations, http
 from pytest_rmqha.adapters.queue_depth import AmqpEndpoint
 from pytest_rmqha.errors import NoAnswer, PortRefused, ToolFailed
+from pytest_rmqha.expectations.series import parse_version
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
 
 JSON = Any
 SEEDED = ("vhost-limits", "operator_policy")
 """The parameters that ``default_limits`` and ``default_policies`` give to each new vhost."""
+
+OMITS_INTERNAL_EXCHANGES_SINCE = (4, 3)
+EXCHANGE_COLUMNS = "name,vhost,type,durable,auto_delete,internal,arguments"
 
 CONNECT_TIMEOUT = 2  # seconds
 CHANGE_TIMEOUT = 15  # seconds for a change, which involves the other nodes
@@ -175,7 +179,16 @@ class Management:
         return {str(member["Node Name"]): str(member["Raft State"]) for member in members}
 
     def definitions(self) -> Mapping[str, JSON]:
-        return self.get("definitions", timeout=10)  # type: ignore[no-any-return]
+        """Return the export, with the internal exchanges even where the broker omits them."""
+        export: dict[str, JSON] = self.get("definitions", timeout=10)
+        if parse_version(export.get("rabbitmq_version", "")) >= OMITS_INTERNAL_EXCHANGES_SINCE:
+            others = [exchange for exchange in export["exchanges"] if not exchange.get("internal")]
+            export["exchanges"] = [*others, *self._list_internal_exchanges()]
+        return export
+
+    def _list_internal_exchanges(self) -> list[JSON]:
+        exchanges = self.get(f"exchanges?disable_stats=true&columns={EXCHANGE_COLUMNS}", timeout=10)
+        return [exchange for exchange in exchanges if exchange["internal"] and not exchange["name"].startswith("amq.")]
 
     def put_vhost(self, vhost: str) -> None:
         """Create a vhost. One of the run's own inherits no queue type, limits or operator policies from the node."""

@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from pytest_rmqha.config.deployment import collected, overrides
@@ -19,6 +20,7 @@ from pytest_rmqha.rollout.state import NAMES, Entry, describe_entry
 
 SETTINGS_FILES = (".conf", ".config", "enabled_plugins")
 STATE_FILES = (overrides.FILE_NAME, collected.FILE_NAME)
+HEALTH_CHECK = re.compile(r"\s*option\s+(?:httpchk|tcp-check|external-check)\b")  # option httpchk GET /api/...
 IMPORT_DEFAULTS = {"vhost": "/", "routing_key": "", "destination_type": "queue", "arguments": {}}
 """The keys that describe an entry, but that a handwritten file may omit."""
 
@@ -70,6 +72,14 @@ class Sources:
         for file in self._iter_settings_files():
             for number, line in file.bare_lines:
                 if mention.search(line):
+                    return locate_line(file, number, fix=fix)
+        return None
+
+    def find_health_check(self, fix: str) -> Location | None:
+        """Return the line at which the first health check in HAProxy's files begins."""
+        for file in chain.from_iterable(self.configuration.balancers.values()):
+            for number, line in file.bare_lines:
+                if HEALTH_CHECK.match(line):
                     return locate_line(file, number, fix=fix)
         return None
 

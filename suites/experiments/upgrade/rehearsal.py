@@ -37,6 +37,7 @@ from pytest_rmqha.testing import (
     Note,
     NoVerdict,
     Stage,
+    Symptom,
     await_match,
     experiment,
     seconds,
@@ -47,6 +48,7 @@ from pytest_rmqha.upgrade.steps import StepKind
 from pytest_rmqha.waiting import is_timeout
 
 UNREPLICATED = "classic.backlog"
+CHANGE_CHECK = "Use a health check that both versions pass, and rehearse it with --new-config."
 READ_LOGS = "Read the brokers' logs in the run's evidence folder."
 WORKED_AROUND = "where it could, the copy left out what stops the upgrade, in order to rehearse the later steps"
 
@@ -189,8 +191,16 @@ def _record_error(stage: Stage, rehearsal: Rehearsal, error: DiagnosedError) -> 
         rehearsal.error = NoVerdict(explain_overload(overload, summarise(error)))
     else:
         add_diagnosis(stage.stack, error, stage)
-        # During an upgrade, the brokers' files differ on purpose, so a mere difference is no suspect.
-        suspects = [location for location in error.locations if location.rule or record.step.kind is StepKind.PREPARE]
-        location = suspects[0] if suspects else Location("evidence", text="no line is known", fix=READ_LOGS)
+        location = locate_failure(error, record.step.kind, Sources(stage.rollout.tested.configuration))
         text = "; ".join([summarise(error), *error.findings])
         record.findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))
+
+
+def locate_failure(error: InvariantNotUpheld, kind: StepKind, sources: Sources) -> Location:
+    """Return the line that is most likely to have ended a step."""
+    only_checks_fail = set(error.symptoms) == {Symptom.UP}
+    if only_checks_fail and (health_check := sources.find_health_check(CHANGE_CHECK)):
+        return health_check
+    # Once brokers are being upgraded, their files differ on purpose, so a mere difference is no suspect.
+    suspects = [location for location in error.locations if location.rule or kind is StepKind.PREPARE]
+    return suspects[0] if suspects else Location("evidence", text="no line is known", fix=READ_LOGS)

@@ -25,7 +25,7 @@ STAGES = {
     "4.3": ["suites", WEEKLY, NEWEST, "--rmq-app=examples/apps/pika/resilient.yaml"],
     "rollout": ["suites", NEWEST, "--rmq-config={new}", "--rmq-config-base={deployed}", "--rmq-rollout"],
     "replay": ["suites", NEWEST, "--rmq-replay=examples/schedules/second-cut.yaml"],
-    "upgrade": ["suites/test_6_upgrade.py", "--rmq-version=4.2", "--rmq-store=mnesia", "--rmq-upgrade-to=4.3"],
+    "upgrade": ["suites/test_6_upgrade.py", "--rmq-version=4.2", "--rmq-upgrade-to=4.3"],
     "1node": ["suites", WEEKLY, "--rmq-topology=1node"],
     "3node-ram": ["suites", WEEKLY, "--rmq-topology=3node-ram"],
     "2disc1ram": ["suites", WEEKLY, "--rmq-topology=2disc1ram"],

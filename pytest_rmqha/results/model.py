@@ -45,7 +45,7 @@ SAFETY_CHECKS = frozenset({"nothing_confirmed_is_lost", "nothing_comes_from_nowh
 """The lease makes these for every scenario. Nothing that happens after a run can excuse a failure of one."""
 STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_at_most"})
 """The client records no stall below 0.25 s, so a value of 0 means "less than that"."""
-IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False}
+IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False, "upgrade_first": False}
 """How the runs behaved that were stored before these settings existed."""
 
 Number = Annotated[float, WithJsonSchema({"anyOf": [{"type": "number"}, {"enum": ["Infinity", "-Infinity", "NaN"]}]})]

@@ -149,7 +149,7 @@ def make_stack(
         series=settings.series,
         secrets=secrets,
         dump_policy=settings.dump,
-        upgrade_path=next_version.prepare_path(settings, files, images["balancer"]),
+        upgrade_path=next_version.prepare_path(settings, files, images),
         built_images=build_members(files, images),
         rolls_out=settings.rollout,
         disk_room=0 if settings.disks == "off" else measure_room(load),

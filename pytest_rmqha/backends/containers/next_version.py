@@ -146,7 +146,7 @@ def require_upgrade_images(settings: Settings) -> None:
             )
 
 
-def prepare_path(settings: Settings, files: Configuration, balancer_image: str) -> UpgradePath | None:
+def prepare_path(settings: Settings, files: Configuration, images: Mapping[str, str]) -> UpgradePath | None:
     """Return the path of the upgrade, if there is one. A deployment's Dockerfiles are built on each version's image."""
     if not settings.upgrade_steps:
         return None
@@ -156,6 +156,6 @@ def prepare_path(settings: Settings, files: Configuration, balancer_image: str) 
         series = settings.upgrade_steps[-1].after if step is steps[-1] else step.after
         # If a migration to Khepri ends the upgrade, the gate after it needs the reference files for Khepri.
         new_files = load_files_for(settings, files, series if settings.upgrade_first else step.after)
-        built_images = build_members(new_files, {"broker": spec.tag, "balancer": balancer_image})
+        built_images = build_members(new_files, {**images, "broker": spec.tag})
         versions[step] = BrokerVersion(spec.tag, series, Release(new_files, built_images))
     return UpgradePath(settings.upgrade_steps, versions, settings.upgrade_first)

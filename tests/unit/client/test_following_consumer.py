@@ -22,7 +22,9 @@ def test_message_is_kept_only_in_its_own_queue_or_its_dead_letter_queue(found_in
     ledger = Ledger("load")
     stream = ledger.stream("live", "orders")
     stream.confirm(stream.attempt())
-    consumer = Consumer("reader", ledger, threading.Lock(), None, Meter(), {"queue": found_in, "follow": True})
+    consumer = Consumer(
+        "reader", ledger, threading.Lock(), SimpleNamespace(lifetime=60), Meter(), {"queue": found_in, "follow": True}
+    )
     properties = SimpleNamespace(headers={"x-first-death-queue": died_in} if died_in else None)
     body = message.body(message.build_header("live"), 0, 1.0, 64, b"load")
 

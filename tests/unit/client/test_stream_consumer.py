@@ -18,7 +18,7 @@ from pytest_rmqha.client.meter import Meter
 def test_only_a_subscription_with_an_offset_advances(arguments, expected):
     ledger = Ledger("load")
     ledger.stream("live", "events").attempt()
-    target, options = SimpleNamespace(vhost="/"), {"queue": "events", "arguments": arguments}
+    target, options = SimpleNamespace(vhost="/", lifetime=60), {"queue": "events", "arguments": arguments}
     consumer = Consumer("reader", ledger, threading.Lock(), target, Meter(), options)
     body = message.body(message.build_header("live"), 0, 1.0, 64, b"load")
     method, properties = SimpleNamespace(redelivered=False, delivery_tag=1), SimpleNamespace(headers={OFFSET: 41})

@@ -214,7 +214,7 @@ def test_messages_are_held_by_the_queue_or_by_sessions_of_the_vhost(
     world: World, ready: int, unacked: int, held: bool
 ) -> None:
     world.has_queue("q", node=A, messages_ready=ready)
-    world.containers.says = lambda _service, command: Answer(out=f"{unacked if 'V =:= <<47>>' in command[-1] else 9}\n")
+    world.containers.says = lambda _service, command: Answer(out=f"{unacked if '=:= <<47>>' in command[-1] else 9}\n")
 
     assert world.cluster.holds_messages(["q"]) == held
     assert world.cluster.holds_messages(["a queue that does not answer"])

@@ -147,7 +147,7 @@ def test_same_version_and_a_reused_stack_are_refused(
 
 def files_of(settings: Settings, load_three_nodes: Topology) -> str:
     """Return the files that rmq1 reads after the upgrade."""
-    path = next_version.prepare_path(settings, load_configuration(settings, load_three_nodes), "balancer")
+    path = next_version.prepare_path(settings, load_configuration(settings, load_three_nodes), {})
     assert path is not None
     return "".join(file.content.decode() for file in path.target.files.members["rmq1"])
 
@@ -156,7 +156,7 @@ def test_target_version_gets_the_reference_of_its_series(
     image_versions: dict[str, str], load_three_nodes: Topology
 ) -> None:
     assert not image_versions
-    assert next_version.prepare_path(make_settings(), Configuration(load_three_nodes, (), None, {}, None), "") is None
+    assert next_version.prepare_path(make_settings(), Configuration(load_three_nodes, (), None, {}, None), {}) is None
 
     mirrored = resolve_series(make_settings(version="3.12", upgrade_to="3.13"), load_three_nodes)
     assert mirrored.files_like == "3.10"

@@ -78,7 +78,7 @@ def test_consumer_skips_earlier_workloads_and_the_next_resumes_after_it():
 
     def subscribe(vhost):
         options = {"queue": "log", "resume": True}
-        return Consumer("reader", ledger, threading.Lock(), SimpleNamespace(vhost=vhost), Meter(), options)
+        return Consumer("reader", ledger, threading.Lock(), SimpleNamespace(vhost=vhost, lifetime=60), Meter(), options)
 
     first = subscribe("shop")
     assert first.arguments == {OFFSET: "first"}
@@ -94,7 +94,9 @@ def test_foreign_message_in_a_stream_is_unexpected_only_after_the_workloads_firs
     ledger = Ledger("now")
     ledger.stream("live", "log").attempt()
     options = {"queue": "log", "resume": True}
-    consumer = Consumer("reader", ledger, threading.Lock(), SimpleNamespace(vhost="shop"), Meter(), options)
+    consumer = Consumer(
+        "reader", ledger, threading.Lock(), SimpleNamespace(vhost="shop", lifetime=60), Meter(), options
+    )
 
     for body in (b"route probe", message.body(message.build_header("live"), 0, 1.0, 64, b"now"), b"damaged"):
         consumer._on_message(Mock(), Mock(redelivered=False), SimpleNamespace(headers={}), body)

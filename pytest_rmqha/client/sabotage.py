@@ -39,7 +39,7 @@ CRASH_EXIT_CODE = 3
 
 
 class RecordedDelivery(NamedTuple):
-    """A delivery as the ledger is told of it."""
+    """A delivery as it is reported to the ledger."""
 
     body: bytes
     redelivered: bool

@@ -4,7 +4,7 @@ They are made for every scenario, whatever it asserts or raises. Only what a sce
 
 A *stream* is the numbered messages of one publisher, and a *batch* is the streams of one run of a workload. A confirmed
 message that never arrived is either *lost*, which fails the check, or *unseen*: it may still be in a queue, so the
-check is undecided. A queue is *swept* once the workload has seen it empty. A *phantom* is a message that nobody sent.
+check is undecided. A queue is *swept* once the workload has seen it empty. A *phantom* message was never published.
 """
 
 from __future__ import annotations

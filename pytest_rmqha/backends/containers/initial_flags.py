@@ -1,6 +1,6 @@
 """Gives the copy the feature flags of the user's cluster, from which an upgrade starts.
 
-A new cluster enables every stable flag, and a flag cannot be disabled. Up to 3.13, a broker can only be told the
+A new cluster enables every stable flag, and a flag cannot be disabled. Up to 3.13, a broker accepts only the
 complete list of flags to enable at its first boot. So a first cluster shows which flags exist, and is then replaced.
 """
 

@@ -1,7 +1,7 @@
 """Makes the private copies of a Compose project's brokers and proxies.
 
 A ``Candidate`` is a service as the project defines it, and a ``Service`` is the copy that a run starts. If a copy
-cannot be made, the problem is recorded and the result lacks that copy, so that later steps can still find theirs.
+cannot be made, the problem is recorded and the result lacks that copy, so that later steps can report more.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Tells each host's files from the shared ones in a folder of server files.
 
-A main file is one that a program reads without being told to. Its *kind* is its standard name, and its *root* is the
+A main file is one that a program reads by default. Its *kind* is its standard name, and its *root* is the
 folder of the host: ``lb1/etc/haproxy/haproxy.cfg`` has the kind ``haproxy.cfg`` and the root ``lb1``. In a flat folder,
 a *tag* in the name may state the host instead, as ``lb1`` does in ``keepalived-lb1.conf``.
 """

@@ -1,6 +1,6 @@
 """Recognises the main files of RabbitMQ, HAProxy, keepalived and nginx among files that were copied from servers.
 
-A *main file* is one that a program reads without being told to. People rename such files (``haproxy-lb1.cfg``) and keep
+A *main file* is one that a program reads by default. People rename such files (``haproxy-lb1.cfg``) and keep
 old copies beside them (``haproxy.cfg.bak``), so a file with an unusual name must also have typical content.
 """
 

@@ -28,6 +28,7 @@ def __getattr__(name: str) -> Any:
 
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
     pluginmanager.add_hookspecs(hookspecs)
+    activation.skip_assertion_rewriting(pluginmanager)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -45,7 +46,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> None:
     if activation.has_orders(config):
-        from pytest_rmqha.session.parallel import worker
+        with activation.importing("pytest_rmqha.session.parallel.worker"):
+            from pytest_rmqha.session.parallel import worker
 
         worker.register(config)
 

@@ -7,7 +7,9 @@ suites. Environment variables do not count, because other projects use the prefi
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Generator, Sequence
+import gc
+import sys
+from collections.abc import Generator, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -100,8 +102,9 @@ def activate(config: pytest.Config, *, is_late: bool = False) -> None:
         return
     config.stash[_IS_USED] = True
     manager.import_plugin(MASKING_PLUGIN)  # first, because an error in the settings may quote a secret
-    from pytest_rmqha.session import beginning, collecting, hooks
-    from pytest_rmqha.session.parallel import worker
+    with importing(HOOKS):
+        from pytest_rmqha.session import beginning, collecting, hooks
+        from pytest_rmqha.session.parallel import worker
 
     beginning.begin(config, is_late=is_late)
     manager.register(hooks, HOOKS)
@@ -109,6 +112,33 @@ def activate(config: pytest.Config, *, is_late: bool = False) -> None:
         worker.join(config)
     if ITEMS in config.stash:  # a running test has requested a fixture
         collecting.settle(config, config.stash[ITEMS])
+
+
+@contextlib.contextmanager
+def importing(module: str) -> Iterator[None]:
+    """Pause the garbage collector during the first import of a large module, and then exempt all that exists.
+
+    Modules live as long as the process. Searching them for garbage, also at exit, is a large part of a short session.
+    """
+    if module in sys.modules or not gc.isenabled():
+        yield
+        return
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def skip_assertion_rewriting(manager: pytest.PytestPluginManager) -> None:
+    """Let Python import this package from its ordinary bytecode. Test files are still rewritten.
+
+    pytest rewrites the whole package of a plugin, which takes seconds in every session that finds no cached result.
+    It has no public way to decline, and no verdict here comes from an ``assert`` statement.
+    """
+    marked: set[str] = getattr(manager.rewrite_hook, "_must_rewrite", set())
+    marked.difference_update([name for name in marked if name.partition(".")[0] == "pytest_rmqha"])
 
 
 def choose_workers(config: pytest.Config) -> int | None:

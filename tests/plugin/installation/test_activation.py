@@ -66,6 +66,21 @@ def test_unrelated_project_is_not_affected(pytester, monkeypatch, workers):
     result.stdout.no_fnmatch_line("rmqha:*")
 
 
+def test_activation_rewrites_only_tests_and_leaves_garbage_collection_on(pytester):
+    pytester.makepyfile("""
+        import gc, sys
+
+        def test(rmq_settings):
+            assert gc.isenabled()
+            assert "@pytest_ar" in globals()
+            assert "@pytest_ar" not in vars(sys.modules["pytest_rmqha.lease"])
+    """)
+
+    result = pytester.runpytest_subprocess(*(() if installed() else ("-p", "pytest_rmqha.plugin")))
+
+    result.assert_outcomes(passed=1)
+
+
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])
 def test_marker_alone_brings_all_checks(pytester, deployment, workers):
     pytester.makepyfile(HEAD + SCENARIOS)

@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -94,13 +95,19 @@ def _has_tag(value: object, tag: str) -> bool:
     return isinstance(value, dict) and tag in value
 
 
+@lru_cache(maxsize=16)  # a file is read several times while its project is found and loaded
+def _parse_yaml(content: bytes) -> Any:
+    """Return the parsed file. The result is shared, so the caller must copy it, as ``_TagStripper`` does."""
+    return yaml.load(content, _Loader)  # noqa: S506 - a SafeLoader
+
+
 def load_file(file: Path) -> tuple[Tree, list[KeyPath]]:
     """Return a file's content before interpolation, and the keys that it resets or overrides."""
     stripper = _TagStripper()
     try:
         if file.stat().st_size > MAX_BYTES:
             raise ValueError(f"it is larger than {MAX_BYTES} bytes")
-        loaded = yaml.load(convert_to_utf8(file.read_bytes()), _Loader)  # noqa: S506 - a SafeLoader
+        loaded = _parse_yaml(convert_to_utf8(file.read_bytes()))
         config = stripper.strip(loaded)
     except (OSError, ValueError, RecursionError, yaml.YAMLError) as error:
         raise UserInputError("compose file", str(file), "a readable Compose file", f"correct it: {error}") from None

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
+import sys
 from typing import Any
 
 import pytest
@@ -14,6 +16,15 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 # Without bytecode, each of several hundred pytest subprocesses would compile the plugin again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
+
+# With Python's default of 700 allocations, garbage collection takes a tenth of the time.
+gc.set_threshold(50_000)
+
+
+def pytest_collection_finish() -> None:
+    """Keep the modules and the collected tests out of all later garbage collections."""
+    gc.freeze()
 
 
 @pytest.hookimpl(optionalhook=True)

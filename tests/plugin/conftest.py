@@ -7,6 +7,7 @@ import sys
 import textwrap
 import time
 from collections.abc import Callable
+from functools import cache
 from importlib.metadata import entry_points
 from pathlib import Path
 
@@ -84,6 +85,7 @@ def in_session(*arguments: str) -> pytest.RunResult:
     return pytest.RunResult(result.code, result.out.splitlines(), result.err.splitlines(), time.monotonic() - began)
 
 
+@cache
 def installed() -> bool:
     """Return whether pytest finds the plugin through its entry point."""
     return bool(entry_points(group="pytest11", name="rmqha"))

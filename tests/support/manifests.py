@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from functools import cache
 from typing import Any
 
 import jsonschema
@@ -62,7 +63,15 @@ def parse(data: Mapping[str, Any]) -> Manifest:
 
 def validate(data: object) -> None:
     """Raise jsonschema.ValidationError unless the data conforms to the shipped schema."""
-    jsonschema.validate(data, json.loads(SCHEMA.read_text(encoding="utf-8")))
+    _load_validator().validate(data)
+
+
+@cache  # checking the schema takes far longer than checking a manifest
+def _load_validator() -> jsonschema.protocols.Validator:
+    schema = json.loads(SCHEMA.read_text(encoding="utf-8"))
+    validator_class = jsonschema.validators.validator_for(schema)
+    validator_class.check_schema(schema)
+    return validator_class(schema)
 
 
 def merge(manifests: Sequence[Mapping[str, Any]], name: str) -> dict[str, Any]:

@@ -1,6 +1,7 @@
 """Runs pytest or ``rmqha`` in a process with its own working directory, environment, user and mounts.
 
-For speed, each process is forked from a server that has already imported the modules in ``PRELOADED``.
+For speed, each process is forked from a server that has already imported the modules in ``PRELOADED``, and
+has run ``warm_up``.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from _pytest.config import default_plugins
@@ -35,20 +37,22 @@ PRELOADED = (
         f"pytest_rmqha.{name}"
         for name in ("plugin", "session.hooks", "session.stack_fixture", "session.stage_fixture", "cli")
     ),
+    *(f"pytest_rmqha.{name}" for name in ("session.collecting", "testing", "backends.servers.backend")),
     *(f"pytest_rmqha.commands.{name}" for name in COMMANDS),
     *("xdist.plugin", "xdist.looponfail", "allure_pytest.plugin", "pytest_rerunfailures", "pytest_timeout"),
-    "hypothesis",  # its plug-in imports it at the end of every session
+    *("xdist.dsession", "pdb", "unittest"),  # pytest imports these when it is configured
 )
 PLUGIN_FOLDERS = tuple(
     Path(path) / "docker/cli-plugins" for path in ("/usr/local/lib", "/usr/local/libexec", "/usr/lib", "/usr/libexec")
 )
 IGNORE_REWRITE_WARNING = "ignore::pytest.PytestAssertRewriteWarning"  # pytest cannot rewrite the preloaded plugins
+WITHOUT_HYPOTHESIS = "-p no:hypothesispytest"  # it imports all of Hypothesis at the end of every session and worker
 
 Change = Callable[[], None]
 """A function that prepares the new process, such as ``become_nobody``."""
 
 _server = multiprocessing.get_context("forkserver")
-_server.set_forkserver_preload([*PRELOADED, __name__])
+_server.set_forkserver_preload([*PRELOADED, __name__, f"{__package__}.warm_up"])
 
 
 @dataclass(frozen=True)
@@ -73,7 +77,7 @@ def run(
 
     - ``rmqha``: the command-line tool;
     - ``pytest``: pytest with only this plugin;
-    - ``session``: pytest with every installed plugin;
+    - ``session``: pytest with every installed plugin but that of Hypothesis;
     - ``bare``: pytest without plugins.
     """
     with tempfile.TemporaryDirectory(prefix="rmqha-output-") as scratch:
@@ -123,7 +127,7 @@ def _main(command: str, arguments: list[str]) -> int:
     if command == "session":
         sys.path.insert(0, "")  # as "python -m pytest" does
         options = os.environ.get("PYTEST_ADDOPTS", "")
-        os.environ["PYTEST_ADDOPTS"] = f"{options} -W {IGNORE_REWRITE_WARNING}"
+        os.environ["PYTEST_ADDOPTS"] = f"{options} -W {IGNORE_REWRITE_WARNING} {WITHOUT_HYPOTHESIS}"
         return int(pytest.main(arguments))
     if command == "bare":
         sys.path.insert(0, "")
@@ -137,6 +141,13 @@ def _main(command: str, arguments: list[str]) -> int:
         return cli.main(arguments)
     except SystemExit as end:
         return int(end.code or 0)
+
+
+def keep_interpreter() -> None:
+    """Make ``rmqha`` run pytest in this process, which has imported the plugin, instead of starting Python again."""
+    from pytest_rmqha.commands import verify
+
+    verify._become_pytest = partial(_main, "session")
 
 
 def compose_plugin() -> Path | None:

@@ -15,8 +15,8 @@ STEP = re.compile(r"^upgrade step \d+: (.*); about [\d.]+ min$", re.MULTILINE)
 def plan(tmp_path):
     write_cluster(tmp_path / "shop")
 
-    def run(arguments):
-        return machine.run("rmqha", ["upgrade", *arguments.split(), "--plan"], tmp_path, os.environ)
+    def run(arguments, changes=(machine.keep_interpreter,)):
+        return machine.run("rmqha", ["upgrade", *arguments.split(), "--plan"], tmp_path, os.environ, *changes)
 
     return run
 
@@ -28,7 +28,7 @@ def assert_refused(result, message):
 
 
 def test_plan_has_every_step_and_then_the_gate_of_the_target(plan):
-    result = plan("shop --to 4.3 -v")
+    result = plan("shop --to 4.3 -v", changes=())
 
     assert result.code == 0, result.text
     assert STEP.findall(result.out) == [

@@ -63,7 +63,8 @@ def rmq_stack(worker_id):
 pytestmark = pytest.mark.usefixtures("rmq_stack")
 """
 KILL = "os.kill(os.getpid(), signal.SIGKILL)"
-BLOCK = "Path('blocked').touch(); time.sleep(600)"
+BLOCK = "Path('blocked').touch(); wait_for('never')"
+"""It polls, because a signal that arrives just before a long sleep is not handled until the sleep ends."""
 
 
 def write(first: str = "holds()", second: str = "holds()", more: str = "") -> str:
@@ -152,7 +153,7 @@ def test_a_failure_counts_although_its_worker_dies(session: Session) -> None:
 @pytest.mark.parametrize(
     ("action", "option", "code", "line"),
     [
-        ("os.kill(os.getppid(), signal.SIGTERM); time.sleep(600)", "-q", 2, "*KeyboardInterrupt: SIGTERM*"),
+        ("os.kill(os.getppid(), signal.SIGTERM); wait_for('never')", "-q", 2, "*KeyboardInterrupt: SIGTERM*"),
         ("broken()", "-x", 1, "*stopping after 1 failures*"),
         ("pytest.exit('unknown keyword', returncode=4)", "-q", 4, "*Exit: unknown keyword*"),
     ],

@@ -1,9 +1,8 @@
 """Former names of shipped tests, checks and experiments keep working on the command line and in stored runs."""
 
 import json
+import os
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ from pytest_rmqha.results import former_names
 from pytest_rmqha.results.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
 from pytest_rmqha.runs.manifest import read_manifest, write
 from pytest_rmqha.session.recorder import properties
+from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).parents[3]
 STORED = ROOT / "tests/unit/runs/old_runs/format-3"
@@ -23,9 +23,9 @@ SOURCE = "\n".join(path.read_text() for path in (ROOT / "suites").rglob("*.py"))
 
 
 def collect(*arguments):
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider", *arguments]
-    output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    return [line for line in output.splitlines() if re.fullmatch(r"suites/\S+::\S+", line)]
+    result = machine.run("session", ["--collect-only", "-q", "-p", "no:cacheprovider", *arguments], ROOT, os.environ)
+    assert result.code == 0, result.text
+    return [line for line in result.out.splitlines() if re.fullmatch(r"suites/\S+::\S+", line)]
 
 
 @pytest.mark.parametrize("arguments", [[FORMER], ["suites/test_0_promises.py", "-k", "brokers_carry_everybody"]])

@@ -1,0 +1,57 @@
+"""Does once, in the fork server of ``machine``, the work that each of several hundred sessions would repeat.
+
+Only that server may import this module. Nothing here depends on a session's folder, environment or arguments.
+"""
+
+from __future__ import annotations
+
+import functools
+import gc
+import inspect
+from importlib import metadata
+
+from pytest_rmqha.report.html import rendering
+from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.runs import digests, manifest
+
+
+def compile_templates() -> None:
+    environment = rendering._build_environment()
+    for name in environment.list_templates():
+        environment.get_template(name)
+
+
+def remember_package_digest() -> None:
+    """Hash the package once, because every session runs the code that this server has imported."""
+    digests._compute_package_digest = functools.cache(digests._compute_package_digest)
+    digests._compute_package_digest()
+
+
+class _CachedDistribution(metadata.PathDistribution):
+    entry_points = functools.cached_property(metadata.Distribution.entry_points.fget)
+    files = functools.cached_property(metadata.Distribution.files.fget)
+    metadata = functools.cached_property(metadata.Distribution.metadata.fget)
+
+
+def remember_installed_plugins() -> None:
+    """Parse the metadata in which pytest looks for plugins. A session still searches its own ``sys.path``."""
+    find_distributions = metadata.distributions
+    load = functools.cache(_CachedDistribution)
+    metadata.distributions = lambda **query: (load(package._path) for package in find_distributions(**query))
+    for package in metadata.distributions():
+        if package.entry_points.select(group="pytest11"):
+            assert package.files and package.metadata
+
+
+def index_module_files() -> None:
+    """Fill the table of all modules' files, which ``inspect`` builds for the first traceback."""
+    inspect.getmodule(index_module_files.__code__)
+
+
+compile_templates()
+remember_package_digest()
+remember_installed_plugins()
+index_module_files()
+Manifest.model_rebuild()
+manifest.tool_versions()
+gc.collect()

@@ -34,7 +34,9 @@ if ! { [ -x .venv/bin/python ] && new_enough .venv/bin/python && head -n 1 .venv
 fi
 say "installing requirements.lock (up to a minute)"
 rm -f .venv/.stamp
-.venv/bin/python -m pip install --quiet --disable-pip-version-check -r requirements.lock
-.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
+.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r requirements.lock
+# pip would compile on one core. mypy runs as native code. Like pip, this ignores a file that does not compile.
+.venv/bin/python -m compileall -qq -j 0 -x '/site-packages/mypyc?/' .venv/lib pytest_rmqha suites/experiments || true
+.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --no-build-isolation -e .
 echo "$stamp" >.venv/.stamp
 say ".venv is ready"

@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar
 
+from pytest_rmqha.sharing import Companion
+
 _Function = TypeVar("_Function", bound=Callable[..., object])
 _ATTRIBUTE = "rmq_experiment"
 
@@ -18,6 +20,7 @@ class Declaration:
     variant_seconds: Mapping[str, float] = field(default_factory=dict)
     symptoms: frozenset[str] = frozenset()
     under_load: bool = False
+    companion: Companion | None = None
 
     def get_seconds(self, variant: str | None) -> float | None:
         """Return the declared duration of the variant, or else that of the experiment."""
@@ -30,18 +33,24 @@ def experiment(
     variant_seconds: Mapping[str, float] | None = None,
     symptoms: Iterable[str] = (),
     under_load: bool = False,
+    companion: Companion | None = None,
 ) -> Callable[[_Function], _Function]:
     """Describe an experiment, or a test that uses none, for planning. The decorator is optional.
 
     ``seconds`` covers the experiment and all its tests; ``variant_seconds`` overrides it for the named variants. The
     duration is used to plan, order and shard a run. It is not a time limit. ``symptoms`` are the ``Symptom`` values
     that its tests diagnose: under ``--rmq-config-base`` it runs first if a changed line can cause one of them. With
-    ``under_load``, ``rmq_observe`` runs it under the load that the agreement states, if any.
+    ``under_load``, ``rmq_observe`` runs it under the load that the agreement states, if any. A ``companion`` is
+    another experiment that may observe its fault.
     """
 
     def declare(function: _Function) -> _Function:
         declaration = Declaration(
-            seconds=seconds, variant_seconds=variant_seconds or {}, symptoms=frozenset(symptoms), under_load=under_load
+            seconds=seconds,
+            variant_seconds=variant_seconds or {},
+            symptoms=frozenset(symptoms),
+            under_load=under_load,
+            companion=companion,
         )
         setattr(function, _ATTRIBUTE, declaration)
         return function

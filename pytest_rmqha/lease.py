@@ -33,6 +33,7 @@ from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.outside import BrokerApi, ClientWire, Filter, ServiceManager
 from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
+from pytest_rmqha.sharing import FaultSharing
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Event, EventKind, Timeline
 from pytest_rmqha.topology import Services, Topology
@@ -40,6 +41,7 @@ from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
+from pytest_rmqha.workload.session_wire import SessionWire
 from pytest_rmqha.workload.workload import Access, Workload
 
 LOAD_USER = "rmqha-load"
@@ -175,6 +177,17 @@ class Stage:
     safety: tuple[Verdict, ...] = ()
     """After the scenario, these are the lease's safety checks that did not pass."""
     recovery_points: tuple[RecoveryPoint, ...] = ()
+    sharing: FaultSharing = field(default_factory=FaultSharing)
+    """Through this, an experiment offers its fault to the companion that it has declared."""
+    client_session: str = ""
+    """The session of the load client that the workloads use, if not the first."""
+
+    @property
+    def wire(self) -> ClientWire | None:
+        """Return the connection to this scenario's clients, or None if the stack never became healthy."""
+        if self.stack.wire is not None and self.client_session:
+            return SessionWire(self.stack.wire, self.client_session)
+        return self.stack.wire
 
     def expect_loss(self, *streams: str, reason: str) -> None:
         """Declare that the scenario loses confirmed messages of these streams on purpose. Names may contain ``*``."""
@@ -315,7 +328,7 @@ class Stage:
 
         The clients try its addresses in turn. If AMQP is not behind a proxy, these are the brokers'.
         """
-        if self.stack.wire is None:
+        if self.wire is None:
             raise HarnessError("the load client is not connected: the stack never became healthy")
         # Through these, the workload asks the cluster about its queues. The options can replace them.
         probes: dict[str, Any] = {
@@ -323,7 +336,7 @@ class Stage:
             "holds": self.cluster.holds_messages,
             "broker": lambda: self.cluster.any_answering().address,
         }
-        workload = Workload(self.stack.wire, self.timeline, self._build_access(host), queues, **(probes | options))
+        workload = Workload(self.wire, self.timeline, self._build_access(host), queues, **(probes | options))
         self.workloads.append(workload)
         return workload
 

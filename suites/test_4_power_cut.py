@@ -15,7 +15,7 @@ from experiments.restart.power_cut import (
     cut_power_under_load,
     split_by_recovery_point,
 )
-from experiments.restart.whole_cluster import check_healthy
+from experiments.restart.whole_cluster import CLUSTER_KILL, check_healthy
 from experiments.workloads.queue_load import to_target
 from experiments.workloads.user_queues import UserQueues, plan_load, user_queues
 
@@ -78,7 +78,7 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
 
 
 @pytest.mark.rmq_scenario("G20")
-@experiment(seconds=25, symptoms=[Symptom.FORMED], under_load=True)
+@experiment(seconds=25, symptoms=[Symptom.FORMED], under_load=True, companion=CLUSTER_KILL)
 def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Every host loses power at once under load, the proxies' too. The stack must boot by itself,
     with its definitions."""

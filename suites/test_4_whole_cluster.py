@@ -10,6 +10,7 @@ from experiments.restart.whole_cluster import (
     TRANSIENT,
     check_healthy,
     check_messages_kept,
+    kill_all_nodes,
     kill_all_nodes_and_start_one,
     restart_cluster_in_reverse_order,
     restart_under_load,
@@ -25,7 +26,6 @@ from pytest_rmqha.testing import (
     format_groups,
     format_names,
     judge,
-    killed_whole,
     require,
     start_in_order,
     stopped_whole,
@@ -89,10 +89,9 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
 
 @pytest.mark.rmq_scenario("B7")
 @pytest.mark.rmq_on_servers(several_members=True)
-@experiment(seconds=21, symptoms=[Symptom.FORMED])
-def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rmq_stage, rmq_budget, rmq_diagnose):
+def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rmq_observe, rmq_budget, rmq_diagnose):
     """Every broker is killed under load and started again. Only quorum queues may keep transient messages."""
-    restart = restart_under_load(rmq_stage, killed_whole(rmq_stage.cluster), transient=TRANSIENT, sudden=True)
+    restart = rmq_observe(kill_all_nodes)
 
     judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(restart, rmq_diagnose))

@@ -32,7 +32,7 @@ from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.waiting import Budget, seconds
 
-__all__ = ["ENDS_THE_SESSION", "LOGS", "add_diagnosis", "blame_version", "explain_by_known_bugs", "lease"]
+__all__ = ["ENDS_THE_SESSION", "LOGS", "Withdrawn", "add_diagnosis", "blame_version", "explain_by_known_bugs", "lease"]
 
 STEADY_BEFORE = seconds(60)
 STEADY_AFTER = seconds(60)
@@ -42,6 +42,10 @@ MAX_NAME_IN_VHOST = 60
 PUNCTUATION = re.compile(r"[^A-Za-z0-9]+")  # "_", "[" and "]" in "test_kill[rmq1]"
 LOGS = "the_logs_are_clean"
 ENDS_THE_SESSION = (KeyboardInterrupt, SystemExit)
+
+
+class Withdrawn(NoVerdict):
+    """Ends a companion's lease without an audit. The lease of its lead is still open, and answers for the stack."""
 
 
 @contextlib.contextmanager
@@ -69,6 +73,9 @@ def lease(
     )
     try:
         yield stage
+    except Withdrawn:
+        _withdraw(stack, stage, vhost)
+        raise
     except BaseException as error:
         _end_aborted(stack, stage, vhost, error)
         raise
@@ -171,7 +178,7 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
 
 def _audit(stack: LeasedStack, stage: Stage) -> None:
     """Run every audit, even after one has failed, and decide whether the stack needs a rebuild."""
-    failures = _collect_failures(lambda: _reset_load_client(stack), lambda: _await_steady(stack, stage))
+    failures = _collect_failures(lambda: _reset_load_client(stage), lambda: _await_steady(stack, stage))
     stack.needs_rebuild = bool(failures) or stage.is_used_up
     if guard := stack.guard:
         failures += _collect_failures(guard.after_scenario)
@@ -204,9 +211,9 @@ def _collect_failures(*audits: Callable[[], None]) -> list[Exception]:
     return failures
 
 
-def _reset_load_client(stack: LeasedStack) -> None:
-    if stack.wire is not None:
-        stack.wire.ask("reset", within=30)
+def _reset_load_client(stage: Stage) -> None:
+    if stage.wire is not None:
+        stage.wire.ask("reset", within=30)
 
 
 def _check_watchers(stack: LeasedStack, stage: Stage) -> None:
@@ -290,6 +297,16 @@ def _await_classic_queues(stack: LeasedStack, stage: Stage, within: Budget) -> N
         note = f"classic queues are not judged here; the stack is rebuilt: {error}"
         stack.timeline.add(EventKind.NOTE, stage.name, note)
         stage.is_used_up = True
+
+
+def _withdraw(stack: LeasedStack, stage: Stage, vhost: str) -> None:
+    """Make the safety checks, and remove the scenario's clients and queues."""
+    try:
+        with _checking_safety(stage), stage.clean_up:
+            _reset_load_client(stage)
+    finally:
+        _try_to_delete_vhost(stack, vhost)
+    stack.timeline.add(EventKind.SCENARIO_END, stage.name)
 
 
 def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:

@@ -132,13 +132,20 @@ class Observations:
     def __init__(self) -> None:
         self._observed: dict[tuple[Callable[[Stage], Any], str | None], Observed] = {}
 
+    def has(self, experiment: Callable[[Stage], Any], variant: str | None) -> bool:
+        return (experiment, variant) in self._observed
+
+    def add(self, experiment: Callable[[Stage], Any], variant: str | None, observed: Observed) -> None:
+        """Keep the observation of an experiment that ran as a companion."""
+        self._observed[experiment, variant] = observed
+
     def of(
         self,
         experiment: Callable[[Stage], Any],
         open_lease: Callable[[], AbstractContextManager[Stage]],
         variant: str | None = None,
     ) -> Observed:
-        if (experiment, variant) not in self._observed:
+        if not self.has(experiment, variant):
             self._observed[experiment, variant] = run_experiment(experiment.__name__, experiment, open_lease)
         return self._observed[experiment, variant]
 

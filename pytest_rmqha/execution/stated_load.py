@@ -10,8 +10,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import Any
+from dataclasses import replace
 
 from pytest_rmqha import clock
 from pytest_rmqha.backends.common.accounts import ADMIN
@@ -19,10 +18,10 @@ from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.lease import LOAD_USER, Stage
-from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import PREFIX, Load, LoadRun
+from pytest_rmqha.workload.session_wire import SessionWire
 
 MIN_RATE_SHARE = 0.95  # of the stated rate, which counts as reaching it
 WARM_UP = 2.0  # seconds before the rate is measured
@@ -33,17 +32,6 @@ WINDOW_BYTES = 8_000_000  # the same limit in bytes
 MIN_BACKLOG_RATE = 1000  # messages per second, at which a backlog must at least be filled and drained
 HEARTBEAT = 4  # seconds; a stale session holds its messages until this expires
 IDLE_ROLE = f"{PREFIX}.idle"
-
-
-@dataclass(frozen=True)
-class SessionWire:
-    """Directs requests to a further session of the load client, which a workload's ``reset`` leaves running."""
-
-    wire: ClientWire
-
-    def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]:
-        __tracebackhide__ = True  # arguments may hold a password
-        return self.wire.ask(verb, within, session="stated", **arguments)
 
 
 @contextlib.contextmanager
@@ -163,7 +151,7 @@ class LoadGenerator:
         self.backlogs = self._declare_backlog_queues(load_stage)
 
         self.workload = load_stage.workload(*live_queues)
-        self.workload.wire = SessionWire(self.workload.wire)
+        self.workload.wire = SessionWire(self.workload.wire, "stated")
         self.window = min(WINDOW, WINDOW_BYTES // load.message_size)
 
     def _create_vhost(self) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_rmqha.catalogue import AT_THE_END, BALANCERS, WHOLE_CLUSTER
+from pytest_rmqha.session.companions import move_behind_leads
 from pytest_rmqha.session.config_base import Relevance, record_changes
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS
@@ -26,7 +27,7 @@ def sort_for_session(config: pytest.Config, items: Sequence[pytest.Item]) -> lis
     settings = config.stash[SETTINGS]
     worker_number = _get_worker_number(config)
     if worker_number is None and not settings.own_files:
-        return by_chapter
+        return move_behind_leads(by_chapter)
 
     first = []
     middle = []
@@ -47,7 +48,7 @@ def sort_for_session(config: pytest.Config, items: Sequence[pytest.Item]) -> lis
     ordered: list[pytest.Item] = []
     for experiment in first + middle + last:
         ordered += experiment.items
-    return ordered
+    return move_behind_leads(ordered)
 
 
 def _get_worker_number(config: pytest.Config) -> int | None:

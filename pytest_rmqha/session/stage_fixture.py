@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Generator, Iterator
+from functools import partial
 from typing import Any
 
 import pytest
@@ -24,6 +25,7 @@ from pytest_rmqha.errors import (
     UnsupportedSetting,
     UserInputError,
 )
+from pytest_rmqha.execution.companion import CompanionRun
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
 from pytest_rmqha.execution.observation import Observations, Observed
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
@@ -34,6 +36,7 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session.agreement import get_objectives
+from pytest_rmqha.session.companions import find_companion_test
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS, Marks
@@ -46,7 +49,7 @@ from pytest_rmqha.session.recorder import is_scenario
 from pytest_rmqha.session.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
-from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, MEASURED, RUN, SETTINGS
 from pytest_rmqha.session.upgrade import REHEARSAL
 from pytest_rmqha.workload.load import Load
 
@@ -58,8 +61,7 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
     """Lease the stack to one test. ``fixtures.rmq_stage`` delegates to this."""
     item = request.node
     _require_disks(item, rmq_stack)
-    load = _get_load(item, item.function)
-    leased = open_lease(item, rmq_stack, item.name, load)
+    leased = _lease_for(item.function, item.name, request, rmq_stack)
     stage = leased.__enter__()
     item.stash[STAGE] = stage
     item.stash[LEASE] = leased
@@ -141,9 +143,8 @@ def rmq_observe(
 
     def observe(play: Callable[[Stage], Any]) -> Any:
         _require_disks(request.node, rmq_stack)
-        load = _get_load(request.node, play)
         variant = request.node.stash[MARKS].variant
-        observed = _rmq_observations.of(play, lambda: open_lease(request.node, rmq_stack, play.__name__, load), variant)
+        observed = _rmq_observations.of(play, lambda: _lease_for(play, play.__name__, request, rmq_stack), variant)
         request.node.stash[OBSERVED] = observed
         request.node.stash.setdefault(OBSERVED_SAFETY, []).extend(observed.safety)
         report_observation(request.node, observed)
@@ -151,6 +152,42 @@ def rmq_observe(
         return observed.outcome()
 
     return observe
+
+
+@contextlib.contextmanager
+def _lease_for(function: object, name: str, request: pytest.FixtureRequest, stack: ManagedStack) -> Iterator[Stage]:
+    """Lease the stack to a test or an experiment, with the load and the companion that it declares."""
+    companion_run = None
+    try:
+        with open_lease(request.node, stack, name, _get_load(request.node, function)) as stage:
+            companion_run = _prepare_companion(function, stage, request, stack)
+            if companion_run is not None:
+                stage.sharing = companion_run
+            yield stage
+    except ENDS_THE_SESSION:
+        if companion_run is not None:  # its own tests will not run, and a loss must still count
+            stage.safety += companion_run.safety_failures
+        raise
+
+
+def _prepare_companion(
+    function: object, lead: Stage, request: pytest.FixtureRequest, stack: ManagedStack
+) -> CompanionRun | None:
+    """Return the run of the function's companion, if a selected test has yet to observe it."""
+    companion = get_declaration(function).companion
+    test = find_companion_test(request.node, function, request.config.stash.get(CHOSEN, []))
+    if companion is None or test is None:
+        return None
+    observations: Observations = request.getfixturevalue("_rmq_observations")
+    variant = test.stash[MARKS].variant
+    if observations.has(companion.experiment, variant):
+        return None
+    return CompanionRun(
+        lead,
+        companion,
+        open_lease=partial(_open_stage_of, test, stack, companion.experiment.__name__, is_loaded=False),
+        record=partial(observations.add, companion.experiment, variant),
+    )
 
 
 @contextlib.contextmanager
@@ -170,14 +207,23 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
         make_ready(stack, marks)
         reduce_queues(item, stack)
 
-    with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=load is not None) as stage:
-        item.stash[LATEST_STAGE] = stage
-        _apply_agreement(config, stage)
-        stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
+    with _open_stage_of(item, stack, name, is_loaded=load is not None) as stage:
         stage.rollout = rollout
         stage.is_used_up = rollout is not None
         with carry_load(stage, load):
             yield stage
+
+
+@contextlib.contextmanager
+def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_loaded: bool) -> Iterator[Stage]:
+    """Lease the stack as it is, on the terms of the test's markers and of the agreement."""
+    config = item.config
+    marks = item.stash[MARKS]
+    with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=is_loaded) as stage:
+        item.stash[LATEST_STAGE] = stage
+        _apply_agreement(config, stage)
+        stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
+        yield stage
 
 
 def _apply_agreement(config: pytest.Config, stage: Stage) -> None:

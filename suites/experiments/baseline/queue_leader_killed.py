@@ -13,6 +13,8 @@ One round (``_run_round``) has four steps:
 2. Wait for new leaders, and open a *crowd* of new connections, which the remaining brokers must serve.
 3. Stop the consumers, leave a backlog in each queue, and restart the victim.
 4. Wait for its replicas, and read everything back once the consumers have been away for ``ABSENCE`` seconds.
+
+The experiment ``the_leaders_node_is_killed`` may share one of the kills, and then runs during that absence.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from typing import TypeVar
 
 from experiments.baseline.shovels import ShovelResults, fail_over_shovels, follow_shovels
 from experiments.events import find_last_injection
+from experiments.node_failure.leader_killed import LEADER_KILL, get_victim
 from experiments.probes.backup_servers import sole_active_broker
 from experiments.workloads.queue_load import Messages, QueueLoad, to_target
 from experiments.workloads.user_queues import (
@@ -116,7 +119,12 @@ class LeaderKills:
     shovel_verdicts: tuple[Verdict, ...] = ()
 
 
-@experiment(seconds=28, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED], under_load=True)
+@experiment(
+    seconds=28,
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED],
+    under_load=True,
+    companion=LEADER_KILL,
+)
 def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
     """Kill one broker after another, until each kind of queue has lost its leader or a queue has not recovered."""
     with user_queues(stage) as reported:
@@ -146,8 +154,8 @@ def _run_rounds(stage: Stage, kinds: Sequence[Kind]) -> tuple[list[Round], list[
     max_rounds = len(stage.cluster.nodes) + 1
     for number in range(max_rounds):
         required_victim = first_victim if number == 0 else None
-        victim, targets = choose_victim(stage, pending, required_victim)
-        with load_access(stage, collect_affected_queues(targets)):
+        victim, targets = choose_victim(stage, pending, required_victim, preferred=get_victim(stage.cluster))
+        with stage.sharing.offer(), load_access(stage, collect_affected_queues(targets)):
             kill = _run_round(stage, victim, targets)
         rounds.append(kill)
 
@@ -177,16 +185,19 @@ def _list_notes(reported: UserQueues, plan: Plan, rounds: Sequence[Round], shove
     return (*reported.notes, *unread, *coverage, *shovels.notes)
 
 
-def choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None = None) -> tuple[Node, list[Target]]:
+def choose_victim(
+    stage: Stage, kinds: Sequence[Kind], victim: Node | None = None, *, preferred: Node | None = None
+) -> tuple[Node, list[Target]]:
     """Return the broker to kill, and a queue of each kind that it leads.
 
-    Unless a ``victim`` is given, it is the last of the brokers that can lead the most kinds.
+    Unless a ``victim`` is given, it is a broker that can lead the most kinds: the ``preferred`` one, or else the last.
     """
     restore_deleted(stage)
     queues = [Queue.from_api(entry) for entry in stage.cluster.any_answering().api.queues()]
     replicas = {queue: queue.replicas for queue in queues}
     if victim is None:
-        victim = max(reversed(stage.cluster.nodes), key=lambda node: len(_choose_targets(node, kinds, replicas)))
+        candidates = sorted(stage.cluster.nodes[::-1], key=lambda node: node != preferred)
+        victim = max(candidates, key=lambda node: len(_choose_targets(node, kinds, replicas)))
     targets = _choose_targets(victim, kinds, replicas)
 
     _restart_expiry_timers(victim, targets)
@@ -244,9 +255,11 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     lasting = [target for target in targets if not target.is_short_lived]
     live = _choose_live_targets(stage, victim, lasting)
     load = _start_load(stage, victim, targets, live)
+    kill = killed(stage.cluster, victim)
+    stage.sharing.before_fault(kill)
     replicas_before = _require_leader(victim, [*lasting, *live])
 
-    with stage.chaos.inject(killed(stage.cluster, victim)):
+    with stage.chaos.inject(kill):
         watched = {*replicas_before, *_collect_replicated_dead_letter_queues(lasting)}
         led_after = _await_leaders(stage, list(watched), victim)
         has_leaders = all(led_after[target.queue] is not None for target in live)
@@ -263,8 +276,12 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
         else:
             load.stop()
         consumers_return_at = clock.now() + ABSENCE
+        if served_again and crowd == CROWD:
+            stage.sharing.during_fault()
 
     behind = _await_replicas(stage, replicas_before)
+    if not behind:
+        stage.sharing.after_recovery()
     _await_end_of_absence(stage, consumers_return_at)
     history, outcomes = load.collect()
     return Round(

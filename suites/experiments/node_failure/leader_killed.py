@@ -17,11 +17,14 @@ from experiments.events import list_client_events, list_down_events, list_events
 from experiments.node_failure.failover import Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
+from experiments.probes.backup_servers import sole_active_broker
 from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
 from experiments.waits import await_counter
+from pytest_rmqha.sharing import Companion, Steps, run_alone
 from pytest_rmqha.testing import (
     Cluster,
     EventKind,
+    Fault,
     History,
     InvariantNotUpheld,
     Node,
@@ -95,11 +98,35 @@ class LeaderKilled:
     default_publisher: DefaultPublisherResult
 
 
+@dataclass(frozen=True, kw_only=True)
+class _Outage:
+    """The fields of ``LeaderKilled`` that are observed while the victim is down."""
+
+    failover: Failover
+    reconnected: set[str]
+    unreplicated_response: str
+    other_leader_after: str
+    two_replicas: Replicas | None
+    backend_down_after: dict[str, float]
+    declared: NamesByKind
+
+
+def get_victim(cluster: Cluster) -> Node:
+    """Return the second broker. Most other experiments strike the last."""
+    return cluster.nodes[1]
+
+
 @experiment(seconds=34, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
 def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
+    kill = killed(stage.cluster, get_victim(stage.cluster))
+    return run_alone(stage, _observe_kill(stage, kill), kill)
+
+
+def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
     cluster = stage.cluster
-    keeper, victim, *_ = cluster.nodes
+    victim = cluster.node(kill.targets[0])
+    keeper = cluster.others(victim)[0]
     queues = _declare_queues(stage, victim=victim, keeper=keeper)
     workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere)
     victim_servers = _find_servers(stage, victim)
@@ -108,25 +135,34 @@ def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     workload.prepare()
     _leave_backlogs(workload, queues)
 
+    def observe_outage() -> _Outage:
+        failover = await_failover(cluster, victim, in_sync)
+        workload.await_progress(within=seconds(15))
+        reconnected = _await_reconnected(stage, clients_on_victim)
+
+        responses = unreplicated_queues.try_declarations(stage, workload, queues.unreplicated, victim)
+        other_leader_after = cluster.leader_of(queues.led_elsewhere).name
+        two_replicas = None
+        if queues.two_replicas:
+            two_replicas = _await_new_mirror(cluster, queues.two_replicas, keeper, victim)
+
+        return _Outage(
+            failover=failover,
+            reconnected=reconnected,
+            unreplicated_response=responses.active,
+            other_leader_after=other_leader_after,
+            two_replicas=two_replicas,
+            backend_down_after=await_marked_down(stage, victim_servers),
+            declared=declare_everything(cluster, keeper, user=f"rmqha-during.{stage.started:.0f}"),
+        )
+
     with workload.running():
         clients_on_victim = stage.place_publishers(workload, queues.led_elsewhere, victim)
         default_publisher.begin(workload, queues.quorum)
-        clients_elsewhere = _list_clients_elsewhere(cluster, victim)
+        clients_elsewhere = _list_clients_elsewhere(cluster, workload, victim)
         _start_flood(workload, queues.flooded, victim)
 
-        with stage.chaos.inject(killed(cluster, victim)):
-            failover = await_failover(cluster, victim, in_sync)
-            workload.await_progress(within=seconds(15))
-            reconnected = _await_reconnected(stage, clients_on_victim)
-
-            responses = unreplicated_queues.try_declarations(stage, workload, queues.unreplicated, victim)
-            other_leader_after = cluster.leader_of(queues.led_elsewhere).name
-            two_replicas_during = None
-            if queues.two_replicas:
-                two_replicas_during = _await_new_mirror(cluster, queues.two_replicas, keeper, victim)
-
-            backend_down_after = await_marked_down(stage, victim_servers)
-            declared_during = declare_everything(cluster, keeper, user=f"rmqha-during.{stage.started:.0f}")
+        outage: _Outage = yield observe_outage
 
         # The victim is running again.
         is_default_publisher_served = default_publisher.is_served(workload)
@@ -142,25 +178,34 @@ def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     return LeaderKilled(
         history=history.without_waits_of(default_publisher.NAME),  # its outage is judged separately
         victim=victim.name,
-        failover=failover,
+        failover=outage.failover,
         other_leader_before=keeper.name,
-        other_leader_after=other_leader_after,
+        other_leader_after=outage.other_leader_after,
         clients_on_victim=clients_on_victim,
-        reconnected=reconnected,
-        unreplicated_response=responses.active,
+        reconnected=outage.reconnected,
+        unreplicated_response=outage.unreplicated_response,
         unreplicated_counts=unreplicated_counts,
         two_replicas_before=two_replicas_before,
-        two_replicas_during=two_replicas_during,
-        backend_down_after=backend_down_after,
+        two_replicas_during=outage.two_replicas,
+        backend_down_after=outage.backend_down_after,
         others_stayed_up=only_victim_was_down(stage, victim_servers),
         clients_elsewhere=len(clients_elsewhere),
         disconnected_elsewhere=_find_disconnected(stage, clients_elsewhere),
-        declared_during=declared_during,
+        declared_during=outage.declared,
         exports_after=read_exports(cluster),
         flood=next(stream for stream in history.streams if stream.name == FLOOD),
         flood_unanswered=flood_unanswered,
         default_publisher=default_publisher.summarise(stage, history, is_default_publisher_served),
     )
+
+
+def _has_suitable_victim(stage: Stage, kill: Fault) -> bool:
+    """Refuse the last broker, whose health check V12 measures already, and one that has all the clients."""
+    victim = stage.cluster.node(kill.targets[0])
+    return victim not in (stage.cluster.nodes[-1], sole_active_broker(stage))
+
+
+LEADER_KILL = Companion(experiment=the_leaders_node_is_killed, steps=_observe_kill, accepts=_has_suitable_victim)
 
 
 def _declare_queues(stage: Stage, *, victim: Node, keeper: Node) -> Queues:
@@ -189,10 +234,12 @@ def _consume_backlogs(workload: Workload, queues: Queues) -> None:
         workload.consume(queues.two_replicas)
 
 
-def _list_clients_elsewhere(cluster: Cluster, victim: Node) -> set[str]:
-    """Return the clients that are connected to a node other than the victim."""
+def _list_clients_elsewhere(cluster: Cluster, workload: Workload, victim: Node) -> set[str]:
+    """Return the workload's clients that are connected to a node other than the victim."""
     nodes_by_client = cluster.clients(excluded=(victim,))
-    return {client for client, node in nodes_by_client.items() if node != victim.name}
+    elsewhere = {client for client, node in nodes_by_client.items() if node != victim.name}
+    status = workload.status()
+    return elsewhere & {*status["streams"], *status["roles"]}
 
 
 def _await_new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Replicas:

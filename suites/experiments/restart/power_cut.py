@@ -131,7 +131,8 @@ def cut_power_under_load(
 ) -> PowerCut:
     """Publish to the queues, cut the power, boot the hosts, and read the queues back."""
     has_survivors = any(node.service not in fault.targets for node in stage.cluster.nodes)
-    with load_access(stage, collect_affected_queues(targets)):
+    with stage.sharing.offer(), load_access(stage, collect_affected_queues(targets)):
+        stage.sharing.before_fault(fault)
         _flush_declarations_to_disk(stage, targets)
         load = QueueLoad(stage, targets)
         began = clock.now()
@@ -139,6 +140,7 @@ def cut_power_under_load(
 
         with _cut_power(stage, load, fault, targets) as samples:
             cut_at = find_last_injection(stage.events).at
+            stage.sharing.during_fault()
             if has_survivors:
                 _await_confirms(load)  # new leaders confirm messages that the returning broker must catch up with
 
@@ -149,6 +151,8 @@ def cut_power_under_load(
             is_served = _await_confirms(load)
         has_spent_load = max(_take_sample(load).attempted.values()) >= MAX_MESSAGES
         history = _read_back(load, problems)
+        if is_served:
+            stage.sharing.after_recovery()
 
     # Surviving brokers keep the counters rising after the cut. Without any, the last sample is the most exact.
     sample_at_cut = _find_sample_after(samples, cut_at + FREEZE_DELAY) if has_survivors else samples[-1]

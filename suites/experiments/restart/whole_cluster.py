@@ -1,7 +1,7 @@
 """Restarts the entire cluster under load, and observes how it boots and which messages survive.
 
 A *parked* queue has no consumer and holds a known number of messages, so that the survivors can be counted.
-There are two experiments: a restart in the documented order, and a kill after which one broker starts alone.
+The experiments are a restart in the documented order, a kill of all brokers, and a kill after which one starts alone.
 """
 
 from __future__ import annotations
@@ -13,10 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
-from experiments.events import get_end_time, list_events
+from experiments.events import find_last_event, get_end_time, list_events
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
+from pytest_rmqha.expectations.series import parse_version
 from pytest_rmqha.node import read_partition_strategy
+from pytest_rmqha.sharing import Companion, Steps, run_alone
 from pytest_rmqha.testing import (
     COLD_START,
     Budgets,
@@ -48,6 +50,10 @@ from pytest_rmqha.testing import (
 PERSISTENT = 100
 TRANSIENT = 40
 
+# Classic queues of version 1 sync before they confirm, as measured on 3.10.8. Those of version 2 do not.
+UNMEASURED_MIRRORS_SINCE = (3, 11)
+CLASSIC_QUEUE_VERSION = "application:get_env(rabbit, classic_queue_default_version, 1)."
+
 # Base64 in an Erlang binary: <<"cHJvZA==">>, or <<>> if it is empty.
 ERLANG_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
 
@@ -68,6 +74,10 @@ def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden
     Each also gets ``transient`` transient messages, which only a quorum queue keeps.
     Set ``sudden`` if the fault leaves the brokers no time to write.
     """
+    return run_alone(stage, _observe_restart(stage, transient=transient, sudden=sudden), fault)
+
+
+def _observe_restart(stage: Stage, *, transient: int, sudden: bool) -> Steps[ClusterRestart]:
     first = stage.cluster.nodes[0]
     replicated = stage.replicated("parked.ha", home=first)
     plain = stage.cluster.declare("parked.plain", home=first)
@@ -86,9 +96,8 @@ def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden
     if sudden:
         stage.cluster.await_written("quorum.load")
     with workload.running():
-        with stage.chaos.inject(fault):
-            pass
-        healthy_after = seconds_since_heal(stage.events)
+        yield lambda: None  # a stopped cluster has nothing to observe
+        healthy_after = _measure_recovery(stage.events)
         left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
         for queue in parked:
             workload.consume(queue)
@@ -99,6 +108,37 @@ def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden
     if not stage.series.has_mirrors:
         expected[replicated] += transient
     return ClusterRestart(history=workload.history, left=left, expected=expected, healthy_after=healthy_after)
+
+
+@experiment(seconds=21, symptoms=[Symptom.FORMED])
+def kill_all_nodes(stage: Stage) -> ClusterRestart:
+    """Kill every broker at once under load, and start them again."""
+    return restart_under_load(stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True)
+
+
+def _observe_power_cut(stage: Stage, _cut: Fault) -> Steps[ClusterRestart]:
+    return _observe_restart(stage, transient=TRANSIENT, sudden=True)
+
+
+def _is_power_cut_fair(stage: Stage, _cut: Fault) -> bool:
+    """Return whether the loaded queues sync before they confirm. If not, a power cut loses what a kill must keep.
+
+    The parked messages are safe in any case, because the disks are synced between their confirms and the cut.
+    """
+    if not stage.series.has_mirrors:
+        return True
+    if parse_version(stage.cluster.nodes[0].version) >= UNMEASURED_MIRRORS_SINCE:
+        return False
+    return all(node.evaluate(CLASSIC_QUEUE_VERSION).strip() == "1" for node in stage.cluster.nodes)
+
+
+CLUSTER_KILL = Companion(experiment=kill_all_nodes, steps=_observe_power_cut, accepts=_is_power_cut_fair)
+
+
+def _measure_recovery(events: Sequence[Event]) -> float:
+    """Return the seconds from the end of the last heal until its fault was gone."""
+    healed_at = get_end_time(find_last_event(events, EventKind.FAULT_HEALED))
+    return find_last_event(events, EventKind.FAULT_GONE).at - healed_at
 
 
 def seconds_since_heal(events: Sequence[Event]) -> float:

@@ -1,0 +1,149 @@
+"""Runs a companion beside its lead (see ``sharing``), and keeps the errors of each from ending the other."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+from enum import Enum, auto
+from typing import Any
+
+from pytest_rmqha import clock
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, Withdrawn
+from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.lease import Stage
+from pytest_rmqha.sharing import Companion, FaultSharing, Steps, resume
+from pytest_rmqha.timeline import EventKind
+
+CLIENT_SESSION = "companion"
+MAX_DELAY = 5.0
+"""The seconds after a fault's confirmation within which the lead must hand over.
+
+Any later, the companion's waits would begin too late, and its clients would suffer a longer fault than they do alone.
+"""
+
+
+class _Progress(Enum):
+    ABSENT = auto()
+    LOADED = auto()
+    OBSERVED = auto()
+    FINISHED = auto()
+    FAILED = auto()
+
+
+class CompanionRun(FaultSharing):
+    """One companion of one lead. It takes part in one fault at most.
+
+    ``record`` receives its observation if it has finished or failed. If the lead has left it unfinished, it is
+    *withdrawn*: nothing is recorded, so that it runs alone later, unless a safety check has already failed.
+    """
+
+    def __init__(
+        self,
+        lead: Stage,
+        companion: Companion,
+        open_lease: Callable[[], AbstractContextManager[Stage]],
+        record: Callable[[Observed], None],
+    ) -> None:
+        self._lead = lead
+        self._companion = companion
+        self._open_lease = open_lease
+        self._record = record
+        self._progress = _Progress.ABSENT
+        self._is_offered = False
+        self._resources = contextlib.ExitStack()
+        self._stage: Stage | None = None
+        self._fault: Fault
+        self._steps: Steps[Any]
+        self._observe_fault: Callable[[], Any]
+        self._observation: Any = None
+        self._result: Any = None
+        self._error: BaseException | None = None
+
+    @property
+    def safety_failures(self) -> tuple[Verdict, ...]:
+        verdicts = self._stage.safety if self._stage else ()
+        return tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN)
+
+    @contextlib.contextmanager
+    def offer(self) -> Iterator[None]:
+        self._is_offered = self._progress is _Progress.ABSENT
+        try:
+            yield
+        except ENDS_THE_SESSION as interrupt:
+            self._error = interrupt
+            raise
+        finally:
+            if self._is_offered and self._stage is not None:
+                self._end_lease(self._stage)
+            self._is_offered = False
+
+    def before_fault(self, fault: Fault) -> None:
+        if not self._has_reached(_Progress.ABSENT):
+            return
+        with self._keeping_error():
+            if not self._companion.accepts(self._lead, fault):
+                return
+            stage = self._resources.enter_context(self._open_lease())
+            stage.chaos = self._lead.chaos
+            stage.client_session = CLIENT_SESSION
+            stage.timeline.add(EventKind.NOTE, stage.name, f"shares the fault of {self._lead.name}")
+            self._stage = stage
+            self._fault = fault
+
+            self._steps = self._companion.steps(stage, fault)
+            self._resources.callback(self._steps.close)
+            self._observe_fault = next(self._steps)
+            self._progress = _Progress.LOADED
+
+    def during_fault(self) -> None:
+        if not self._has_reached(_Progress.LOADED) or not self._is_fault_fresh():
+            return
+        with self._keeping_error():
+            self._observation = self._observe_fault()
+            self._progress = _Progress.OBSERVED
+
+    def after_recovery(self) -> None:
+        if not self._has_reached(_Progress.OBSERVED) or self._lead.chaos.active:
+            return
+        with self._keeping_error():
+            self._result = resume(self._steps, self._observation)
+            self._progress = _Progress.FINISHED
+
+    def _has_reached(self, progress: _Progress) -> bool:
+        return self._is_offered and self._progress is progress
+
+    def _is_fault_fresh(self) -> bool:
+        """Return whether the accepted fault, and no other, is in effect and was confirmed a moment ago."""
+        chaos = self._lead.chaos
+        if chaos.active != (self._fault,) or self._fault not in chaos.landed:
+            return False
+        confirmed_at = max(event.at for event in self._lead.events if event.kind == EventKind.FAULT_SEEN)
+        return clock.now() - confirmed_at <= MAX_DELAY
+
+    @contextlib.contextmanager
+    def _keeping_error(self) -> Iterator[None]:
+        """Keep the companion's error until its lease can end, which requires a healed stack."""
+        try:
+            yield
+        except Exception as error:
+            self._error = error
+            self._progress = _Progress.FAILED
+
+    def _end_lease(self, stage: Stage) -> None:
+        is_finished = self._progress is _Progress.FINISHED
+        if not is_finished and self._error is None:
+            self._error = Withdrawn(f"it could not follow the fault of {self._lead.name} to its end")
+
+        with self._keeping_error(), self._resources:
+            if self._error is not None:
+                raise self._error
+        if stage.stack.needs_rebuild:
+            self._lead.request_rebuild()
+
+        if isinstance(self._error, Withdrawn) and not self.safety_failures:
+            stage.timeline.add(EventKind.NOTE, stage.name, f"runs alone later: {self._error}")
+        else:
+            self._record(Observed.of(stage, self._result, self._error, is_over=is_finished))

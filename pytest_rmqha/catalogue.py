@@ -142,7 +142,7 @@ SHIPPED = (
              title_zh="队列写满后的行为符合定义，且长度上限足以撑过故障切换"),
 
     Scenario("G19", 0, "confirmed messages survive a power cut on the host of their queue's leader",
-             runs_with=WHOLE_CLUSTER, profile="gate", situation="power cut on a queue leader's host",
+             runs_with=PARTITIONS, profile="gate", situation="power cut on a queue leader's host",
              title_zh="队列主副本所在主机断电后，已确认的消息不丢失"),
     Scenario("G20", 0, "after a power cut on all hosts, the stack boots with its definitions and confirmed messages",
              runs_with=WHOLE_CLUSTER, profile="gate", situation="power cut on all hosts",
@@ -419,7 +419,7 @@ SHIPPED = (
              profile="gate", situation="broker killed behind the balancers",
              title_zh="HAProxy 将被终止的节点标记为不可用，只有该节点的会话中断"),
     Scenario("V12", 7, "HAProxy marks a frozen broker down, and its clients move to other brokers",
-             profile="gate", situation="broker frozen behind the balancers",
+             runs_with=PARTITIONS, profile="gate", situation="broker frozen behind the balancers",
              title_zh="HAProxy 将冻结的节点标记为不可用，其客户端转到其他节点"),
     Scenario("V17", 7, "clients return without message loss when one proxy starts after all were down",
              profile="nightly", situation="all proxies killed, one started again",

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Protocol
 
 from pytest_rmqha.cluster import Node
@@ -70,7 +71,7 @@ class ProxiedPath:
 
     def is_clear(self) -> bool:
         """Return whether every proxy is enabled and has no toxics."""
-        return all(self.server.read(proxy)["enabled"] and not self.server.toxics(proxy) for proxy in self.proxies)
+        return not self.server.find_disturbed(self.proxies)
 
     def _add_toxics(self, kind: str, name: str, attributes: Mapping[str, int]) -> None:
         for proxy in self.proxies:
@@ -134,10 +135,14 @@ class Links:
         apply_in_parallel(self.all, Link.restore)
 
     def problems(self) -> list[str]:
+        if not self.all:
+            return []
+        proxies = list(chain.from_iterable(link.proxies for link in self.all))
+        disturbed = self.all[0].server.find_disturbed(proxies)
         return [
             f"the link from {link.source} to {link.target} is still cut or slowed"
             for link in self.all
-            if not link.is_clear()
+            if disturbed.intersection(link.proxies)
         ]
 
 

@@ -131,7 +131,7 @@ class Node(Member):
 
     def read_sockets(self) -> str:
         """Return the broker's TCP sockets, as the table of ``/proc/net/tcp``."""
-        return self.try_run("cat", "/proc/net/tcp", "/proc/net/tcp6").out
+        return self.containers.exec_often(self.service, "cat", "/proc/net/tcp", "/proc/net/tcp6").out
 
     def get_disks(self) -> Disks:
         if self.disks is None or self.without_disk:

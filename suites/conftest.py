@@ -1,12 +1,17 @@
-"""The released short names of the plugin's fixtures, for scenarios that users have added here."""
+"""What applies to every scenario here, and the released short names of the fixtures for those that users have added."""
 
 from collections.abc import Callable
 from typing import Any
 
 import pytest
+from experiments.baseline.idle_connections import IDLE_FOR, RUNNING_CLIENTS
 
 from pytest_rmqha.catalogue import SHIPPED
+from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.stash import CHOSEN
 from pytest_rmqha.testing import Budgets, Diagnoser, Series, Stage
+
+CLUSTER_RESTARTS = frozenset({"G20", "B1", "B3", "B7"})
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -14,6 +19,17 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     ids = [name for mark in item.iter_markers("rmq_scenario") for name in mark.args]
     if any(scenario.id in ids for scenario in SHIPPED):
         item.add_marker(pytest.mark.rmq_safety_checks)
+
+
+@pytest.fixture(autouse=True)
+def _spare_idle_clients(request: pytest.FixtureRequest) -> None:
+    """Delay a restart of the cluster if G1 is nearly proven. Otherwise G1 would wait for its full time at the end."""
+    stash = request.config.stash
+    marks = request.node.stash.get(MARKS, None)
+    if RUNNING_CLIENTS not in stash or marks is None or CLUSTER_RESTARTS.isdisjoint(marks.ids):
+        return
+    if any("G1" in item.stash[MARKS].ids for item in stash[CHOSEN]):
+        stash[RUNNING_CLIENTS].await_if_nearly_proven(IDLE_FOR)
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from experiments.baseline.healthy_stack import (
     HealthyStack,
     inspect_healthy_stack,
 )
-from experiments.baseline.idle_connections import IdleClients
+from experiments.baseline.idle_connections import IDLE_FOR, RUNNING_CLIENTS, IdleClients
 from experiments.baseline.queue_leader_killed import (
     CROWD,
     CROWD_WITHIN,
@@ -98,7 +98,6 @@ from pytest_rmqha.workload.load import Load
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
 
 
-IDLE_FOR = seconds(90)
 REFUSAL_NOTE = "it did not serve the test client, and may select its clients by address, server name or certificate"
 WATCH_SELECTIVE_PORT = seconds(3)
 """Used for a port that may refuse the test client on purpose."""
@@ -115,6 +114,7 @@ def idle_clients(request: pytest.FixtureRequest, rmq_stack: LeasedStack) -> Iter
     """Provide idle and silent clients, which connect during the first scenario and are checked in the last."""
     clients = IdleClients(rmq_stack, silent_for=seconds(get_objectives(request.config)(SILENT_CLIENT, "noticed")))
     clients.begin()
+    request.config.stash[RUNNING_CLIENTS] = clients
     yield clients
     with suppress(HarnessError, KeyError):
         clients.end()

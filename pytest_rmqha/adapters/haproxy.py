@@ -1,4 +1,4 @@
-"""Reads the state of HAProxy's servers from its CSV statistics page (about 4 ms per request)."""
+"""Reads the state of HAProxy's servers from its CSV statistics page."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import csv
 import io
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from http import HTTPStatus
+from http.client import HTTPException
 
-import requests
-
-from pytest_rmqha.adapters import http
+from pytest_rmqha.adapters.polled_page import PolledPage
 from pytest_rmqha.balancers import UNRESOLVED
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import truncate
@@ -94,14 +94,18 @@ class StatisticsPage:
     def addresses(self) -> Mapping[str, str]:
         return self._read_column("addr")
 
+    @cached_property
+    def _page(self) -> PolledPage:
+        login = (self.user, self.password)
+        return PolledPage(self.host, self.port, f"{self.uri};csv", login=login, timeout=self.timeout)
+
     def _read_column(self, column: str) -> Mapping[str, str]:
-        url = f"http://{self.host}:{self.port}{self.uri};csv"
         try:
-            response = http.request("GET", url, auth=(self.user, self.password), timeout=self.timeout)
-        except requests.RequestException as error:
+            response = self._page.read()
+        except (OSError, HTTPException) as error:
             raise ToolFailed(f"statistics page of {self.host}: {type(error).__name__}") from error
-        if response.status_code != HTTPStatus.OK:
-            raise ToolFailed(f"statistics page of {self.host}: HTTP {response.status_code}")
+        if response.status != HTTPStatus.OK:
+            raise ToolFailed(f"statistics page of {self.host}: HTTP {response.status}")
         try:
             return parse(response.text, column)
         except ToolFailed as error:

@@ -175,7 +175,8 @@ def _prepare_companion(
 ) -> CompanionRun | None:
     """Return the run of the function's companion, if a selected test has yet to observe it."""
     companion = get_declaration(function).companion
-    test = find_companion_test(request.node, function, request.config.stash.get(CHOSEN, []))
+    selected = request.config.stash.get(CHOSEN, [])
+    test = find_companion_test(request.node, function, selected)
     if companion is None or test is None:
         return None
     observations: Observations = request.getfixturevalue("_rmq_observations")

@@ -54,6 +54,9 @@ class FakeProxies:
         toxics = self._known(proxy)["toxics"]
         toxics[:] = [t for t in toxics if t["name"] != toxic]
 
+    def find_disturbed(self, names: Sequence[str]) -> set[str]:
+        return {name for name in names if not self.read(name)["enabled"] or self.toxics(name)}
+
     def toxics(self, proxy: str) -> tuple[str, ...]:
         return tuple(t["name"] for t in self._known(proxy)["toxics"])
 
@@ -94,6 +97,21 @@ def test_toxic_is_listed_until_it_is_removed(proxies: LinkProxies) -> None:
     assert proxies.toxics("a>b:dist") == ("t",)
     proxies.remove_toxic("a>b:dist", "t")
     assert proxies.toxics("a>b:dist") == ()
+
+
+def test_proxy_is_disturbed_while_it_is_disabled_or_has_a_toxic(proxies: LinkProxies) -> None:
+    name = "a>b:dist"
+    proxies.enable(name, False)
+    assert proxies.find_disturbed([name]) == {name}
+
+    proxies.enable(name, True)
+    proxies.add_toxic(name, "t", "timeout", "upstream", {"timeout": 0})
+    assert proxies.find_disturbed([name]) == {name}
+
+    proxies.remove_toxic(name, "t")
+    assert proxies.find_disturbed([name]) == set()
+    with pytest.raises(ToolFailed):
+        proxies.find_disturbed([name, "missing"])
 
 
 def test_removing_an_absent_toxic_succeeds(proxies: LinkProxies) -> None:

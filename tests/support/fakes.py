@@ -104,6 +104,9 @@ class FakeProxies:
     def remove_toxic(self, proxy: str, toxic: str) -> None:
         self.taken[proxy].remove(toxic)
 
+    def find_disturbed(self, names: Sequence[str]) -> set[str]:
+        return {name for name in names if not self.read(name)["enabled"] or self.toxics(name)}
+
     def toxics(self, proxy: str) -> tuple[str, ...]:
         return tuple(self.taken.get(proxy, ()))
 

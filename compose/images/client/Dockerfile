@@ -9,5 +9,6 @@ RUN apt-get ${APT_OPTIONS} update -qq \
  && rm -rf /var/lib/apt/lists/*
 COPY site /opt/rmqha/site
 COPY client /opt/rmqha/rmqha_client
+RUN python3 -m compileall -q /opt/rmqha
 ENV PYTHONPATH=/opt/rmqha/site:/opt/rmqha
 ENTRYPOINT ["python3", "-m", "rmqha_client"]

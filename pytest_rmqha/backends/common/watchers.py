@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from pytest_rmqha.adapters.address_monitor import COMMAND, AddressMonitor
+from pytest_rmqha.adapters.frames import FramedSocket
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import now
+from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.vip import Vip
 
@@ -18,6 +22,8 @@ UNANSWERED = "unanswered"
 
 VIP_INTERVAL = 0.15
 OTHER_VIP_INTERVAL = 0.5
+MONITORED_INTERVAL = 1.0
+"""A host that reports changes of its addresses is read after each, and otherwise only this often."""
 SLOW = 3.0
 """If a probe takes more seconds than this, the states during it count as unknown."""
 STUCK = 10.0
@@ -36,8 +42,12 @@ class Watchers:
     vip: Vip | None
     running: list[Watch] = field(default_factory=list)
     other_vips: Sequence[Vip] = ()
+    open_on_host: Callable[[str, Sequence[str]], FramedSocket] | None = None
+    """Starts a command on a service's host, where it outlives every fault. None if the back end has no such place."""
+    _monitors: list[AddressMonitor] = field(default_factory=list, init=False)
 
     def start(self) -> None:
+        self._start_monitors()
         watches = []
         for balancer in self.balancers:
             probe = functools.partial(_read_backend_states, balancer)
@@ -51,7 +61,24 @@ class Watchers:
             watch.start()
         self.running = watches
 
-    def _make_vip_watches(self, vip: Vip, every: float) -> list[Watch]:
+    def _start_monitors(self) -> None:
+        if self.vip is None or self.open_on_host is None:
+            return
+        with contextlib.suppress(ToolFailed):  # the VIP is polled instead
+            for balancer in self.vip.balancers:
+                connection = self.open_on_host(balancer.service, COMMAND)
+                self._monitors.append(AddressMonitor(connection, self._wake_all))
+
+    def _wake_all(self) -> None:
+        for watch in list(self.running):
+            watch.wake()
+
+    def _choose_vip_pause(self, vip: Vip, unmonitored: float) -> float:
+        running = [monitor for monitor in self._monitors if monitor.is_running]
+        return MONITORED_INTERVAL if len(running) == len(vip.balancers) else unmonitored
+
+    def _make_vip_watches(self, vip: Vip, interval: float) -> list[Watch]:
+        every = functools.partial(self._choose_vip_pause, vip, interval)
         probes = [functools.partial(_read_vip_state, vip, balancer) for balancer in vip.balancers]
         return [Watch(vip.address, self.timeline, EventKind.VIP, probe, every) for probe in probes]
 
@@ -67,6 +94,8 @@ class Watchers:
         for watch in self.running:
             watch.stop()
         self.running.clear()
+        while self._monitors:
+            self._monitors.pop().close()
 
 
 def _read_backend_states(balancer: Balancer) -> Mapping[str, str]:
@@ -81,7 +110,12 @@ class Watch:
     """Polls ``probe``, which maps subjects to states, in a thread and records each change as an event."""
 
     def __init__(
-        self, name: str, timeline: Timeline, kind: str, probe: Callable[[], Mapping[str, str]], every: float = 0.25
+        self,
+        name: str,
+        timeline: Timeline,
+        kind: str,
+        probe: Callable[[], Mapping[str, str]],
+        every: float | Callable[[], float] = 0.25,
     ) -> None:
         self.name = name
         self._timeline = timeline
@@ -91,13 +125,19 @@ class Watch:
         self.last: dict[str, str] = {}  # the last recorded state of each subject
         self._probing_since: float | None = None  # None between two probes
         self._stop = threading.Event()
+        self._due = threading.Event()
         self._thread = threading.Thread(target=self._watch, name=f"rmqha-watch-{name}", daemon=True)
 
     def start(self) -> None:
         self._thread.start()
 
+    def wake(self) -> None:
+        """Probe now, or right after the probe that is in progress."""
+        self._due.set()
+
     def stop(self) -> None:
         self._stop.set()
+        self.wake()
         self._thread.join(timeout=10)
 
     def _watch(self) -> None:
@@ -113,7 +153,8 @@ class Watch:
                 self._record_gap(began)
                 self.last.clear()  # so that every state is recorded again, which ends the gap
             self._record_changes(states)
-            self._stop.wait(self._every)
+            self._due.wait(self._every() if callable(self._every) else self._every)
+            self._due.clear()
 
     def _read_states(self) -> dict[str, str]:
         try:

@@ -237,7 +237,13 @@ class Parts(RunningStack):
             opaque_proxies=tuple(proxy for proxy in self.entry_proxies if proxy not in self.balancers),
         )
         self._detour_ports = {}
-        self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
+        self.watchers = Watchers(
+            self.timeline,
+            self.balancers,
+            self.vip,
+            other_vips=self.other_vips,
+            open_on_host=self.composition.hosts.open_streams,
+        )
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
 
     def _make_node(self, spec: BrokerSpec) -> Node:

@@ -143,6 +143,9 @@ class FirewallLinks:
     def read(self, name: str) -> Mapping[str, Any]:
         return {"enabled": name not in self._closed}
 
+    def find_disturbed(self, names: Sequence[str]) -> set[str]:
+        return {name for name in names if not self.read(name)["enabled"] or self.toxics(name)}
+
     def toxics(self, proxy: str) -> tuple[str, ...]:
         return tuple(self._toxics.get(proxy, ()))
 

@@ -14,6 +14,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+import pytest
+
 from pytest_rmqha.checkers.patience import (
     FaultInterval,
     Wait,
@@ -24,7 +26,20 @@ from pytest_rmqha.checkers.patience import (
     silent_client_is_noticed,
 )
 from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.testing import Budget, HarnessError, LeasedStack, Outcome, Verdict, clock, poll_until, seconds
+from pytest_rmqha.testing import (
+    Budget,
+    HarnessError,
+    LeasedStack,
+    Outcome,
+    Verdict,
+    clock,
+    poll_until,
+    seconds,
+    watch_for,
+)
+
+IDLE_FOR = seconds(90)
+RUNNING_CLIENTS: pytest.StashKey[IdleClients] = pytest.StashKey()
 
 VHOST = "rmqha.patience"
 REQUEST_FILE = "/run/rmqha/patience.json"
@@ -117,6 +132,22 @@ class IdleClients:
         self._stack.client.run("sh", "-c", f"{PROGRAM} {SHORT_REQUEST_FILE} {SHORT_RESULT_FILE}")
         waits = self._read(SHORT_RESULT_FILE)
         return waits if len(waits) == count else ()
+
+    def await_if_nearly_proven(self, budget: Budget) -> None:
+        """If an idle connection has lasted half of the budget, wait for the rest, so that it need not begin again."""
+        if not self._stack.entry_proxies:  # a short run is enough then
+            return
+        with suppress(HarnessError):
+            waits = self._read(RESULT_FILE)
+            now = clock.now()
+            faults = find_fault_intervals(self._stack.timeline.events)
+            is_undecided = idle_client_survives(waits, faults, now, budget).outcome is Outcome.UNDECIDED
+            ages = [wait.lasted(now) for wait in waits if wait.kind == "idle" and wait.cut is None]
+            remaining = budget.seconds - max(ages, default=0.0)
+            if is_undecided and remaining <= budget.seconds / 2:
+                what = f"an idle client to last {budget}"
+                with self._stack.timeline.waiting(what):
+                    watch_for(remaining, what)
 
     def measure_survival(self, budget: Budget) -> Verdict:
         """Judge whether idle clients stay connected. A proxy has its own timers, so it always needs the full time."""

@@ -196,7 +196,9 @@ def choose_victim(
     queues = [Queue.from_api(entry) for entry in stage.cluster.any_answering().api.queues()]
     replicas = {queue: queue.replicas for queue in queues}
     if victim is None:
-        candidates = sorted(stage.cluster.nodes[::-1], key=lambda node: node != preferred)
+        candidates = list(reversed(stage.cluster.nodes))
+        if preferred is not None:
+            candidates.insert(0, preferred)
         victim = max(candidates, key=lambda node: len(_choose_targets(node, kinds, replicas)))
     targets = _choose_targets(victim, kinds, replicas)
 

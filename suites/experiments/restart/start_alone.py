@@ -145,7 +145,9 @@ class _BootObserver:
         elif self._silent_since is None:
             self._silent_since = now
 
-        if self._reported_since is None and reports_waiting(self._node, self._started_at, self._series):
+        # Without distribution, a query would fail only after it has started rabbitmqctl.
+        may_report = self._reported_since is None and self._node.distribution_port in ports
+        if may_report and reports_waiting(self._node, self._started_at, self._series):
             self._reported_since = now
 
         self.evidence = PeerWait(

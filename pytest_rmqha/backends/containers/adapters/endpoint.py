@@ -100,7 +100,11 @@ def resolve() -> Endpoint:
 
 def connect(timeout: float) -> docker.DockerClient:
     """Return an SDK client for the selected engine. ``timeout`` bounds each call, in seconds."""
-    return docker.DockerClient(timeout=max(1, int(timeout)), **resolve().sdk_arguments())
+    engine = resolve()
+    client = docker.DockerClient(timeout=max(1, int(timeout)), **engine.sdk_arguments())
+    if engine.host.startswith("unix://"):
+        client.api.trust_env = False  # no proxy applies, and each call would search the environment for one
+    return client
 
 
 def cli_environment() -> dict[str, str]:

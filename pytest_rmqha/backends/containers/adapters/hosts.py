@@ -23,6 +23,7 @@ import docker.errors
 from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha import dialling
+from pytest_rmqha.adapters.frames import FramedSocket
 from pytest_rmqha.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE, Engine, as_tool_failure
 from pytest_rmqha.backends.containers.adapters.seal import REPORT, Namespace, require_sealed
@@ -196,6 +197,10 @@ class ContainerHosts:
         self._run(host.holder, self._up_script(host))
         for neighbour in self._killed.pop(host.holder):
             self._engine.start(neighbour)
+
+    def open_streams(self, service: str, command: Sequence[str]) -> FramedSocket:
+        """Start a command in the holder of the service's host, and return the socket of its standard streams."""
+        return self._engine.open_streams(self.find(service).holder, *command)
 
     def is_shared(self, service: str) -> bool:
         return len(self.find(service).services) > 1

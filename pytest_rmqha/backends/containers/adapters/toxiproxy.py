@@ -99,10 +99,7 @@ class Proxies:
         The server replaces an existing proxy only if an address differs (``AddOrReplace`` in Toxiproxy 2.12), so each
         upstream gets the prefix ``CLOSED``.
         """
-        current = self._request("GET", "/proxies")
-        missing = [name for name in names if name not in current]
-        if missing:
-            raise ToolFailed(f"toxiproxy: cannot close {', '.join(missing)}: no such proxy")
+        current = self._read_all(names, "close")
         closed = [
             {
                 "name": name,
@@ -128,6 +125,18 @@ class Proxies:
         self._request("DELETE", f"/proxies/{proxy}/toxics/{toxic}")
         if toxic in self.toxics(proxy):
             raise ToolFailed(f"toxiproxy: toxic {toxic} is still on proxy {proxy} after it was removed")
+
+    def find_disturbed(self, names: Sequence[str]) -> set[str]:
+        current = self._read_all(names, "read")
+        return {name for name in names if not current[name]["enabled"] or current[name]["toxics"]}
+
+    def _read_all(self, required: Sequence[str], purpose: str) -> Mapping[str, Any]:
+        """Return every proxy by name. Raise ToolFailed if a required one is missing."""
+        current: Mapping[str, Any] = self._request("GET", "/proxies")
+        missing = [name for name in required if name not in current]
+        if missing:
+            raise ToolFailed(f"toxiproxy: cannot {purpose} {', '.join(missing)}: no such proxy")
+        return current
 
     def toxics(self, proxy: str) -> tuple[str, ...]:
         return tuple(toxic["name"] for toxic in self.read(proxy)["toxics"])

@@ -18,7 +18,7 @@ CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py test_markdow
 FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options scenarios claims report images apps engine environment sshd clean
-.PHONY: check fast test-images test-contract test-servers test-sabotage test-audit
+.PHONY: check fast test-images test-contract test-servers test-sabotage
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -55,10 +55,10 @@ matrix: engine environment  ## verify several release series in turn and compare
 check:  ## run ruff, mypy and the fast tests (needs no engine)
 	@scripts/steps.sh environment "lint fast"
 
-# The set-up steps take turns because each may run apt-get. So do the steps with containers: the contract and server tests
-# choose from the same subnets, and brokers that compete for the cores miss their time limits.
+# The set-up steps take turns because each may run apt-get. The sabotage tests run alone, because brokers that compete
+# for the cores miss their time limits.
 test:  ## run ruff, mypy and the unit, plugin, contract, server and sabotage tests, and a sample of the audit
-	@scripts/steps.sh $(SETUP) "unit lint test-images" test-contract test-servers test-sabotage test-audit
+	@scripts/steps.sh $(SETUP) "unit lint test-images" "test-contract test-servers" test-sabotage
 
 test-images: images
 	$(PY) -m tests.servers.build_image
@@ -71,9 +71,6 @@ test-servers:
 
 test-sabotage:
 	$(PYTEST) tests/sabotage -q
-
-test-audit:
-	$(PY) -m scripts.audit quick --folder reports/audit-quick
 
 # One step of scripts/steps.sh. --old-file keeps it from repeating the set-up.
 timed-%:

@@ -146,7 +146,13 @@ def _record_overload(stage: Stage, monitor: CpuMonitor) -> None:
 
 def excuse_time_limits(describe_overload: Callable[[], str]) -> contextlib.AbstractContextManager[None]:
     """Make the time limits that are missed in the block undecided, whenever ``describe_overload`` gives a reason."""
-    return install_hook(HOOKS.revise, lambda verdict: excuse_time_limit(verdict, describe_overload()))
+
+    def revise(verdict: Verdict) -> Verdict:
+        if verdict.outcome is not Outcome.BROKEN:  # nothing to excuse, so spare the machine the measurement
+            return verdict
+        return excuse_time_limit(verdict, describe_overload())
+
+    return install_hook(HOOKS.revise, revise)
 
 
 def describe_overload_so_far(stage: Stage) -> str:

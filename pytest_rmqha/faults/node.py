@@ -53,8 +53,10 @@ def has_exited(node: Node) -> bool:
 
 
 def _is_back(cluster: Cluster, node: Node) -> bool:
+    # The booting broker is asked first. Until it answers, its peers have nothing to report.
+    booting_first = replace(cluster, nodes=(node, *cluster.others(node)))
     try:
-        return all_nodes_joined(cluster) and node.state() == ServiceState.RUNNING
+        return all_nodes_joined(booting_first) and node.state() == ServiceState.RUNNING
     except HarnessError:
         return False
 

@@ -97,6 +97,7 @@ class Audit:
         def watched(stack: Any, name: str, *arguments: Any) -> Iterator[Stage]:
             if self.drops:  # for each lease, because a rebuild replaces the client
                 stack.client.write_file(str(sabotage.PLACE), "lose-one-per-stream")
+                item.addfinalizer(lambda: stack.client.write_file(str(sabotage.PLACE), ""))  # the stack may be kept
             with lease(stack, name, *arguments) as stage:
                 for key in (name, item.nodeid):
                     self.stages.setdefault(key, []).append(stage)

@@ -20,6 +20,9 @@ from pytest_rmqha.backends.containers.adapters.engine import Engine, FileToPut
 from pytest_rmqha.errors import ToolFailed
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+# The contract tests and the server tests run at the same time, so each has subnets of its own.
+CONTRACT_SUBNETS = range(200, 228)
+SERVER_SUBNETS = range(228, 256)
 
 
 @dataclass(frozen=True)
@@ -71,12 +74,12 @@ class SmallRun:
         self.engine.forget()
 
 
-def free_subnet(engine: Engine) -> ipaddress.IPv4Network:
+def free_subnet(engine: Engine, third_octets: range = CONTRACT_SUBNETS) -> ipaddress.IPv4Network:
     """A /24 out of 198.18.0.0/15 (RFC 2544, as the topologies' own) that no network on the engine overlaps."""
-    for number in range(200, 256):
+    for number in third_octets:
         if not engine.clashing_networks(f"198.18.{number}.0/24"):
             return ipaddress.IPv4Network(f"198.18.{number}.0/24")
-    raise ToolFailed("198.18.200.0/24 to 198.18.255.0/24: networks overlap each of them")
+    raise ToolFailed(f"198.18.{third_octets[0]}.0/24 to 198.18.{third_octets[-1]}.0/24: networks overlap each of them")
 
 
 def owned(run: str) -> dict[str, str]:

@@ -8,6 +8,7 @@ import re
 import secrets
 import socket
 import sys
+import threading
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +17,7 @@ import pytest
 from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha import dialling
-from pytest_rmqha.adapters import tunnel
+from pytest_rmqha.adapters import address_monitor, tunnel
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH, ContainerHosts, Host
@@ -202,6 +203,25 @@ def test_a_dead_service_is_refused_and_a_dead_host_is_silent_until_they_return(b
         await_match(broker.dialled, "open".__eq__, what="the service to return", within=seconds(15), every=0.05)
 
     assert answers == ["refused", "refused", "silent"]
+
+
+def test_real_address_monitor_reports_changes_and_leaves_no_process(sealed: Run) -> None:
+    changed = threading.Event()
+
+    def is_monitoring() -> bool:
+        return sealed.engine.run_on_host("rmq1", "pgrep -x ip").code == 0
+
+    monitor = address_monitor.AddressMonitor(sealed.hosts.open_streams("rmq1", address_monitor.COMMAND), changed.set)
+    with contextlib.closing(monitor):
+        await_match(is_monitoring, bool, what="the monitor to start", within=seconds(15))
+        assert not changed.wait(0.3)
+        for verb in ("add", "del"):
+            changed.clear()
+            sealed.engine.run_on_host("rmq1", f"ip addr {verb} {SEALED[46]}/32 dev ens192").require(verb)
+            assert changed.wait(15)
+        assert monitor.is_running
+
+    await_match(is_monitoring, lambda is_alive: not is_alive, what="the monitor to end", within=seconds(15))
 
 
 def test_real_host_stops_and_restarts_all_of_its_services(sealed: Run) -> None:

@@ -1,21 +1,28 @@
 """Runs the scenarios in planted/ once on a real stack, each with and without a planted defect.
 
-The clocks of that inner run are shifted, so that they differ from the engine's.
+The clocks of that inner run are shifted, so that they differ from the engine's. A sample of the audit uses the same
+stack. It comes first, because the last planted defect leaves the stack unusable.
 """
 
 from __future__ import annotations
 
+import re
 import sys
 import xml.etree.ElementTree as ElementTree
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.backends.containers.adapters import leftovers
 from tests.sabotage.ending import ended
 
 collect_ignore = ["planted"]
 HERE = Path(__file__).parent
+ROOT = HERE.parents[1]
+WITH_SHIFTED_CLOCK = (sys.executable, "-m", "tests.sabotage.shifted_clock")
+KEPT_RUN = re.compile(r"rmqha down (\S+)")  # "remove it: rmqha down 20260131-120000-1a2b"
 
 
 @dataclass(frozen=True)
@@ -28,14 +35,28 @@ class InnerRun:
 
 
 @pytest.fixture(scope="session")
-def inner(tmp_path_factory: pytest.TempPathFactory) -> InnerRun:
+def kept_stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """Start the reference stack, and provide the name of its run."""
+    folder = tmp_path_factory.mktemp("stack")
+    command = [*WITH_SHIFTED_CLOCK, "pytest_rmqha.cli", "up", "--rmq-topology=3node", f"--rmq-reports={folder}/reports"]
+    started = ended(command, cwd=ROOT, output=folder / "output.txt", within=600)
+    kept = KEPT_RUN.search(started.output)
+    if kept is None:
+        pytest.fail(f"the stack did not start:\n{started.output[-3000:]}", pytrace=False)
+    yield kept[1]
+    for run in leftovers.find_runs(kept[1]):
+        assert leftovers.remove(run, print)
+
+
+@pytest.fixture(scope="session")
+def inner(kept_stack: str, tmp_path_factory: pytest.TempPathFactory) -> InnerRun:
     folder = tmp_path_factory.mktemp("planted")
     command = [
-        sys.executable, "-m", "tests.sabotage.shifted_clock", str(HERE / "planted"), "--rmq-topology=3node",
+        *WITH_SHIFTED_CLOCK, "pytest", str(HERE / "planted"), "--rmq-topology=3node", f"--rmq-reuse={kept_stack}",
         f"--rmq-reports={folder}/reports",
         f"--junitxml={folder}/junit.xml", "-p", "no:cacheprovider", "-q", "--tb=short", "--rmq-dump=never",
     ]  # fmt: skip
-    run = ended(command, cwd=HERE.parents[1], output=folder / "output.txt", within=1200)
+    run = ended(command, cwd=ROOT, output=folder / "output.txt", within=1200)
     if run.gave_up:
         pytest.fail(f"the inner run {run.gave_up}; its output ends with:\n{run.output[-3000:]}", pytrace=False)
     if not (folder / "junit.xml").is_file():

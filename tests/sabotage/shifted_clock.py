@@ -1,9 +1,10 @@
-"""Runs pytest with other clocks than the engine's, as with Docker Desktop.
+"""``shifted_clock MODULE ARGS`` runs a module with other clocks than the engine's, as with Docker Desktop.
 
 Unlike a time namespace, this needs no privileges.
 """
 
 import runpy
+import sys
 import time
 
 if __name__ == "__main__":
@@ -11,4 +12,4 @@ if __name__ == "__main__":
     time.monotonic = lambda: monotonic() + 5000
     time.time = lambda: wall() + 3600  # unconverted, this hides every log line from the audit
     time.clock_gettime = lambda which: clock_gettime(which) + 7000
-    runpy.run_module("pytest", run_name="__main__", alter_sys=True)
+    runpy.run_module(sys.argv.pop(1), run_name="__main__", alter_sys=True)

@@ -25,7 +25,7 @@ from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.images import building
 from pytest_rmqha.backends.containers.images.store import find_missing, require_present
-from tests.contract.small_run import free_subnet
+from tests.contract.small_run import SERVER_SUBNETS, free_subnet
 from tests.servers.sites.plain import PlainSite
 from tests.servers.sites.shared import DATABASE_SECRET, EXCHANGES, INTERRUPTIONS, PROMOTIONS, SharedSite
 from tests.servers.sites.standard import BALANCERS, BROKERS, CLUSTER, COOKIE, HOSTS, JUMP, PASSWORD, Site
@@ -99,7 +99,7 @@ class Servers:
         self.folder, self.config = folder, folder / "ssh_config"
         self.engine = Engine(f"servers-{secrets.token_hex(3)}")
         self.labels = run_owner.build_owner_labels(self.engine.run)
-        self.subnet = free_subnet(self.engine)
+        self.subnet = free_subnet(self.engine, SERVER_SUBNETS)
         self.addresses = {name: str(self.subnet[11 + n]) for n, name in enumerate((*HOSTS, JUMP))}
         self.vip = str(self.subnet[100])
         self.database_vip = str(self.subnet[101])  # only the shared site uses it

@@ -38,7 +38,8 @@ def test_each_command_runs_once_and_containers_come_last(tmp_path: Path) -> None
     assert code == 0
     assert len(calls) == len(set(calls))
     assert set(steps[:6]) == {"engine", "environment", "sshd", "unit", "lint", "test-images"}
-    assert steps[6:] == ["test-contract", "test-servers", "test-sabotage", "test-audit", "total"]
+    assert set(steps[6:8]) == {"test-contract", "test-servers"}
+    assert steps[8:] == ["test-sabotage", "total"]
 
 
 @pytest.mark.parametrize(("argument", "step"), [("check", "lint"), ("tests/contract", "test-contract")])
@@ -47,7 +48,7 @@ def test_failed_step_is_timed_and_ends_the_run(tmp_path: Path, argument: str, st
 
     assert code != 0
     assert f"{step} FAILED" in steps
-    assert "test-servers" not in steps
+    assert "test-sabotage" not in steps
 
 
 def test_check_needs_no_engine(tmp_path: Path) -> None:

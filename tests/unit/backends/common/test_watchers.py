@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import socket
 import threading
 from collections.abc import Iterator, Mapping
+from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.adapters.frames import FRAME_HEADER, STDOUT
 from pytest_rmqha.backends.common import watchers as watching
 from pytest_rmqha.backends.common.watchers import Watch
 from pytest_rmqha.timeline import Timeline
@@ -119,3 +122,36 @@ def test_replaced_probe_records_nothing_when_it_finishes_late(
 
     assert list_event_texts(watch)[:2] == ["held", "unanswered"]
     assert not watch._thread.is_alive()
+
+
+@pytest.fixture
+def monitored(monkeypatch):
+    """Provide watchers that read the VIP only when they are woken, and the far end of their address monitor."""
+    monkeypatch.setattr(watching, "MONITORED_INTERVAL", 3600)
+    ours, theirs = socket.socketpair()
+    vip = Mock(address="198.18.40.46", balancers=(Mock(service="lb1"),))
+    vip.held_by.return_value = True
+    watchers = watching.Watchers(Timeline(), (), vip, open_on_host=lambda _service, _command: ours)
+    watchers.start()
+    until(lambda: watchers.timeline.events, "the first reading")
+    with theirs:
+        yield watchers, theirs
+        watchers.stop()
+
+
+def test_vip_is_read_when_an_address_changes(monitored):
+    watchers, host = monitored
+    watchers.vip.held_by.return_value = False
+
+    host.sendall(FRAME_HEADER.pack(STDOUT, 1) + b"x")
+
+    until(lambda: watchers.timeline.events[-1].text == "not held", "the change")
+    assert watchers.vip.held_by.call_count == 2
+
+
+def test_vip_is_polled_quickly_once_its_monitor_has_ended(monitored):
+    watchers, host = monitored
+
+    host.close()
+
+    until(lambda: watchers.vip.held_by.call_count > 3, "repeated readings")

@@ -1,0 +1,15 @@
+"""One promise goes through both passes of the audit."""
+
+import sys
+
+from tests.sabotage.ending import ended
+
+
+def test_promise_notices_a_lost_message_and_a_skipped_fault(kept_stack, pytestconfig, tmp_path):
+    command = [sys.executable, "-m", "scripts.audit", "quick", f"--folder={tmp_path}", f"--rmq-reuse={kept_stack}"]
+
+    audit = ended(command, cwd=pytestconfig.rootpath, output=tmp_path / "output.txt", within=600)
+
+    assert audit.code == 0, audit.output
+    assert "drop: 1 tests proven" in audit.output
+    assert "skip: 1 tests proven" in audit.output

@@ -1,0 +1,190 @@
+"""A companion has a result only if it has observed the lead's fault, and neither inherits the other's failure."""
+
+import contextlib
+from functools import partial
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
+from pytest_rmqha.execution import companion as running
+from pytest_rmqha.execution.leasing import lease
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.sharing import Companion, run_alone
+from pytest_rmqha.waiting import seconds
+from tests.support.fake_publishing import publish
+from tests.support.fakes import FakeClient, FakeStack, World
+from tests.support.leases import open_lease
+
+
+class Pair:
+    """A lead and its companion on a fake stack. The attributes say what goes wrong."""
+
+    def __init__(self):
+        self.stack = FakeStack(World(), FakeClient())
+        self.recorded = []
+        self.states = {}  # whether the fault was in effect in each of the companion's phases
+        self.is_struck = False
+        self.has_effect = True
+        self.accepts = True
+        self.fails_in = None
+        self.lost = 0
+
+    def make_fault(self):
+        return Fault(
+            title="a kill",
+            inject=lambda: setattr(self, "is_struck", self.has_effect),
+            heal=lambda: setattr(self, "is_struck", False),
+            in_effect=lambda: self.is_struck,
+            is_gone=lambda: not self.is_struck,
+            within=seconds(0),
+        )
+
+    def enter(self, phase):
+        self.states[phase] = self.is_struck
+        if phase == self.fails_in:
+            raise InvariantNotUpheld(f"failed {phase} the fault")
+        return phase
+
+    def steps(self, stage, _fault):
+        publish(stage, lost=self.lost)
+        self.enter("before")
+        observation = yield partial(self.enter, "during")
+        self.enter("after")
+        return f"observed {observation} the fault"
+
+    @contextlib.contextmanager
+    def lead(self):
+        companion = Companion(experiment=print, steps=self.steps, accepts=lambda _stage, _fault: self.accepts)
+        open_second = partial(lease, self.stack, "companion", partial(Chaos, self.stack.timeline))
+        with open_lease(self.stack) as stage:
+            stage.chaos = Chaos(self.stack.timeline)  # on the real clock, which dates the hand-over
+            stage.sharing = running.CompanionRun(stage, companion, open_second, self.recorded.append)
+            yield stage
+
+    def strike(self, stage, *, omit=None, injected=None):
+        fault = self.make_fault()
+        with stage.sharing.offer():
+            stage.sharing.before_fault(fault)
+            with stage.chaos.inject(injected or fault):
+                if omit != "during":
+                    stage.sharing.during_fault()
+            if omit != "after":
+                stage.sharing.after_recovery()
+
+    def run(self, **options):
+        with self.lead() as stage:
+            self.strike(stage, **options)
+        return stage
+
+
+@pytest.fixture
+def pair():
+    return Pair()
+
+
+def test_companion_observes_the_fault_with_clients_of_its_own(pair):
+    pair.run()
+
+    (observed,) = pair.recorded
+    assert observed.outcome() == "observed during the fault"
+    assert observed.landed == ("a kill",)
+    assert pair.states == {"before": False, "during": True, "after": False}
+    assert {request["session"] for request in pair.stack.wire.arguments("publish")} == {"companion"}
+    assert not pair.stack.needs_rebuild
+
+
+def test_steps_observe_the_same_when_they_run_alone(pair):
+    fault = pair.make_fault()
+
+    with open_lease(pair.stack) as stage:
+        result = run_alone(stage, pair.steps(stage, fault), fault)
+
+    assert result == "observed during the fault"
+    assert pair.states == {"before": False, "during": True, "after": False}
+
+
+def test_companion_joins_only_the_first_fault_that_it_accepts(pair):
+    counts = []
+    with pair.lead() as stage:
+        for accepts in (False, True, True):
+            pair.accepts = accepts
+            pair.strike(stage)
+            counts.append(len(pair.recorded))
+
+    assert counts == [0, 1, 1]
+
+
+@pytest.mark.parametrize(("phase", "omit"), [("before", None), ("during", None), ("during", "after"), ("after", None)])
+def test_failure_of_the_companion_is_its_result_and_spares_the_lead(pair, phase, omit):
+    pair.fails_in = phase
+
+    lead = pair.run(omit=omit)
+
+    (observed,) = pair.recorded
+    assert f"failed {phase} the fault" in str(observed.error)
+    assert len(lead.chaos.landed) == 1
+
+
+@pytest.mark.parametrize("omit", ["during", "after"])
+def test_unfinished_companion_has_no_result(pair, omit):
+    pair.run(omit=omit)
+
+    assert not pair.recorded
+    assert not pair.stack.needs_rebuild
+
+
+def test_companion_has_no_result_if_the_fault_has_no_effect(pair):
+    pair.has_effect = False
+
+    with pytest.raises(FaultNotInjected):
+        pair.run()
+
+    assert not pair.recorded
+
+
+def test_companion_has_no_result_if_another_fault_is_injected(pair):
+    pair.run(injected=pair.make_fault())
+
+    assert not pair.recorded
+
+
+def test_companion_has_no_result_if_the_lead_hands_over_too_late(pair, monkeypatch):
+    monkeypatch.setattr(running, "MAX_DELAY", -1)
+
+    pair.run()
+
+    assert not pair.recorded
+
+
+@pytest.mark.parametrize("omit", [None, "during", "after"])
+def test_loss_of_the_companion_stands_and_is_not_the_leads(pair, omit):
+    pair.lost = 10
+
+    lead = pair.run(omit=omit)
+
+    (observed,) = pair.recorded
+    assert [verdict.outcome for verdict in observed.safety] == [Outcome.BROKEN]
+    assert not lead.safety
+
+
+def test_loss_of_the_lead_is_not_the_companions(pair):
+    with pair.lead() as lead:
+        publish(lead, lost=10)
+        pair.strike(lead)
+
+    assert [verdict.outcome for verdict in lead.safety] == [Outcome.BROKEN]
+    assert not pair.recorded[0].safety
+
+
+def test_interrupt_ends_both_leases_and_keeps_a_loss(pair):
+    pair.lost = 10
+
+    with contextlib.suppress(KeyboardInterrupt), pair.lead() as lead, lead.sharing.offer():
+        lead.sharing.before_fault(pair.make_fault())
+        raise KeyboardInterrupt
+
+    assert lead.sharing.safety_failures
+    assert pair.stack.needs_rebuild
+    assert not pair.recorded

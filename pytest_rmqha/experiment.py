@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from pytest_rmqha.sharing import Companion
+from pytest_rmqha.faults.fault import Fault
 
 _Function = TypeVar("_Function", bound=Callable[..., object])
 _ATTRIBUTE = "rmq_experiment"
+_Result = TypeVar("_Result")
+Steps = Generator[Callable[[], Any], Any, _Result]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Companion:
+    """An experiment that can use another's fault. Each function receives a stage; see ``faults.sharing``."""
+
+    experiment: Callable[[Any], Any]
+    """The experiment that its tests observe. It runs the steps alone."""
+    steps: Callable[[Any, Fault], Steps[Any]]
+    accepts: Callable[[Any, Fault], bool]
+    """Returns whether the lead's fault proves as much as the companion's own, on the lead's stage."""
 
 
 @dataclass(frozen=True)

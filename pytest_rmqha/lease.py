@@ -28,12 +28,12 @@ from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.expectations.series import QUORUM_MEMBERS, Series
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.sharing import FaultSharing
 from pytest_rmqha.links import Detour, Links
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.outside import BrokerApi, ClientWire, Filter, ServiceManager
 from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
-from pytest_rmqha.sharing import FaultSharing
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Event, EventKind, Timeline
 from pytest_rmqha.topology import Services, Topology

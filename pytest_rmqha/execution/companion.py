@@ -1,4 +1,4 @@
-"""Runs a companion beside its lead (see ``sharing``), and keeps the errors of each from ending the other."""
+"""Runs a companion beside its lead (see ``faults.sharing``), and keeps the errors of each from ending the other."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from pytest_rmqha import clock
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, Withdrawn
 from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.experiment import Companion, Steps
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.sharing import FaultSharing, resume
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.sharing import Companion, FaultSharing, Steps, resume
 from pytest_rmqha.timeline import EventKind
 
 CLIENT_SESSION = "companion"

@@ -1,4 +1,4 @@
-"""Decides which of the selected experiments share a fault (see ``sharing``)."""
+"""Decides which of the selected experiments share a fault (see ``faults.sharing``)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Runs the scenarios in planted/ once on a real stack, each with and without a planted defect.
 
-The clocks of that inner run are shifted, so that they differ from the engine's. A sample of the audit uses the same
-stack. It comes first, because the last planted defect leaves the stack unusable.
+The clocks of that inner run are shifted, so that they differ from the engine's.
+A sample of the audit uses the same stack.
 """
 
 from __future__ import annotations

@@ -20,7 +20,8 @@ from experiments.probes import unreplicated_queues
 from experiments.probes.backup_servers import sole_active_broker
 from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
 from experiments.waits import await_counter
-from pytest_rmqha.sharing import Companion, Steps, run_alone
+from pytest_rmqha.experiment import Companion, Steps
+from pytest_rmqha.faults.sharing import run_alone
 from pytest_rmqha.testing import (
     Cluster,
     EventKind,
@@ -120,7 +121,7 @@ def get_victim(cluster: Cluster) -> Node:
 def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
     """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
     kill = killed(stage.cluster, get_victim(stage.cluster))
-    return run_alone(stage, _observe_kill(stage, kill), kill)
+    return run_alone(stage.chaos, _observe_kill(stage, kill), kill)
 
 
 def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:

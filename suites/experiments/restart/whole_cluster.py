@@ -17,8 +17,9 @@ from experiments.events import find_last_event, get_end_time, list_events
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
 from pytest_rmqha.expectations.series import parse_version
+from pytest_rmqha.experiment import Companion, Steps
+from pytest_rmqha.faults.sharing import run_alone
 from pytest_rmqha.node import read_partition_strategy
-from pytest_rmqha.sharing import Companion, Steps, run_alone
 from pytest_rmqha.testing import (
     COLD_START,
     Budgets,
@@ -74,7 +75,7 @@ def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden
     Each also gets ``transient`` transient messages, which only a quorum queue keeps.
     Set ``sudden`` if the fault leaves the brokers no time to write.
     """
-    return run_alone(stage, _observe_restart(stage, transient=transient, sudden=sudden), fault)
+    return run_alone(stage.chaos, _observe_restart(stage, transient=transient, sudden=sudden), fault)
 
 
 def _observe_restart(stage: Stage, *, transient: int, sudden: bool) -> Steps[ClusterRestart]:

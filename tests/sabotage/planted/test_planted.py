@@ -123,7 +123,9 @@ def test_a_load_that_never_publishes(rmq_stage: Stage, in_the_client: Any) -> No
     ordinary_load(rmq_stage, until=in_the_client("never-publish"))
 
 
-def test_a_consumer_that_stalls(rmq_stage: Stage, in_the_client: Any) -> None:
+def test_a_consumer_that_stalls(rmq_stage: Stage, in_the_client: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    # This consumer's session is alive, so its messages never return, however long the clean-up waits for them.
+    monkeypatch.setattr("pytest_rmqha.workload.outstanding.DEAD_SESSION_BUDGET", seconds(3))
     ordinary_load(rmq_stage, until=in_the_client("stall-consumer"))
 
 

@@ -9,9 +9,10 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
 from pytest_rmqha.execution import companion as running
 from pytest_rmqha.execution.leasing import lease
+from pytest_rmqha.experiment import Companion
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.sharing import Companion, run_alone
+from pytest_rmqha.faults.sharing import run_alone
 from pytest_rmqha.waiting import seconds
 from tests.support.fake_publishing import publish
 from tests.support.fakes import FakeClient, FakeStack, World
@@ -99,7 +100,7 @@ def test_steps_observe_the_same_when_they_run_alone(pair):
     fault = pair.make_fault()
 
     with open_lease(pair.stack) as stage:
-        result = run_alone(stage, pair.steps(stage, fault), fault)
+        result = run_alone(stage.chaos, pair.steps(stage, fault), fault)
 
     assert result == "observed during the fault"
     assert pair.states == {"before": False, "during": True, "after": False}

@@ -15,27 +15,14 @@ The companion is written as a generator, its *steps*, so that the same code serv
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Generator, Iterator
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from collections.abc import Iterator
+from typing import TypeVar, cast
 
-if TYPE_CHECKING:
-    from pytest_rmqha.faults.fault import Fault
-    from pytest_rmqha.lease import Stage
+from pytest_rmqha.experiment import Steps
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.fault import Fault
 
 T = TypeVar("T")
-Steps = Generator[Callable[[], Any], Any, T]
-
-
-@dataclass(frozen=True, kw_only=True)
-class Companion:
-    """An experiment that can use another's fault. The lead declares it with ``@experiment(companion=...)``."""
-
-    experiment: Callable[[Stage], Any]
-    """The experiment that its tests observe. It runs the steps alone."""
-    steps: Callable[[Stage, Fault], Steps[Any]]
-    accepts: Callable[[Stage, Fault], bool]
-    """Returns whether the lead's fault proves as much as the companion's own, on the lead's stage."""
 
 
 class FaultSharing:
@@ -56,11 +43,11 @@ class FaultSharing:
         """Let the companion collect its messages. The lead omits this if the stack has not recovered."""
 
 
-def run_alone(stage: Stage, steps: Steps[T], fault: Fault) -> T:
+def run_alone(chaos: Chaos, steps: Steps[T], fault: Fault) -> T:
     """Run the steps around a fault of their own, and return their result."""
     with contextlib.closing(steps):
         observe_fault = next(steps)
-        with stage.chaos.inject(fault):
+        with chaos.inject(fault):
             observation = observe_fault()
         return resume(steps, observation)
 

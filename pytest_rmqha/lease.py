@@ -179,14 +179,14 @@ class Stage:
     recovery_points: tuple[RecoveryPoint, ...] = ()
     sharing: FaultSharing = field(default_factory=FaultSharing)
     """Through this, an experiment offers its fault to the companion that it has declared."""
-    client_session: str = ""
-    """The session of the load client that the workloads use, if not the first."""
+    is_companion: bool = False
+    """Whether it observes another experiment's fault. It then has its own clients, and answers only for its queues."""
 
     @property
     def wire(self) -> ClientWire | None:
         """Return the connection to this scenario's clients, or None if the stack never became healthy."""
-        if self.stack.wire is not None and self.client_session:
-            return SessionWire(self.stack.wire, self.client_session)
+        if self.stack.wire is not None and self.is_companion:
+            return SessionWire(self.stack.wire, "companion")
         return self.stack.wire
 
     def expect_loss(self, *streams: str, reason: str) -> None:

@@ -58,6 +58,8 @@ class SteadyState:
     """Extends the waits on a stack with many queues."""
     opaque_proxies: tuple[Balancer, ...] = ()
     """The proxies that do not run HAProxy, and so are only checked by connecting through them."""
+    covers_vhost: Callable[[str], bool] = lambda _vhost: True
+    """Selects the vhosts whose queues are checked."""
 
     def problems(self, *, metadata: bool = True) -> list[Problem]:
         """Return the current problems. Pass ``metadata=False`` for mixed versions, whose exports differ."""
@@ -167,6 +169,8 @@ class SteadyState:
         for queue in node.api.queues():
             if len(problems) >= MAX_QUEUE_PROBLEMS:
                 break
+            if not self.covers_vhost(str(queue["vhost"])):
+                continue
             if not self.with_classic_queues and queue.get("type", "classic") == "classic":
                 continue
             replicas = Replicas.of(queue)

@@ -9,7 +9,7 @@ from enum import Enum, auto
 from typing import Any
 
 from pytest_rmqha import clock
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, Withdrawn
 from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.experiment import Companion, Steps
@@ -18,7 +18,6 @@ from pytest_rmqha.faults.sharing import FaultSharing, resume
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.timeline import EventKind
 
-CLIENT_SESSION = "companion"
 MAX_DELAY = 5.0
 """The seconds after a fault's confirmation within which the lead must hand over.
 
@@ -38,7 +37,7 @@ class CompanionRun(FaultSharing):
     """One companion of one lead. It takes part in one fault at most.
 
     ``record`` receives its observation if it has finished or failed. If the lead has left it unfinished, it is
-    *withdrawn*: nothing is recorded, so that it runs alone later, unless a safety check has already failed.
+    *withdrawn*: nothing is recorded, so that it runs alone later, unless it may have lost messages already.
     """
 
     def __init__(
@@ -63,23 +62,14 @@ class CompanionRun(FaultSharing):
         self._result: Any = None
         self._error: BaseException | None = None
 
-    @property
-    def safety_failures(self) -> tuple[Verdict, ...]:
-        verdicts = self._stage.safety if self._stage else ()
-        return tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN)
-
     @contextlib.contextmanager
     def offer(self) -> Iterator[None]:
         self._is_offered = self._progress is _Progress.ABSENT
-        try:
+        with contextlib.ExitStack() as ending:
+            # These run in reverse order. Each receives the lead's error, or an interrupt of the one before.
+            ending.push(lambda _type, error, _traceback: self._end_lease(error))
+            ending.push(lambda _type, error, _traceback: self._finish(error))
             yield
-        except ENDS_THE_SESSION as interrupt:
-            self._error = interrupt
-            raise
-        finally:
-            if self._is_offered and self._stage is not None:
-                self._end_lease(self._stage)
-            self._is_offered = False
 
     def before_fault(self, fault: Fault) -> None:
         if not self._has_reached(_Progress.ABSENT):
@@ -89,7 +79,7 @@ class CompanionRun(FaultSharing):
                 return
             stage = self._resources.enter_context(self._open_lease())
             stage.chaos = self._lead.chaos
-            stage.client_session = CLIENT_SESSION
+            stage.is_companion = True
             stage.timeline.add(EventKind.NOTE, stage.name, f"shares the fault of {self._lead.name}")
             self._stage = stage
             self._fault = fault
@@ -106,8 +96,11 @@ class CompanionRun(FaultSharing):
             self._observation = self._observe_fault()
             self._progress = _Progress.OBSERVED
 
-    def after_recovery(self) -> None:
-        if not self._has_reached(_Progress.OBSERVED) or self._lead.chaos.active:
+    def _finish(self, lead_error: BaseException | None) -> None:
+        """Run the rest of the steps if the fault is gone, even if the lead has failed."""
+        chaos = self._lead.chaos
+        is_gone = not chaos.active and not chaos.stayed_down
+        if not self._has_reached(_Progress.OBSERVED) or not is_gone or isinstance(lead_error, ENDS_THE_SESSION):
             return
         with self._keeping_error():
             self._result = resume(self._steps, self._observation)
@@ -133,18 +126,38 @@ class CompanionRun(FaultSharing):
             self._error = error
             self._progress = _Progress.FAILED
 
-    def _end_lease(self, stage: Stage) -> None:
+    def _end_lease(self, lead_error: BaseException | None) -> None:
+        stage = self._stage if self._is_offered else None
+        self._is_offered = False
+        if stage is None:
+            return
+
         is_finished = self._progress is _Progress.FINISHED
         if not is_finished and self._error is None:
             self._error = Withdrawn(f"it could not follow the fault of {self._lead.name} to its end")
+        try:
+            with self._keeping_error(), self._resources:
+                if isinstance(lead_error, ENDS_THE_SESSION):
+                    raise lead_error
+                if self._error is not None:
+                    raise self._error
+        finally:
+            self._report(stage, is_finished=is_finished)
 
-        with self._keeping_error(), self._resources:
-            if self._error is not None:
-                raise self._error
+    def _report(self, stage: Stage, *, is_finished: bool) -> None:
         if stage.stack.needs_rebuild:
             self._lead.request_rebuild()
-
-        if isinstance(self._error, Withdrawn) and not self.safety_failures:
+        if isinstance(self._error, Withdrawn) and not _may_be_unsafe(stage):
             stage.timeline.add(EventKind.NOTE, stage.name, f"runs alone later: {self._error}")
         else:
             self._record(Observed.of(stage, self._result, self._error, is_over=is_finished))
+
+
+def _may_be_unsafe(stage: Stage) -> bool:
+    """Return whether a safety check has failed, or confirmed messages are missing from a queue that was seen empty."""
+    for workload in stage.workloads:
+        for batch in workload.batches:
+            streams = batch.history.streams if batch.history else ()
+            if any(stream.queue in batch.swept and stream.unseen.count() for stream in streams):
+                return True
+    return any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)

@@ -268,6 +268,8 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
     steady = replace(stack.steady, aborted_vhost=stage.cluster.vhost) if stage.is_broken_off else stack.steady
     if not stage.judges_classic_queues:
         steady = replace(steady, with_classic_queues=False)
+    if stage.is_companion:
+        steady = replace(steady, covers_vhost=lambda vhost: vhost == stage.cluster.vhost)
     has_already_waited_in_vain = stage.is_broken_off and stage.chaos.stayed_down
     within = SINGLE_POLL if has_already_waited_in_vain else STEADY_AFTER
 

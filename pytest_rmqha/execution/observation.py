@@ -24,7 +24,7 @@ from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import MilestoneKind, OutageMilestones, describe_longest_phase
 from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.runs.records import Measured
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
 
@@ -63,7 +63,7 @@ class Observed:
         with contextlib.suppress(HarnessError):  # an unreachable broker gets no lane in the chart
             stage.stack.note_changes(stage.started, stage.cluster.vhost)
         ended = clock.now()
-        events = tuple(stage.timeline.between(0, ended))
+        events = tuple(event for event in stage.timeline.between(0, ended) if not _begins_companion(event, stage))
 
         # An aborted experiment may have left messages in its queues, but that must not excuse a failed safety check.
         has_failed_safety_check = any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
@@ -124,6 +124,11 @@ class Observed:
         start = _to_epoch_milliseconds(self.began)
         stop = _to_epoch_milliseconds(max(last, self.began))
         return measurements.measurements(self.name, self.history, self.events, start, stop)
+
+
+def _begins_companion(event: Event, stage: Stage) -> bool:
+    """Return whether the event begins a lease within this one. Reports would take it for the experiment's start."""
+    return event.kind == EventKind.SCENARIO_BEGIN and event.at > stage.started
 
 
 class Observations:

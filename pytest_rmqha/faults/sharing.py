@@ -30,7 +30,7 @@ class FaultSharing:
 
     @contextlib.contextmanager
     def offer(self) -> Iterator[None]:
-        """Enclose the other calls. By the end of the block, the lead must have collected and purged its messages."""
+        """Enclose the other calls. The companion collects its messages at the end of the block, after the heal."""
         yield
 
     def before_fault(self, fault: Fault) -> None:
@@ -38,9 +38,6 @@ class FaultSharing:
 
     def during_fault(self) -> None:
         """Let the companion observe the fault. The lead omits this if the stack has not coped with it."""
-
-    def after_recovery(self) -> None:
-        """Let the companion collect its messages. The lead omits this if the stack has not recovered."""
 
 
 def run_alone(chaos: Chaos, steps: Steps[T], fault: Fault) -> T:

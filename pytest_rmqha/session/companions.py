@@ -26,8 +26,13 @@ def find_companion_test(lead: pytest.Item, function: object, items: Sequence[pyt
 
 
 def _may_share_faults(config: pytest.Config) -> bool:
-    """Servers get exactly the faults and the load that their owner has confirmed. A stated load is not added to."""
-    return is_disposable(config.stash[SETTINGS]) and config.stash[AGREEMENT].load is None
+    """Return whether this is the gate on a copy, without a stated load.
+
+    The longer profiles can afford every fault. Servers get exactly the faults and the load that their owner has
+    confirmed, and a stated load is not added to.
+    """
+    settings = config.stash[SETTINGS]
+    return settings.profile == "gate" and is_disposable(settings) and config.stash[AGREEMENT].load is None
 
 
 def move_behind_leads(items: Sequence[pytest.Item]) -> list[pytest.Item]:

@@ -45,7 +45,7 @@ from pytest_rmqha.session.notes import CAMPAIGN, note_untested_power_cuts
 from pytest_rmqha.session.observations import OBSERVED, judge_stated_load, report_observation
 from pytest_rmqha.session.output import allure_view, failure_evidence
 from pytest_rmqha.session.own_lease import LEASE, STAGE, end_lease_afterwards, end_lease_if_uncalled
-from pytest_rmqha.session.recorder import is_scenario
+from pytest_rmqha.session.recorder import is_scenario, save_failures
 from pytest_rmqha.session.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
@@ -157,17 +157,10 @@ def rmq_observe(
 @contextlib.contextmanager
 def _lease_for(function: object, name: str, request: pytest.FixtureRequest, stack: ManagedStack) -> Iterator[Stage]:
     """Lease the stack to a test or an experiment, with the load and the companion that it declares."""
-    companion_run = None
-    try:
-        with open_lease(request.node, stack, name, _get_load(request.node, function)) as stage:
-            companion_run = _prepare_companion(function, stage, request, stack)
-            if companion_run is not None:
-                stage.sharing = companion_run
-            yield stage
-    except ENDS_THE_SESSION:
-        if companion_run is not None:  # its own tests will not run, and a loss must still count
-            stage.safety += companion_run.safety_failures
-        raise
+    with open_lease(request.node, stack, name, _get_load(request.node, function)) as stage:
+        if companion_run := _prepare_companion(function, stage, request, stack):
+            stage.sharing = companion_run
+        yield stage
 
 
 def _prepare_companion(
@@ -183,11 +176,16 @@ def _prepare_companion(
     variant = test.stash[MARKS].variant
     if observations.has(companion.experiment, variant):
         return None
+
+    def record(observed: Observed) -> None:
+        observations.add(companion.experiment, variant, observed)
+        save_failures(test, observed.safety)  # the session may end before that test runs
+
     return CompanionRun(
         lead,
         companion,
         open_lease=partial(_open_stage_of, test, stack, companion.experiment.__name__, is_loaded=False),
-        record=partial(observations.add, companion.experiment, variant),
+        record=record,
     )
 
 

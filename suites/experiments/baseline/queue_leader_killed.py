@@ -37,7 +37,7 @@ from experiments.workloads.user_queues import (
     restore_deleted,
     user_queues,
 )
-from pytest_rmqha.queues.plan import ABSENCE, Plan, Target
+from pytest_rmqha.queues.plan import ABSENCE, Plan, Target, limits_in_reach
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.testing import (
     NOT_TESTED,
@@ -75,6 +75,7 @@ SERVED_WITHIN = seconds(15)
 DELIVERED_WITHIN = seconds(25)
 CROWD_WITHIN = seconds(15)
 SYNCED_WITHIN = seconds(30)
+LONGEST_SHARED_ROUND = 180.0  # seconds, with a companion that uses up its waits and a slow boot
 
 # The wording of this module's waits, and the errors that they ignore: a queue may be unavailable for some time.
 EXPECTED_STATE = "the expected queue or client state"
@@ -258,7 +259,8 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     live = _choose_live_targets(stage, victim, lasting)
     load = _start_load(stage, victim, targets, live)
     kill = killed(stage.cluster, victim)
-    stage.sharing.before_fault(kill)
+    if not any(limits_in_reach(queue, LONGEST_SHARED_ROUND) for queue in collect_affected_queues(targets)):
+        stage.sharing.before_fault(kill)  # a companion can prolong the round, and no timer may run out because of it
     replicas_before = _require_leader(victim, [*lasting, *live])
 
     with stage.chaos.inject(kill):
@@ -282,8 +284,6 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
             stage.sharing.during_fault()
 
     behind = _await_replicas(stage, replicas_before)
-    if not behind:
-        stage.sharing.after_recovery()
     _await_end_of_absence(stage, consumers_return_at)
     history, outcomes = load.collect()
     return Round(

@@ -26,6 +26,7 @@ from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.queues.plan import MAX_BACKLOG, Target
 from pytest_rmqha.queues.queue import Queue, RecoveryPoint, find_recovery_point
 from pytest_rmqha.queues.size import extend_for_queues
+from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
     Budget,
     Fault,
@@ -151,8 +152,6 @@ def cut_power_under_load(
             is_served = _await_confirms(load)
         has_spent_load = max(_take_sample(load).attempted.values()) >= MAX_MESSAGES
         history = _read_back(load, problems)
-        if is_served:
-            stage.sharing.after_recovery()
 
     # Surviving brokers keep the counters rising after the cut. Without any, the last sample is the most exact.
     sample_at_cut = _find_sample_after(samples, cut_at + FREEZE_DELAY) if has_survivors else samples[-1]
@@ -192,9 +191,14 @@ def _list_progress(samples: Sequence[CounterSample], began: float, cut_at: float
 
 def _await_healthy(stage: Stage, limit: Budget) -> Sequence[str]:
     """Wait for the stack to become healthy, and return the problems that remain."""
+
+    def is_judged_here(vhost: str) -> bool:  # a companion answers for its own queues
+        return vhost.startswith(stage.cluster.vhost) or not vhost.startswith(VHOST_PREFIX)
+
+    steady = replace(stage.stack.steady, covers_vhost=is_judged_here)
     what = "a healthy stack after its boot"
-    within = extend_for_queues(with_grace(limit), stage.stack.steady.queue_count)
-    return poll_until(stage.stack.steady.problems, lambda problems: not problems, what=what, within=within)
+    within = extend_for_queues(with_grace(limit), steady.queue_count)
+    return poll_until(steady.problems, lambda problems: not problems, what=what, within=within)
 
 
 def _read_back(load: QueueLoad, problems: Sequence[str]) -> History:

@@ -9,6 +9,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
 from pytest_rmqha.execution import companion as running
 from pytest_rmqha.execution.leasing import lease
+from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.experiment import Companion
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
@@ -71,8 +72,8 @@ class Pair:
             with stage.chaos.inject(injected or fault):
                 if omit != "during":
                     stage.sharing.during_fault()
-            if omit != "after":
-                stage.sharing.after_recovery()
+            if omit == "recovery":
+                stage.report_no_recovery()
 
     def run(self, **options):
         with self.lead() as stage:
@@ -117,7 +118,9 @@ def test_companion_joins_only_the_first_fault_that_it_accepts(pair):
     assert counts == [0, 1, 1]
 
 
-@pytest.mark.parametrize(("phase", "omit"), [("before", None), ("during", None), ("during", "after"), ("after", None)])
+@pytest.mark.parametrize(
+    ("phase", "omit"), [("before", None), ("during", None), ("during", "recovery"), ("after", None)]
+)
 def test_failure_of_the_companion_is_its_result_and_spares_the_lead(pair, phase, omit):
     pair.fails_in = phase
 
@@ -128,7 +131,7 @@ def test_failure_of_the_companion_is_its_result_and_spares_the_lead(pair, phase,
     assert len(lead.chaos.landed) == 1
 
 
-@pytest.mark.parametrize("omit", ["during", "after"])
+@pytest.mark.parametrize("omit", ["during", "recovery"])
 def test_unfinished_companion_has_no_result(pair, omit):
     pair.run(omit=omit)
 
@@ -159,7 +162,7 @@ def test_companion_has_no_result_if_the_lead_hands_over_too_late(pair, monkeypat
     assert not pair.recorded
 
 
-@pytest.mark.parametrize("omit", [None, "during", "after"])
+@pytest.mark.parametrize("omit", [None, "during", "recovery"])
 def test_loss_of_the_companion_stands_and_is_not_the_leads(pair, omit):
     pair.lost = 10
 
@@ -186,6 +189,27 @@ def test_interrupt_ends_both_leases_and_keeps_a_loss(pair):
         lead.sharing.before_fault(pair.make_fault())
         raise KeyboardInterrupt
 
-    assert lead.sharing.safety_failures
+    assert [verdict.outcome for verdict in pair.recorded[0].safety] == [Outcome.BROKEN]
     assert pair.stack.needs_rebuild
-    assert not pair.recorded
+
+
+def test_companion_finishes_although_the_lead_fails_after_the_heal(pair):
+    fault = pair.make_fault()
+
+    with contextlib.suppress(InvariantNotUpheld), pair.lead() as lead, lead.sharing.offer():
+        lead.sharing.before_fault(fault)
+        with lead.chaos.inject(fault):
+            lead.sharing.during_fault()
+        raise InvariantNotUpheld("a queue of the user is not synchronised")
+
+    assert pair.recorded[0].outcome() == "observed during the fault"
+
+
+def test_lead_reports_the_faults_that_preceded_its_companion(pair):
+    with pair.lead() as lead:
+        for accepts in (False, True):
+            pair.accepts = accepts
+            pair.strike(lead)
+
+    assert len(Observed.of(lead, None, None).outages()) == 2
+    assert len(pair.recorded[0].outages()) == 1

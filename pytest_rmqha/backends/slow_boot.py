@@ -13,6 +13,7 @@ from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.node import Node
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.waiting import EXTENSION_STEP, ExtensionRequest
 
@@ -69,9 +70,15 @@ class BootExtender:
             if len(ENDED.findall(log)) > MAX_FAILED_BOOTS:
                 return []
             progressed_at = find_last_progress(log)
-            if progressed_at is not None and progressed_at >= lately:
+            has_progressed = progressed_at is not None and progressed_at >= lately
+            if has_progressed or _is_loading(node, log):
                 brokers.append(node.service)
         return brokers
+
+
+def _is_loading(node: Node, log: str) -> bool:
+    """Return whether the broker has been started and has yet to log its first line, which takes much of a boot."""
+    return not log.strip() and node.state() == ServiceState.RUNNING and not node.answers()
 
 
 def find_last_progress(log: str) -> datetime | None:

@@ -72,7 +72,6 @@ def is_extended(broker: Mock) -> bool:
         pytest.param({50: BEGUN, 5: STEP}, True, id="new step"),
         pytest.param({50: BEGUN, 5: COMPLETE}, True, id="just booted"),
         pytest.param({50: BEGUN, 40: ENDED, 5: BEGUN}, True, id="second attempt"),
-        pytest.param({}, False, id="silent"),
         pytest.param({50: BEGUN, 40: STEP}, False, id="stuck"),
         pytest.param({50: BEGUN, 5: RETRY}, False, id="retry"),
         pytest.param({50: BEGUN, 40: "attempt 9", 5: "attempt 10"}, False, id="repetition"),
@@ -101,6 +100,16 @@ def test_only_starvation_extends_a_wait(
 ) -> None:
     monkeypatch.setattr(machine, "read_proc", fake_proc(pressure, ticks))
     assert is_extended(make_broker({5: STEP})) is expected
+
+
+@pytest.mark.parametrize(
+    ("state", "answers", "expected"), [("running", False, True), ("running", True, False), ("exited", False, False)]
+)
+def test_empty_log_extends_a_wait_only_for_a_starting_broker(state: str, answers: bool, expected: bool) -> None:
+    broker = make_broker({})
+    broker.state.return_value = state
+    broker.answers.return_value = answers
+    assert is_extended(broker) is expected
 
 
 def test_unreadable_log_extends_nothing() -> None:

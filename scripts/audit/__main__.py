@@ -20,7 +20,10 @@ from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 
 WEEKLY = "--rmq-profile=weekly"
 NEWEST = "--rmq-version=4.3"
+SHARING = "--rmq-scenario=G4,G5,G12,N1,N5,C9,V11,K1,K12,G20,B7"
+"""The promises that share a fault, which they do only in the gate."""
 STAGES = {
+    "shared": ["suites", NEWEST, SHARING],
     "3.10": ["suites", WEEKLY, "--rmq-version=3.10"],
     "4.3": ["suites", WEEKLY, NEWEST, "--rmq-app=examples/apps/pika/resilient.yaml"],
     "rollout": ["suites", NEWEST, "--rmq-config={new}", "--rmq-config-base={deployed}", "--rmq-rollout"],
@@ -31,7 +34,7 @@ STAGES = {
     "2disc1ram": ["suites", WEEKLY, "--rmq-topology=2disc1ram"],
     "quick": ["suites/test_7_balancers.py", "-k", "killing_haproxy_on_the_holder"],
 }
-DEFAULT_STAGES = ("3.10", "4.3", "rollout", "replay")
+DEFAULT_STAGES = ("shared", "3.10", "4.3", "rollout", "replay")
 EXPECTED_EXIT_CODES = (ExitCode.OK, ExitCode.TESTS_FAILED, ExitCode.NO_TESTS_COLLECTED)
 """The tests are meant to fail, and a resumed run may have none left."""
 

@@ -77,7 +77,9 @@ def delete_results(folder: Path) -> None:
 
 
 def read_results(folder: Path, pass_name: str) -> list[PassResult]:
-    return [PassResult.read(get_result_file(folder, stage, pass_name)) for stage in STAGES]
+    # The report quotes the first reason for which a test did not run. Those of a narrow selection say the least.
+    stages = sorted(STAGES, key=lambda stage: SHARING in STAGES[stage])
+    return [PassResult.read(get_result_file(folder, stage, pass_name)) for stage in stages]
 
 
 def build_parser() -> argparse.ArgumentParser:

@@ -52,6 +52,9 @@ class Named:
         self.service = self.address = name
         self.containers = SimpleNamespace(logs=lambda *_, **__: "")
 
+    def answers(self) -> bool:
+        return True  # so that no wait is extended, however busy this machine is
+
     def __str__(self) -> str:
         return self.service
 

@@ -185,8 +185,6 @@ def add_harness(document: Document, images: Mapping[str, str], *, with_links: bo
     if with_links:
         services[TOXIPROXY] = {"image": images["toxiproxy"], "labels": {"rmqha.role": "toxiproxy"}}
         services[TOXIPROXY]["command"] = ["-host=0.0.0.0"]
-        # Each chunk passes through several goroutines. On one thread, that wakes no other core.
-        services[TOXIPROXY]["environment"] = {"GOMAXPROCS": "1"}
 
 
 def place_on_hosts(document: Document, services: Collection[str], network_mode: Callable[[str], str]) -> None:

@@ -1,6 +1,6 @@
 """Reads a page that is polled several times a second, on a connection that stays open.
 
-A new connection through the tunnel costs several times as much CPU time as the request itself.
+Each new connection through the tunnel starts threads at both of its ends, and needs a further round trip.
 """
 
 from __future__ import annotations

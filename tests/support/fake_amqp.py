@@ -91,7 +91,8 @@ class FakeAmqp:
                     self._deliver(queue)
                 else:
                     self._reply(writer, channel, method)
-        self.clients.pop(name, None)
+        if self.clients.get(name) is writer:  # the client may have reconnected under the same name
+            del self.clients[name]
 
     def _reply(self, writer, channel, method) -> None:
         if isinstance(method, spec.Basic.Consume):

@@ -10,6 +10,7 @@ import threading
 import time
 
 import pytest
+from pika import frame
 
 from pytest_rmqha.checkers.availability import new_connections_are_served_within, publishing_stalls_for_at_most
 from pytest_rmqha.checkers.verdict import Outcome
@@ -52,10 +53,26 @@ def publish(session, **options):
     wait_for(lambda: count_confirmed(session))
 
 
-def drop_packets(writer):
-    """Make the server's kernel discard the connection's packets, without an acknowledgement or a reset."""
+def drop_packets(receiver):
+    """Make the kernel discard what arrives for this socket, without an acknowledgement or a reset."""
     program = struct.pack("HP", 1, ctypes.addressof(RETURN_NOTHING))
-    writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
+    receiver.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
+
+
+def list_watchdogs():
+    return [thread for thread in threading.enumerate() if isinstance(thread, watchdog.Watchdog)]
+
+
+def cut_paths(server):
+    """Cut every connection in both directions, with a frame from the server in flight.
+
+    One direction is not enough: each retransmission of that frame would show the client that its peer is alive.
+    """
+    for thread in list_watchdogs():
+        drop_packets(thread._socket)
+    for writer in list(server.clients.values()):
+        drop_packets(writer.get_extra_info("socket"))
+        server._loop.call_soon_threadsafe(writer.write, frame.Heartbeat().marshal())
 
 
 def freeze(server, writer):
@@ -84,11 +101,10 @@ def test_every_client_leaves_a_dead_path_long_before_its_other_timeouts(server, 
     session.do("consume", {"role": "held", "queue": "empty", "hold": True})
     publish(session)
     wait_for(lambda: all(role["connected"] for role in session.do("progress", {})["roles"].values()))
-    wait_for(lambda: count_confirmed(session) > 50)  # by now the server has nothing to retransmit to the quiet clients
+    wait_for(lambda: len(list_watchdogs()) == 4)
     old, began = dict(server.clients), time.monotonic()
 
-    for writer in old.values():
-        drop_packets(writer)
+    cut_paths(server)
     wait_for(lambda: all(server.clients[name] is not writer for name, writer in old.items()))
 
     assert len(old) == 4 and time.monotonic() - began < 6
@@ -105,7 +121,7 @@ def test_a_crowd_leaves_a_dead_path_before_two_heartbeats(server, session, monke
     session.do("crowd", {"role": "crowd", "count": 1})
     (name,) = wait_for(lambda: session.do("census", {"role": "crowd"})["names"])
 
-    drop_packets(server.clients[name])
+    drop_packets(server.clients[name].get_extra_info("socket"))
 
     assert wait_for(lambda: set(server.clients) - {name}, within=6) == {"crowd.0.2"}
 
@@ -178,11 +194,11 @@ def test_watchdogs_end_with_their_connections(server, session):
     session.do("idle", {"role": "idle"})
     session.do("consume", {"role": "c", "queue": "q"})
     publish(session)
-    assert wait_for(lambda: sum(isinstance(one, watchdog.Watchdog) for one in threading.enumerate()) == 3)
+    assert wait_for(lambda: len(list_watchdogs()) == 3)
 
     session.do("reset", {})
 
-    wait_for(lambda: not any(isinstance(one, watchdog.Watchdog) for one in threading.enumerate()))
+    wait_for(lambda: not list_watchdogs())
 
 
 @pytest.mark.parametrize("is_reference", [False, True])

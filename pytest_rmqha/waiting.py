@@ -66,6 +66,10 @@ class Budget:
     def seconds(self) -> float:
         return self.stated * _Process.scale
 
+    def minus(self, spent: float) -> Budget:
+        """Return what is left after ``spent`` seconds of the clock."""
+        return Budget(max(0.0, self.stated - spent / _Process.scale), self.measure)
+
     def __str__(self) -> str:
         return f"{self.seconds:g} s"
 

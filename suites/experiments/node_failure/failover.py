@@ -9,6 +9,7 @@ from pytest_rmqha.expectations import expect_promotion
 from pytest_rmqha.expectations.queues import QueueOutcome
 from pytest_rmqha.expectations.scenarios import MIRRORED
 from pytest_rmqha.testing import (
+    Budget,
     Cluster,
     InvariantNotUpheld,
     Node,
@@ -22,6 +23,7 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
+FAILOVER_WITHIN = seconds(15)
 ACTIONS = {QueueOutcome.ELECTED: "elected", QueueOutcome.PROMOTED: "promoted"}
 
 
@@ -35,13 +37,15 @@ class Failover:
     quorum_leader_elected: str
 
 
-def await_failover(cluster: Cluster, victim: Node, in_sync_before: frozenset[str]) -> Failover:
+def await_failover(
+    cluster: Cluster, victim: Node, in_sync_before: frozenset[str], within: Budget = FAILOVER_WITHIN
+) -> Failover:
     """Wait until other nodes lead ``ha.load`` and ``quorum.load``."""
     return Failover(
         victim=victim.name,
         mirrors_in_sync_before=in_sync_before - {victim.name},
-        mirror_promoted=cluster.await_leader("ha.load", other_than=victim, within=seconds(15)).name,
-        quorum_leader_elected=cluster.await_leader("quorum.load", other_than=victim, within=seconds(15)).name,
+        mirror_promoted=cluster.await_leader("ha.load", other_than=victim, within=within).name,
+        quorum_leader_elected=cluster.await_leader("quorum.load", other_than=victim, within=within).name,
     )
 
 

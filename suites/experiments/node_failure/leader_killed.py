@@ -13,8 +13,8 @@ from dataclasses import dataclass
 
 from experiments.clients import default_publisher
 from experiments.clients.default_publisher import DefaultPublisherResult
-from experiments.events import list_client_events, list_down_events, list_events
-from experiments.node_failure.failover import Failover, await_failover, await_replicas
+from experiments.events import find_last_event, list_client_events, list_down_events, list_events
+from experiments.node_failure.failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
 from experiments.probes.backup_servers import sole_active_broker
@@ -23,6 +23,7 @@ from experiments.waits import await_counter
 from pytest_rmqha.experiment import Companion, Steps
 from pytest_rmqha.faults.sharing import run_alone
 from pytest_rmqha.testing import (
+    Budget,
     Cluster,
     EventKind,
     Fault,
@@ -36,6 +37,7 @@ from pytest_rmqha.testing import (
     Symptom,
     Workload,
     await_match,
+    clock,
     experiment,
     killed,
     poll_until,
@@ -137,15 +139,16 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
     _leave_backlogs(workload, queues)
 
     def observe_outage() -> _Outage:
-        failover = await_failover(cluster, victim, in_sync)
-        workload.await_progress(within=seconds(15))
-        reconnected = _await_reconnected(stage, clients_on_victim)
+        within = _deduct_hand_over(stage, FAILOVER_WITHIN)
+        failover = await_failover(cluster, victim, in_sync, within)
+        workload.await_progress(within=within)
+        reconnected = _await_reconnected(stage, clients_on_victim, within)
 
         responses = unreplicated_queues.try_declarations(stage, workload, queues.unreplicated, victim)
         other_leader_after = cluster.leader_of(queues.led_elsewhere).name
         two_replicas = None
         if queues.two_replicas:
-            two_replicas = _await_new_mirror(cluster, queues.two_replicas, keeper, victim)
+            two_replicas = _await_new_mirror(cluster, queues.two_replicas, home=keeper, victim=victim, within=within)
 
         return _Outage(
             failover=failover,
@@ -209,6 +212,12 @@ def _has_suitable_victim(stage: Stage, kill: Fault) -> bool:
 LEADER_KILL = Companion(experiment=the_leaders_node_is_killed, steps=_observe_kill, accepts=_has_suitable_victim)
 
 
+def _deduct_hand_over(stage: Stage, budget: Budget) -> Budget:
+    """Shorten a budget by the time that a lead has taken since the kill, so that sharing it widens no limit."""
+    confirmed_at = find_last_event(stage.events, EventKind.FAULT_SEEN).at
+    return budget.minus(round(clock.now() - confirmed_at, 1))
+
+
 def _declare_queues(stage: Stage, *, victim: Node, keeper: Node) -> Queues:
     return Queues(
         replicated=stage.replicated("ha.load", home=victim),
@@ -243,14 +252,14 @@ def _list_clients_elsewhere(cluster: Cluster, workload: Workload, victim: Node) 
     return elsewhere & {*status["streams"], *status["roles"]}
 
 
-def _await_new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Replicas:
+def _await_new_mirror(cluster: Cluster, queue: str, *, home: Node, victim: Node, within: Budget) -> Replicas:
     def is_replaced(replicas: Replicas) -> bool:
         mirrors = replicas.members - {home.name}
         is_victim_listed = victim.name in replicas.members or victim.name in replicas.in_sync
         return bool(mirrors) and not is_victim_listed
 
     what = f"a new mirror of {queue} to replace the one on {victim}"
-    return await_replicas(cluster, queue, is_replaced, what, limit=15)
+    return await_replicas(cluster, queue, is_replaced, what, limit=within.stated)
 
 
 def _declare_with_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
@@ -276,14 +285,14 @@ def _count_unanswered(workload: Workload, stream: str) -> int:
     return int(counters["attempted"]) - answered
 
 
-def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
+def _await_reconnected(stage: Stage, clients: tuple[str, ...], within: Budget) -> set[str]:
     """Wait for these clients to reconnect, and return all that have connected since the kill."""
     killed_at = find_injection_time(stage.events)
     return await_match(
         lambda: {event.subject for event in list_client_events(stage.events, "connected") if event.at > killed_at},
         lambda reconnected: set(clients) <= reconnected,
         what=f"{', '.join(clients)} to reconnect",
-        within=with_grace(seconds(15)),
+        within=with_grace(within),
         error=InvariantNotUpheld,
     )
 

@@ -21,7 +21,7 @@ from pytest_rmqha.timeline import EventKind
 MAX_DELAY = 5.0
 """The seconds after a fault's confirmation within which the lead must hand over.
 
-Any later, the companion's waits would begin too late, and its clients would suffer a longer fault than they do alone.
+Any later, the companion's waits would be left too short, and its clients would suffer a longer fault than they do alone.
 """
 
 
@@ -147,6 +147,8 @@ class CompanionRun(FaultSharing):
     def _report(self, stage: Stage, *, is_finished: bool) -> None:
         if stage.stack.needs_rebuild:
             self._lead.request_rebuild()
+        if stage.is_timeline_incomplete:  # its audit has replaced the watcher, so the lead's would find nothing
+            self._lead.is_timeline_incomplete = True
         if isinstance(self._error, Withdrawn) and not _may_be_unsafe(stage):
             stage.timeline.add(EventKind.NOTE, stage.name, f"runs alone later: {self._error}")
         else:

@@ -220,6 +220,8 @@ def _check_watchers(stack: LeasedStack, stage: Stage) -> None:
     if stalled := stack.replace_stalled_watchers():
         stage.is_timeline_incomplete = True
         raise HarnessError(f"the watcher of {', '.join(stalled)} stopped, so the timeline is incomplete")
+    if stage.is_timeline_incomplete:
+        raise HarnessError("a watcher stopped during a shared fault, so the timeline is incomplete")
 
 
 def _audit_logs(stack: LeasedStack, stage: Stage) -> None:

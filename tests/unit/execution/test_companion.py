@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
+from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution import companion as running
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.execution.observation import Observed
@@ -213,3 +213,13 @@ def test_lead_reports_the_faults_that_preceded_its_companion(pair):
 
     assert len(Observed.of(lead, None, None).outages()) == 2
     assert len(pair.recorded[0].outages()) == 1
+
+
+def test_stalled_watcher_is_an_error_of_both_experiments(pair):
+    answers = iter([("lb1",), ()])  # the first audit replaces it
+    pair.stack.replace_stalled_watchers = lambda: next(answers)
+
+    with pytest.raises(HarnessError, match="the timeline is incomplete"):
+        pair.run()
+
+    assert "the watcher of lb1 stopped" in str(pair.recorded[0].error)

@@ -207,12 +207,18 @@ def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
     write_progress(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
 
 
-def save_failures(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
-    """Record the failures of a test that is still running, so that they count if the process is killed."""
+def save_failures(item: pytest.Item, verdicts: Sequence[Verdict], error: BaseException | None = None) -> None:
+    """Record the failures of a test that has not ended, so that they count if the process is killed.
+
+    ``error`` is what its experiment has raised. It counts only if it is a failure of the stack.
+    """
     failures = tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN)
     if failures:
-        error = to_error(InvariantNotUpheld(str(failures[0])))
-        save_record(item, build_record(item, Phases([FAILED], error=error, verdicts=failures)))
+        error = InvariantNotUpheld(str(failures[0]))
+    if error is not None and classify(error) == FAILED:
+        phases = Phases([FAILED], verdicts=failures)
+        phases.keep_first_error(error)
+        save_record(item, build_record(item, phases))
 
 
 def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRecord:

@@ -179,7 +179,7 @@ def _prepare_companion(
 
     def record(observed: Observed) -> None:
         observations.add(companion.experiment, variant, observed)
-        save_failures(test, observed.safety)  # the session may end before that test runs
+        save_failures(test, observed.safety, observed.error)  # the session may end before that test runs
 
     return CompanionRun(
         lead,

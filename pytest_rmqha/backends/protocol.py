@@ -238,6 +238,9 @@ class Backend(Protocol):
     def describe_machine(self) -> str:
         """Return the header line that says where the stack runs, or an empty string."""
 
+    def warn_if_busy(self, settings: Settings, say: Callable[[str], None], /) -> None:
+        """Warn if other work leaves too little CPU time for a stack."""
+
     def describe_deployment(self, deployment: Deployment, settings: Settings, /) -> Description:
         """Describe a deployment with what the back end assumes about it and replaces in it."""
 

@@ -18,7 +18,7 @@ from pytest_rmqha.backends.common.files import (
     resolve_store,
 )
 from pytest_rmqha.backends.common.image_spec import official_image
-from pytest_rmqha.backends.containers import application, broker_image, kept, next_version
+from pytest_rmqha.backends.containers import application, broker_image, doctor, kept, next_version
 from pytest_rmqha.backends.containers.adapters import compose, endpoint, engine_check, leftovers
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, allocate
@@ -198,6 +198,14 @@ def measure_machine() -> MachineSize | None:
 
 def describe_machine() -> str:
     return endpoint.describe()
+
+
+def warn_if_busy(settings: Settings, say: Callable[[str], None]) -> None:
+    if settings.reuse:  # a kept stack would count as other work
+        return
+    passed, detail = doctor.run(doctor.IDLE_CPU)
+    if passed is False:
+        say(f"WARNING: {detail}, so time limits may be undecided. To do: {doctor.IDLE_CPU.remedy}.")
 
 
 def describe_deployment(deployment: Deployment, settings: Settings) -> Description:

@@ -40,17 +40,9 @@ def make_ready(settings: Settings, *, registry: str | None, say: Say) -> None:
         raise ToolFailed(str(error)) from None
     say(endpoint.describe())
     unknown = check_requirements(doctor.CHECKS, say)
-    if not settings.reuse:  # a kept stack would count as other work
-        warn_if_busy(say)
+    from_settings.warn_if_busy(settings, say)
     get_images(settings, registry=registry, say=say)
     check_requirements(unknown, say)
-
-
-def warn_if_busy(say: Say) -> None:
-    """Warn if other work leaves too little CPU time for a stack."""
-    passed, detail = doctor.run(doctor.IDLE_CPU)
-    if passed is False:
-        say(f"WARNING: {detail}, so time limits may be undecided. To do: {doctor.IDLE_CPU.remedy}.")
 
 
 def check_requirements(checks: Sequence[MachineRequirement], say: Say) -> list[MachineRequirement]:

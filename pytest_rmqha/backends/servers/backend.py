@@ -213,6 +213,10 @@ def describe_machine() -> str:
     return ""
 
 
+def warn_if_busy(_settings: Settings, _say: Callable[[str], None]) -> None:
+    """Say nothing: whatever else the servers run is part of what is tested."""
+
+
 def describe_deployment(deployment: Deployment, _settings: Settings) -> Description:
     """Describe the servers. They run as they are, so nothing is assumed or replaced."""
     return replace(describe(deployment), substitutions=(), assumptions=())

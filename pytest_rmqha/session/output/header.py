@@ -26,13 +26,23 @@ def describe_tested_stack(config: pytest.Config) -> list[str]:
     if CONFIGURATION not in config.stash:
         return []
     files = config.stash[CONFIGURATION]
-    lines = [config.stash[ENGINE]] if ENGINE in config.stash else []
+    lines = _describe_engine(config)
     lines += _describe_images(settings, files)
     lines += _describe_files(settings, files)
     lines += format_steps(config)
     lines += describe_two_node_cluster(files.brokers, settings.series)
     if settings.own_files is not None:
         lines += config_base.format_header(config)
+    return lines
+
+
+def _describe_engine(config: pytest.Config) -> list[str]:
+    if ENGINE not in config.stash:
+        return []
+    lines = [config.stash[ENGINE]]
+    if not hasattr(config, "workerinput"):  # a worker would measure the other workers
+        settings = config.stash[SETTINGS]
+        get_backend(settings).warn_if_busy(settings, lines.append)
     return lines
 
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.containers import doctor, machine
+from pytest_rmqha.backends.containers import backend, doctor
 from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.session.output import header
+from pytest_rmqha.session.stash import ENGINE, SETTINGS
 
 WARNING = "WARNING: the engine's machine is already 90% busy, so time limits may be undecided. To do: stop other jobs."
 
@@ -27,6 +30,16 @@ def test_warning_needs_a_lack_of_idle_cores(
     monkeypatch.setattr(doctor, "run_once", Mock(return_value=(0, output)))
     lines: list[str] = []
 
-    machine.warn_if_busy(lines.append)
+    backend.warn_if_busy(Mock(reuse=False), lines.append)
 
     assert lines == expected
+
+
+@pytest.mark.parametrize(
+    ("reuse", "attributes", "expected"), [(False, {}, [WARNING]), (True, {}, []), (False, {"workerinput": {}}, [])]
+)
+def test_header_warns_unless_the_work_is_the_runs_own(monkeypatch, reuse, attributes, expected):
+    monkeypatch.setattr(doctor, "run", lambda _check: (False, "the engine's machine is already 90% busy"))
+    config = SimpleNamespace(stash={ENGINE: "engine: local", SETTINGS: Mock(reuse=reuse, servers=None)}, **attributes)
+
+    assert header._describe_engine(config) == ["engine: local", *expected]

@@ -162,6 +162,7 @@ def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget
         check("new_mirror_is_unsynchronised", new and new.isdisjoint(in_sync), mirror_reason),
     )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    require(not kill.may_be_replaced_late, "the new mirror was too close to its limit for a shared kill; run S10 alone")
 
 
 @pytest.mark.rmq_scenario("S3")

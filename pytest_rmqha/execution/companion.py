@@ -21,7 +21,7 @@ from pytest_rmqha.timeline import EventKind
 MAX_DELAY = 5.0
 """The seconds after a fault's confirmation within which the lead must hand over.
 
-Any later, the companion's waits would be too short, and its clients would suffer a longer fault than they do alone.
+Any later, the companion's waits would begin too late, and its clients would suffer a longer fault than they do alone.
 """
 
 

@@ -23,7 +23,6 @@ from experiments.waits import await_counter
 from pytest_rmqha.experiment import Companion, Steps
 from pytest_rmqha.faults.sharing import run_alone
 from pytest_rmqha.testing import (
-    Budget,
     Cluster,
     EventKind,
     Fault,
@@ -47,6 +46,7 @@ from pytest_rmqha.testing import (
 
 PLAIN_PERSISTENT = 200  # messages that wait in the unreplicated queue, and in the one with two replicas
 DOWN_WITHIN = seconds(15)
+NEW_MIRROR_WITHIN = seconds(15)
 FLOOD = "flood"  # the publisher that sends at full speed, and its stream of messages
 ATTEMPTS_PER_OTHER_NODE = 12  # declarations for each other node on which RabbitMQ may place a mirror
 
@@ -100,6 +100,9 @@ class LeaderKilled:
     flood_unanswered: int  # its messages that the kill left without an answer, and that were then republished
     default_publisher: DefaultPublisherResult
 
+    may_be_replaced_late: bool = False
+    """Whether the new mirror may have met its limit only because the kill was shared, so that the wait began later."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class _Outage:
@@ -110,6 +113,7 @@ class _Outage:
     unreplicated_response: str
     other_leader_after: str
     two_replicas: Replicas | None
+    may_be_replaced_late: bool
     backend_down_after: dict[str, float]
     declared: NamesByKind
 
@@ -139,16 +143,20 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
     _leave_backlogs(workload, queues)
 
     def observe_outage() -> _Outage:
-        within = _deduct_hand_over(stage, FAILOVER_WITHIN)
-        failover = await_failover(cluster, victim, in_sync, within)
-        workload.await_progress(within=within)
-        reconnected = _await_reconnected(stage, clients_on_victim, within)
+        hand_over = _measure_hand_over(stage)
+        failover = await_failover(cluster, victim, in_sync, FAILOVER_WITHIN.minus(hand_over))
+        # These only wait for the clients. Their outages are judged from the history.
+        workload.await_progress(within=seconds(15))
+        reconnected = _await_reconnected(stage, clients_on_victim)
 
         responses = unreplicated_queues.try_declarations(stage, workload, queues.unreplicated, victim)
         other_leader_after = cluster.leader_of(queues.led_elsewhere).name
         two_replicas = None
+        may_be_replaced_late = False
         if queues.two_replicas:
-            two_replicas = _await_new_mirror(cluster, queues.two_replicas, home=keeper, victim=victim, within=within)
+            earliest_deadline_alone = clock.now() + NEW_MIRROR_WITHIN.minus(hand_over).seconds
+            two_replicas = _await_new_mirror(cluster, queues.two_replicas, keeper, victim)
+            may_be_replaced_late = stage.is_companion and clock.now() > earliest_deadline_alone
 
         return _Outage(
             failover=failover,
@@ -156,6 +164,7 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
             unreplicated_response=responses.active,
             other_leader_after=other_leader_after,
             two_replicas=two_replicas,
+            may_be_replaced_late=may_be_replaced_late,
             backend_down_after=await_marked_down(stage, victim_servers),
             declared=declare_everything(cluster, keeper, user=f"rmqha-during.{stage.started:.0f}"),
         )
@@ -191,6 +200,7 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
         unreplicated_counts=unreplicated_counts,
         two_replicas_before=two_replicas_before,
         two_replicas_during=outage.two_replicas,
+        may_be_replaced_late=outage.may_be_replaced_late,
         backend_down_after=outage.backend_down_after,
         others_stayed_up=only_victim_was_down(stage, victim_servers),
         clients_elsewhere=len(clients_elsewhere),
@@ -212,10 +222,12 @@ def _has_suitable_victim(stage: Stage, kill: Fault) -> bool:
 LEADER_KILL = Companion(experiment=the_leaders_node_is_killed, steps=_observe_kill, accepts=_has_suitable_victim)
 
 
-def _deduct_hand_over(stage: Stage, budget: Budget) -> Budget:
-    """Shorten a budget by the time that a lead has taken since the kill, so that sharing it widens no limit."""
+def _measure_hand_over(stage: Stage) -> float:
+    """Return the seconds that a lead has taken since the kill, by which sharing it would widen a limit."""
+    if not stage.is_companion:
+        return 0.0
     confirmed_at = find_last_event(stage.events, EventKind.FAULT_SEEN).at
-    return budget.minus(round(clock.now() - confirmed_at, 1))
+    return round(clock.now() - confirmed_at, 1)
 
 
 def _declare_queues(stage: Stage, *, victim: Node, keeper: Node) -> Queues:
@@ -252,14 +264,14 @@ def _list_clients_elsewhere(cluster: Cluster, workload: Workload, victim: Node) 
     return elsewhere & {*status["streams"], *status["roles"]}
 
 
-def _await_new_mirror(cluster: Cluster, queue: str, *, home: Node, victim: Node, within: Budget) -> Replicas:
+def _await_new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Replicas:
     def is_replaced(replicas: Replicas) -> bool:
         mirrors = replicas.members - {home.name}
         is_victim_listed = victim.name in replicas.members or victim.name in replicas.in_sync
         return bool(mirrors) and not is_victim_listed
 
     what = f"a new mirror of {queue} to replace the one on {victim}"
-    return await_replicas(cluster, queue, is_replaced, what, limit=within.stated)
+    return await_replicas(cluster, queue, is_replaced, what, limit=NEW_MIRROR_WITHIN.stated)
 
 
 def _declare_with_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
@@ -285,14 +297,14 @@ def _count_unanswered(workload: Workload, stream: str) -> int:
     return int(counters["attempted"]) - answered
 
 
-def _await_reconnected(stage: Stage, clients: tuple[str, ...], within: Budget) -> set[str]:
+def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
     """Wait for these clients to reconnect, and return all that have connected since the kill."""
     killed_at = find_injection_time(stage.events)
     return await_match(
         lambda: {event.subject for event in list_client_events(stage.events, "connected") if event.at > killed_at},
         lambda reconnected: set(clients) <= reconnected,
         what=f"{', '.join(clients)} to reconnect",
-        within=with_grace(within),
+        within=with_grace(seconds(15)),
         error=InvariantNotUpheld,
     )
 

@@ -1,4 +1,4 @@
-"""Sharing a kill gives the stack no more time to fail over than a kill of its own does."""
+"""Sharing a kill gives the stack neither more nor less time to fail over."""
 
 import importlib
 from unittest.mock import MagicMock
@@ -6,6 +6,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha import clock, waiting
+from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.timeline import EventKind
 from tests.mutation.scenarios import SUITES
 
@@ -18,26 +19,54 @@ def leader_killed(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.node_failure.leader_killed")
     steps = ("_declare_queues", "_start_flood", "default_publisher", "unreplicated_queues", "declare_everything")
-    for name in (*steps, "await_match", "await_replicas"):
+    for name in (*steps, "await_match"):
         monkeypatch.setattr(module, name, MagicMock())
     return module
 
 
-@pytest.mark.parametrize(("hand_over", "scale", "expected"), [(0.001, 1, 15), (4, 1, 11), (4, 2, 26), (4, 0.1, 0)])
-def test_every_wait_is_shortened_by_the_hand_over(leader_killed, monkeypatch, hand_over, scale, expected):
+@pytest.fixture
+def observe(leader_killed, monkeypatch):
+    """Return a function that observes a kill, and returns the stage and the outage."""
+
+    def run(*, hand_over, mirror_takes=0):
+        now = MagicMock(return_value=CONFIRMED_AT + hand_over)
+        monkeypatch.setattr(clock, "now", now)
+
+        def await_replicas(*_arguments, limit):
+            assert limit == 15
+            now.return_value += mirror_takes
+
+        monkeypatch.setattr(leader_killed, "await_replicas", await_replicas)
+        events = [MagicMock(kind=kind, at=CONFIRMED_AT) for kind in (EventKind.FAULT_INJECTED, EventKind.FAULT_SEEN)]
+        stage = MagicMock(events=events, started=0.0, is_companion=hand_over > 0)
+        steps = leader_killed._observe_kill(stage, MagicMock())
+        observe_outage = next(steps)
+        return stage, observe_outage()
+
+    return run
+
+
+@pytest.mark.parametrize(("hand_over", "scale", "expected"), [(0, 1, 15), (4, 1, 11), (4, 2, 26), (4, 0.1, 0)])
+def test_waits_for_leaders_are_shortened_by_the_hand_over(observe, monkeypatch, hand_over, scale, expected):
     monkeypatch.setattr(waiting._Process, "scale", scale)
-    monkeypatch.setattr(clock, "now", lambda: CONFIRMED_AT + hand_over)
-    events = [MagicMock(kind=kind, at=CONFIRMED_AT) for kind in (EventKind.FAULT_INJECTED, EventKind.FAULT_SEEN)]
-    stage = MagicMock(events=events, started=0.0)
-    steps = leader_killed._observe_kill(stage, MagicMock())
-    observe_outage = next(steps)
 
-    observe_outage()
+    stage, _ = observe(hand_over=hand_over)
 
-    waits = [
-        *stage.cluster.await_leader.call_args_list,
-        stage.workload().await_progress.call_args,
-        leader_killed.await_match.call_args,
-    ]
-    assert [wait.kwargs["within"].seconds for wait in waits] == [expected] * 4
-    assert leader_killed.await_replicas.call_args.kwargs["limit"] * scale == expected
+    assert [wait.kwargs["within"].seconds for wait in stage.cluster.await_leader.call_args_list] == [expected] * 2
+
+
+@pytest.mark.parametrize(("hand_over", "mirror_takes", "expected"), [(4, 10, False), (4, 13, True), (0, 15.1, False)])
+def test_mirror_is_in_doubt_only_if_the_hand_over_may_have_helped(observe, hand_over, mirror_takes, expected):
+    _, outage = observe(hand_over=hand_over, mirror_takes=mirror_takes)
+
+    assert outage.may_be_replaced_late is expected
+
+
+def test_mirror_in_doubt_leaves_its_scenario_undecided(leader_killed, monkeypatch):
+    suite = importlib.import_module("test_2_mirror_synchronisation")
+    for name in ("judge", "verify", "build_checkers"):
+        monkeypatch.setattr(suite, name, MagicMock())
+    kill = MagicMock(may_be_replaced_late=True)
+
+    with pytest.raises(NoVerdict, match="run S10 alone"):
+        suite.test_killed_mirror_is_replaced_under_ha_mode_exactly(lambda _experiment: kill, None, None)

@@ -26,11 +26,14 @@ class ScriptedProbe:
         self.state, self.done = "held", 0
         self.free = threading.Event()
         self.free.set()
+        self.is_hanging = threading.Event()
         self.deadly = False
 
     def __call__(self) -> Mapping[str, str]:
         seen = self.state
-        self.free.wait()
+        if not self.free.is_set():
+            self.is_hanging.set()
+            self.free.wait()
         if self.deadly:
             raise SystemExit
         self.done += 1
@@ -62,8 +65,9 @@ def list_event_texts(watch: Watch) -> list[str]:
 def hanging(watch: Watch, probe: ScriptedProbe, monkeypatch: pytest.MonkeyPatch) -> None:
     """A watcher whose first probe succeeds, and whose second hangs beyond the limit."""
     watch.start()
-    until(lambda: probe.done, "the first look")
+    until(lambda: list_event_texts(watch), "the first state to be recorded")
     probe.free.clear()
+    assert probe.is_hanging.wait(WAIT_TIMEOUT)  # a probe that is merely descheduled would also exceed the limit
     monkeypatch.setattr(watching, "STUCK", 0.1)
     until(lambda: watch.is_stalled, "the watcher blind")
 

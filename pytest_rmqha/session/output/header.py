@@ -13,6 +13,7 @@ from pytest_rmqha.runs.settings import OF_IMAGE, Settings, list_compose_images
 from pytest_rmqha.session import config_base
 from pytest_rmqha.session.notes import describe_series_assumptions
 from pytest_rmqha.session.stash import (
+    ACCEPTED,
     CONFIGURATION,
     ENGINE,
     SETTINGS,
@@ -40,7 +41,8 @@ def _describe_engine(config: pytest.Config) -> list[str]:
     if ENGINE not in config.stash:
         return []
     lines = [config.stash[ENGINE]]
-    if not hasattr(config, "workerinput"):  # a worker would measure the other workers
+    is_worker = hasattr(config, "workerinput")  # it would measure the other workers
+    if ACCEPTED in config.stash and not is_worker:
         settings = config.stash[SETTINGS]
         get_backend(settings).warn_if_busy(settings, lines.append)
     return lines

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.backends.containers import backend, doctor
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.session.output import header
-from pytest_rmqha.session.stash import ENGINE, SETTINGS
+from pytest_rmqha.session.stash import ACCEPTED, ENGINE, SETTINGS
 
 WARNING = "WARNING: the engine's machine is already 90% busy, so time limits may be undecided. To do: stop other jobs."
 
@@ -40,6 +40,7 @@ def test_warning_needs_a_lack_of_idle_cores(
 )
 def test_header_warns_unless_the_work_is_the_runs_own(monkeypatch, reuse, attributes, expected):
     monkeypatch.setattr(doctor, "run", lambda _check: (False, "the engine's machine is already 90% busy"))
-    config = SimpleNamespace(stash={ENGINE: "engine: local", SETTINGS: Mock(reuse=reuse, servers=None)}, **attributes)
+    stash = {ACCEPTED: True, ENGINE: "engine: local", SETTINGS: Mock(reuse=reuse, servers=None)}
+    config = SimpleNamespace(stash=stash, **attributes)
 
     assert header._describe_engine(config) == ["engine: local", *expected]

@@ -1,0 +1,32 @@
+"""Plain pytest warns of a busy machine, but does not measure one that it has refused."""
+
+import pytest
+
+BODY = """
+from unittest.mock import Mock
+
+from pytest_rmqha.backends.containers import backend, doctor
+from pytest_rmqha.errors import ToolFailed
+
+backend.describe_machine = lambda: "a fake engine"
+backend.validate_machine = Mock(side_effect={refusal})
+doctor.run = lambda _check: (False, "the machine is busy")
+
+
+@pytest.fixture
+def rmq_stack():
+    pass
+
+
+@pytest.mark.rmq_scenario("N1")
+def test_scenario(rmq_stack):
+    holds()
+"""
+
+
+@pytest.mark.parametrize(("refusal", "warnings"), [("None", 1), ("ToolFailed('no images')", 0)])
+def test_only_an_accepted_run_warns(session, refusal, warnings):
+    result = session(BODY.format(refusal=refusal))
+
+    assert "a fake engine" in result.outlines
+    assert result.stdout.str().count("WARNING: the machine is busy") == warnings

@@ -37,6 +37,7 @@ from experiments.workloads.user_queues import (
     restore_deleted,
     user_queues,
 )
+from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.queues.plan import ABSENCE, Plan, Target, limits_in_reach
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.testing import (
@@ -70,6 +71,7 @@ Kind = Sequence[Target]  # queues that are so similar that one can stand for all
 CROWD = 24  # the new connections that are opened while the broker is down
 CROWD_PREFIX = "crowd."  # of the names of those clients
 SERVING_STATES = ("running", "idle", "flow")
+REPORTED_WITHIN = seconds(10)
 LED_WITHIN = seconds(15)
 SERVED_WITHIN = seconds(15)
 DELIVERED_WITHIN = seconds(25)
@@ -322,7 +324,15 @@ def _await_end_of_absence(stage: Stage, until: float) -> None:
 
 def _require_leader(victim: Node, targets: Sequence[Target]) -> dict[Queue, Replicas]:
     """Return the replicas of each queue. Raise NoVerdict unless the victim leads them all."""
-    by_queue = {target.queue: _read_replicas(victim, target.queue) for target in targets}
+    # The load has just begun, a companion's too, and a broker on a busy machine may miss a request.
+    by_queue = await_match(
+        lambda: {target.queue: _read_replicas(victim, target.queue) for target in targets},
+        lambda _answer: True,
+        what=f"{victim} to report its queues before the kill",
+        within=REPORTED_WITHIN,
+        ignore=(NoAnswer,),
+        error=NoVerdict,
+    )
     led_elsewhere = [queue for queue, replicas in by_queue.items() if replicas.leader != victim.name]
     if led_elsewhere:
         raise NoVerdict(f"{victim} was not killed, because it no longer leads {format_list(led_elsewhere)}")

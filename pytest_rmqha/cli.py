@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 
-from pytest_rmqha.commands.words import expand_short_options
+from pytest_rmqha.commands.words import HELP_OPTIONS, expand_short_options
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.masking.known import learn_environment
 
@@ -67,6 +67,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _parse_arguments(argv: Sequence[str]) -> argparse.Namespace:
     command = argv[0] if argv else ""
     parser = _build_parser(command)
+    if command.startswith("-") and len(argv) > 1 and command not in HELP_OPTIONS:
+        # argparse would print the version for "rmqha --version 4.3 verify", and exit with 0.
+        parser.error(f"got {command.partition('=')[0]} first; expected a command: write the options after it")
     if command == "run":
         argv = expand_short_options(argv)
 

@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Sequence
 
 from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.words import asks_for_help
 from pytest_rmqha.runs.options import OPTIONS, TASKS, Option
 
 HELP = """\
@@ -28,7 +29,12 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 def run(arguments: argparse.Namespace) -> int:
     """Translate the arguments into those of ``rmqha verify``, and run that."""
     options = [option for option in OPTIONS if option.name in SHOWN]
-    known, others = _build_parser(options).parse_known_args(arguments.words)
+    parser = _build_parser(options)
+    if asks_for_help(arguments.words):
+        parser.print_help()
+        raise SystemExit(0)
+
+    known, others = parser.parse_known_args(arguments.words)
     words = [f"--rmq-servers={known.folder}"]
     for option in options:
         value = getattr(known, option.name)
@@ -44,8 +50,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _build_parser(options: Sequence[Option]) -> argparse.ArgumentParser:
-    formatter = argparse.RawDescriptionHelpFormatter
-    parser = verify.UsageParser(verify.ACCEPT, description=HELP, formatter_class=formatter, allow_abbrev=False)
+    parser = verify.UsageParser(verify.ACCEPT, HELP)
     parser.add_argument("folder", metavar="DIR", help="a folder that rmqha collect has written")
     for option in options:
         names = (option.short, option.option)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 
 from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.words import asks_for_help
 from pytest_rmqha.runs.options import OPTIONS
 
 HELP = """\
@@ -24,7 +25,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def run(arguments: argparse.Namespace) -> int:
     """Translate the arguments into those of ``rmqha verify``, and run that."""
-    if {"-h", "--help"} & set(arguments.words):
+    if asks_for_help(arguments.words):
         _print_help()
         raise SystemExit(0)
 
@@ -36,13 +37,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _build_parser() -> argparse.ArgumentParser:
-    parser = verify.UsageParser(
-        verify.UPGRADE,
-        usage="rmqha upgrade [DEPLOYMENT] --to SERIES|IMAGE [OPTIONS]",
-        description=HELP,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        allow_abbrev=False,
-    )
+    parser = verify.UsageParser(verify.UPGRADE, HELP, usage="rmqha upgrade [DEPLOYMENT] --to SERIES|IMAGE [OPTIONS]")
     parser.add_argument("--to", required=True, metavar="SERIES|IMAGE", help="the version to upgrade to")
     parser.add_argument("--via", action="append", metavar="SERIES|IMAGE", help="a version on the way; may be repeated")
     return parser

@@ -15,14 +15,22 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import NoReturn
 
-from pytest_rmqha.commands.words import expand_short_options, may_add_tests, name_deployment, refuse_unknown_options
+from pytest_rmqha.commands.words import (
+    asks_for_help,
+    expand_short_options,
+    may_add_tests,
+    name_deployment,
+    refuse_missing_values,
+    refuse_swallowed_deployment,
+    refuse_unknown_options,
+)
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.options import OPTIONS, TASKS
-from pytest_rmqha.runs.settings import Option, Settings, resolve
+from pytest_rmqha.runs.settings import DEFAULT, Option, Settings, resolve
 
 VERIFY = "rmqha verify"
 ACCEPT = "rmqha accept"
@@ -33,15 +41,17 @@ FOLDER_OPTION = re.compile(r"--rmq-(?:servers|deployment)(?![\w-])")
 """Matches ``--rmq-servers``, for which ``rmqha accept`` takes DIR."""
 INFO_OPTIONS = {
     "--collect-only",
+    "--collectonly",
     "--co",
     "--markers",
     "--fixtures",
     "--fixtures-per-test",
-    "--version",
     "-V",
     "--cache-show",
 }
-"""These pytest options run no scenario."""
+"""These pytest options run no scenario, so they need no engine. The exit code does not depend on this list."""
+STACK_VARIABLES = ("RMQ_DEPLOYMENT", "RMQ_CONFIG", "RMQ_SERVERS")
+LAUNCHER = "pytest_rmqha.commands.launcher"
 PLUGIN = "pytest_rmqha.session.verification"  # named, not imported: pytest starts in a new interpreter
 AS_ACCEPT = "--as-rmqha-accept"
 """The option by which that plugin knows which command was typed."""
@@ -57,10 +67,17 @@ Every option of pytest is accepted too, such as -n auto (parallel stacks), -k EX
 
 exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; \
 4 usage error; 5 nothing ran
-A shard, resumed run, campaign or replay whose own part passed is INCOMPLETE, but exits with 0."""
+A shard, resumed run, campaign or replay whose own part passed is INCOMPLETE, but exits with 0.
+Without a written result, only --plan, --collect-only and --help exit with 0."""
 
 
 class UsageParser(argparse.ArgumentParser):
+    """A parser that never exits with 0. argparse's own help would do so for a mistyped option such as ``-host``."""
+
+    def __init__(self, prog: str, description: str, usage: str | None = None) -> None:
+        formatter = argparse.RawDescriptionHelpFormatter
+        super().__init__(prog, usage, description, formatter_class=formatter, add_help=False, allow_abbrev=False)
+
     def error(self, message: str) -> NoReturn:
         """Exit as for any usage error of a run. argparse's own code means that a run was interrupted."""
         self.print_usage(sys.stderr)
@@ -112,15 +129,18 @@ def add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
 def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
     """Prepare the machine and replace this process with pytest. Return an exit code only if that fails."""
     words = [word for word in arguments.words if word != INSTALL]
-    if {"-h", "--help"} & set(words):
+    if asks_for_help(words):
         arguments.show_help()
         raise SystemExit(0)
 
     log = partial(_print_message, command)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat it like Ctrl-C
     try:
+        refuse_missing_values(words)
         words = name_deployment(expand_short_options(words), _list_fixed_options())
         settings = parse_settings(words)
+        if _tests_reference_by_default(settings):
+            refuse_swallowed_deployment(arguments.words)
         runs_scenarios = not settings.plan and INFO_OPTIONS.isdisjoint(words)
         if runs_scenarios:
             _prepare_run(words, settings, log, install_engine=INSTALL in arguments.words)
@@ -146,6 +166,10 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
     return _become_pytest(pytest_arguments)
 
 
+def _tests_reference_by_default(settings: Settings) -> bool:
+    return settings.is_reference and settings.sources["topology"] == DEFAULT
+
+
 def _lacks_consent(settings: Settings) -> bool:
     """Return whether servers are named without ``--confirm``, in which case no scenario runs on them."""
     return settings.servers is not None and settings.confirm is None
@@ -153,6 +177,8 @@ def _lacks_consent(settings: Settings) -> bool:
 
 def _prepare_run(words: Sequence[str], settings: Settings, log: Callable[[str], None], *, install_engine: bool) -> None:
     """Refuse evident mistakes first, and then get the engine and the images ready, which may take minutes."""
+    if _tests_reference_by_default(settings):
+        _refuse_empty_stack_variable()
     _refuse_unknown_names(words, settings)
     if not _lacks_consent(settings):
         refuse_unwritable(settings.reports)
@@ -162,6 +188,14 @@ def _prepare_run(words: Sequence[str], settings: Settings, log: Callable[[str], 
 
 def _print_message(command: str, text: str) -> None:
     print(format_message(command, text), file=sys.stderr, flush=True)
+
+
+def _refuse_empty_stack_variable() -> None:
+    """Raise UserInputError if the reference stack would be tested only because a variable is empty."""
+    for variable in STACK_VARIABLES:
+        if variable in os.environ and not os.environ[variable].strip():
+            remedy = "set it to your folder, or unset it to test the reference stack"
+            raise UserInputError(f"environment {variable}", "an empty value", "the folder to test", remedy)
 
 
 def _refuse_unknown_names(words: Sequence[str], settings: Settings) -> None:
@@ -185,9 +219,9 @@ def _prepare_machine(settings: Settings, log: Callable[[str], None], *, install_
 
 
 def _become_pytest(arguments: Sequence[str]) -> NoReturn:
-    """Exec pytest, so that it owns the signals and the terminal. -P stops local files from shadowing modules."""
+    """Exec the launcher, in which pytest owns the signals and the terminal. -P keeps local files out of imports."""
     sys.stdout.flush()
-    os.execv(sys.executable, [sys.executable, "-P", "-m", "pytest", *arguments])  # noqa: S606
+    os.execv(sys.executable, [sys.executable, "-P", "-m", LAUNCHER, *arguments])  # noqa: S606
 
 
 def parse_settings(words: Sequence[str]) -> Settings:

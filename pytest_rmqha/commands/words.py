@@ -7,33 +7,62 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from itertools import pairwise, takewhile
 from pathlib import Path
 
 from pytest_rmqha.commands.pytest_parser import find_path_positions, find_unknown_options
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.runs import paths
-from pytest_rmqha.runs.options import OPTIONS
+from pytest_rmqha.runs.options import OPTIONS, Option
 
 SHORT = {option.short: option for option in OPTIONS}
 STACK_SELECTORS = ("--rmq-deployment", "--rmq-config", "--rmq-topology")
 """The options that say which stack to test."""
+HELP_OPTIONS = ("-h", "--help")
+COMPOSE_FILE_OPTIONS = ("--app", "--rmq-app")
+
+
+def asks_for_help(words: Sequence[str]) -> bool:
+    return any(word in HELP_OPTIONS for word in _list_before_separator(words))
+
+
+def _list_before_separator(words: Sequence[str]) -> list[str]:
+    """Return the words before ``--``, after which every word is a path."""
+    return list(takewhile(lambda word: word != "--", words))
+
+
+def _find_option(name: str) -> Option | None:
+    return SHORT.get(name.replace("--rmq-", "--", 1))
+
+
+def _starts_with_value(words: Sequence[str]) -> bool:
+    return bool(words) and not words[0].startswith("-")
+
+
+def refuse_missing_values(words: Sequence[str]) -> None:
+    """Raise UserInputError for an option without its value, as in ``--version $UNSET``."""
+    for position, word in enumerate(_list_before_separator(words)):
+        option = _find_option(word)
+        if option is not None and not option.is_flag and not _starts_with_value(words[position + 1 :]):
+            remedy = "give a value, or omit the option; if you passed a shell variable, check that it is set"
+            raise UserInputError(word, "no value", f"{word} {option.metavar}", remedy)
 
 
 def expand_short_options(words: Sequence[str]) -> list[str]:
-    """Replace ``--x VALUE`` with ``--rmq-x=VALUE``, up to ``--``. Without a series, ``--version`` remains pytest's."""
+    """Replace ``--x VALUE`` with ``--rmq-x=VALUE``, up to ``--``. Without a value, ``--version`` remains pytest's."""
     expanded = []
     remaining = list(words)
     while remaining and remaining[0] != "--":
         word = remaining.pop(0)
         name, equals, value = word.partition("=")
-        option = SHORT.get(name.replace("--rmq-", "--", 1))
-        asks_pytest_version = word == "--version" and not _starts_with_series(remaining)
+        option = _find_option(name)
+        value_follows = _starts_with_value(remaining)
+        asks_pytest_version = word == "--version" and not value_follows
         if option is None or asks_pytest_version:
             expanded.append(word)
             continue
 
         lacks_value = not equals and not option.is_flag
-        value_follows = bool(remaining) and not remaining[0].startswith("-")
         if lacks_value and value_follows:
             value = remaining.pop(0)
             expanded.append(f"{option.option}={value}")
@@ -42,18 +71,13 @@ def expand_short_options(words: Sequence[str]) -> list[str]:
     return [*expanded, *remaining]
 
 
-def _starts_with_series(words: Sequence[str]) -> bool:
-    first_word = words[0] if words else ""
-    return first_word != "" and first_word[0].isdigit()
-
-
 def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list[str]:
     """Replace the path of a deployment with ``--rmq-deployment``.
 
     ``words`` have been expanded. ``pytest_options`` precede them when pytest runs. Raise UserInputError if a path is
     missing or ambiguous.
     """
-    ignores_paths = any(word in ("--pyargs", "--version", "-V") for word in words)
+    ignores_paths = any(word in ("--pyargs", "-V") for word in words)
     has_only_options = all(word.startswith("-") for word in words)
     if ignores_paths or has_only_options:
         return list(words)
@@ -79,6 +103,23 @@ def _find_deployments(words: Sequence[str], pytest_options: Sequence[str]) -> li
     is_stack_named = has_stack_option or bool(os.getenv("RMQ_DEPLOYMENT"))
     path_positions = find_path_positions(words, pytest_options)
     return [position for position in path_positions if _is_deployment(words[position], is_stack_named)]
+
+
+def refuse_swallowed_deployment(typed_words: Sequence[str]) -> None:
+    """Raise UserInputError if an option has taken a deployment as its value, as in ``--reports $UNSET my-stack``.
+
+    Call it for a run of the reference stack, whose SAFE would be taken for that of the deployment.
+    """
+    for option, value in pairwise(typed_words):
+        takes_compose_file = option in COMPOSE_FILE_OPTIONS
+        if not option.startswith("-") or "=" in option or takes_compose_file:
+            continue
+        if value.strip() and paths.is_deployment(Path(value)):
+            got = f"the deployment {value} as its value, and no deployment to test"
+            remedy = (
+                f"if you passed a shell variable, check that it is set; if the value is meant, write {option}={value}"
+            )
+            raise UserInputError(option, got, "a value of its own", remedy)
 
 
 def _is_deployment(word: str, is_stack_named: bool) -> bool:

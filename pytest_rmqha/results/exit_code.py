@@ -44,10 +44,22 @@ def get_exit_code(manifest: Manifest) -> int:
     return NO_VERDICT
 
 
+def get_exit_code_of_command(written: Manifest, status: int) -> int:
+    """Return the exit code for the manifest on disk, once pytest has ended with ``status``.
+
+    The status cannot improve the result. It only tells of an interrupt or an error after the manifest was written.
+    """
+    code = get_exit_code(written)
+    is_finished = written.exit_status is not None
+    if code == UNSAFE:
+        return UNSAFE
+    if is_finished and (code != SAFE or status == SAFE):
+        return code
+    return status if status in (INTERRUPTED, WRONG_USE) else NO_VERDICT
+
+
 def get_exit_code_without_run(status: int) -> int:
     """Return the exit code of a session that was refused or had no scenario. It must not look like a verdict."""
     if status == SAFE:
         return NOTHING_RAN
-    if status == UNSAFE:
-        return NO_VERDICT
-    return status
+    return status if status in (INTERRUPTED, WRONG_USE, NOTHING_RAN) else NO_VERDICT

@@ -20,6 +20,7 @@ PLUGIN_NAME = re.compile(
     rb"|workload)\b"
 )
 """Matches a use of this plugin, such as the fixture ``rmq_stack``."""
+MANIFEST = "manifest.json"  # importing runs.manifest would slow down every command
 VENDORED_FOLDERS = frozenset({"vendor", "third_party", "site-packages"})
 
 
@@ -38,7 +39,24 @@ def has_plugin_tests(folder: Path) -> bool:
 
 def has_deployment(folder: Path) -> bool:
     """Return whether a file looks like part of a deployment. Only the importer can tell whether it is one."""
-    return any(DEPLOYMENT_FILE.fullmatch(file.name) or _is_broker_yaml(file) for file in _list_files(folder))
+    return any(map(_is_deployment_file, _list_files(folder)))
+
+
+def is_deployment(path: Path) -> bool:
+    """Return whether a path looks like a deployment itself, unlike a folder of reports with copies of its files."""
+    try:
+        files = _list_files(path) if path.is_dir() else filter(Path.is_file, [path])
+        return any(_is_deployment_file(file) and not _is_in_run_folder(file) for file in files)
+    except OSError:  # a long expression of -k, for example, is no valid name
+        return False
+
+
+def _is_in_run_folder(file: Path) -> bool:
+    return any((folder / MANIFEST).exists() for folder in file.parents)
+
+
+def _is_deployment_file(file: Path) -> bool:
+    return DEPLOYMENT_FILE.fullmatch(file.name) is not None or _is_broker_yaml(file)
 
 
 def _is_broker_yaml(file: Path) -> bool:

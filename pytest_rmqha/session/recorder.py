@@ -59,6 +59,7 @@ class Phases:
     error: Error | None = None
     """The first error."""
     verdicts: tuple[Verdict, ...] = ()
+    was_called: bool = False
     watched: bool = False
     """Whether the test function ran within ``require_verdict``."""
     symptoms: tuple[str, ...] = ()
@@ -188,9 +189,14 @@ def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioReco
     is_deselection = outcome == SKIPPED and inapplicable.REASON in item.stash
     if error is not None and not is_deselection:
         phases.keep_first_error(error)
+    if call.when == "call":
+        phases.was_called = True
     if call.when != "teardown":
         return None
 
+    if not phases.was_called and worst(phases.outcomes) == PASSED:
+        phases.outcomes.append(UNDECIDED)
+        phases.keep_first_error(NoVerdict("pytest did not call the test: omit --setup-only and --setup-plan"))
     record = build_record(item)
     if inapplicable.list_as_deselected(item, record):
         return None

@@ -78,6 +78,7 @@ def run(
     - ``rmqha``: the command-line tool;
     - ``pytest``: pytest with only this plugin;
     - ``session``: pytest with every installed plugin but that of Hypothesis;
+    - ``launcher``: the same, with the exit code of ``rmqha verify``;
     - ``bare``: pytest without plugins.
     """
     with tempfile.TemporaryDirectory(prefix="rmqha-output-") as scratch:
@@ -123,7 +124,10 @@ def _main(command: str, arguments: list[str]) -> int:
     import pytest
 
     from pytest_rmqha import cli
+    from pytest_rmqha.commands import launcher
 
+    if command == "launcher":
+        return launcher.main(["-W", IGNORE_REWRITE_WARNING, *WITHOUT_HYPOTHESIS.split(), *arguments])
     if command == "session":
         sys.path.insert(0, "")  # as "python -m pytest" does
         options = os.environ.get("PYTEST_ADDOPTS", "")
@@ -147,7 +151,7 @@ def keep_interpreter() -> None:
     """Make ``rmqha`` run pytest in this process, which has imported the plugin, instead of starting Python again."""
     from pytest_rmqha.commands import verify
 
-    verify._become_pytest = partial(_main, "session")
+    verify._become_pytest = partial(_main, "launcher")
 
 
 def compose_plugin() -> Path | None:

@@ -1,0 +1,108 @@
+"""The process that ``rmqha verify`` becomes: it runs pytest, and takes its exit code from the written result.
+
+pytest exits with 0 whenever it has met no failure, also if an option, a variable or a plugin has kept it from testing
+anything. So 0 needs evidence here: the finished manifest on disk, or a plan or list of tests that the user asked for.
+pytest runs in the main thread of this process, so it still owns the signals and the terminal. The rest of
+the package is imported only afterwards, so that the plugin loads it as in any other session.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import traceback
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from pytest_rmqha.results.model import Manifest
+
+LISTING_OPTIONS = frozenset({"--rmq-plan", "--collect-only", "--collectonly", "--co"})
+NOTHING_TESTED = (
+    "rmqha: nothing was tested, so the exit code is 5. An option, possibly in PYTEST_ADDOPTS or an @FILE, kept pytest "
+    "from running the scenarios. Remove it, or type --plan or --collect-only to list them."
+)
+
+
+class _Observer:
+    """A plugin that notes what pytest has done. It is passed as an object, so ``-p no:NAME`` does not remove it."""
+
+    def __init__(self) -> None:
+        self.config: pytest.Config | None = None
+        self.has_listed_tests = False
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_sessionstart(self, session: pytest.Session) -> None:
+        self.config = session.config
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        self.has_listed_tests = bool(session.items)
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run pytest with these arguments, and return the exit code of the command."""
+    observer = _Observer()
+    status = _run_pytest(arguments, observer)
+    return _choose_exit_code(observer, status, arguments)
+
+
+def _run_pytest(arguments: Sequence[str], observer: _Observer) -> int:
+    """Return pytest's status, also if it ends with an exception. Python would exit with 1, which means NOT SAFE."""
+    try:
+        status = pytest.main(list(arguments), plugins=[observer])
+        sys.stdout.flush()
+    except KeyboardInterrupt:
+        return pytest.ExitCode.INTERRUPTED
+    except BrokenPipeError:  # as with "| head"; Python flushes the output once more at its exit
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return pytest.ExitCode.INTERNAL_ERROR
+    except BaseException:  # includes the SystemExit of a plugin or a conftest.py
+        traceback.print_exc()
+        return pytest.ExitCode.INTERNAL_ERROR
+    return int(status)
+
+
+def _choose_exit_code(observer: _Observer, status: int, arguments: Sequence[str]) -> int:
+    from pytest_rmqha.results import exit_code
+
+    if observer.config is not None and (result := _read_result(observer.config)):
+        return exit_code.get_exit_code_of_command(result, status)
+    if status == pytest.ExitCode.OK:
+        if _has_shown_requested_list(observer, arguments):
+            return exit_code.SAFE
+        print(NOTHING_TESTED, file=sys.stderr)
+    return exit_code.get_exit_code_without_run(status)
+
+
+def _read_result(config: pytest.Config) -> Manifest | None:
+    """Return the manifest that the session has written, if there is a readable one."""
+    from pytest_rmqha.errors import UserInputError
+    from pytest_rmqha.runs.manifest import read_manifest
+    from pytest_rmqha.session.stash import RUN
+
+    if RUN not in config.stash:
+        return None
+    try:
+        return read_manifest(config.stash[RUN].folder, asked_by="the exit code")
+    except UserInputError:
+        return None
+
+
+def _has_shown_requested_list(observer: _Observer, arguments: Sequence[str]) -> bool:
+    """Return whether the session has listed tests because the command line or ``RMQ_PLAN`` asked for that."""
+    from pytest_rmqha.runs.settings import FROM_ENVIRONMENT
+    from pytest_rmqha.session.stash import SETTINGS, is_dry_run
+
+    config = observer.config
+    if config is None or SETTINGS not in config.stash or not observer.has_listed_tests:
+        return False
+    settings = config.stash[SETTINGS]
+    is_typed = not LISTING_OPTIONS.isdisjoint(arguments)
+    is_in_environment = settings.plan and settings.sources["plan"].startswith(FROM_ENVIRONMENT)
+    return is_dry_run(config) and (is_typed or is_in_environment)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,143 @@
+"""``verify``, ``upgrade`` and ``accept`` exit with 0 only for a written result, or for a plan, a list or help."""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import shlex
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
+from tests.plugin.bad_input import machine
+from tests.plugin.conftest import HEAD, REQUIRE_NO_PROMISES
+from tests.support.upgrades import write_cluster
+
+SEED = 20_611
+CASES = 40
+SUITE = f"""{HEAD}
+import os, pathlib, shutil, signal
+{REQUIRE_NO_PROMISES}
+from pytest_rmqha.session import upgrade; upgrade.is_upgrade = lambda item: True  # lets it serve as the rehearsal
+
+@pytest.mark.rmq_scenario("R9")
+def test_one():
+    pathlib.Path("called").touch()
+    exec(os.environ.get("PLANTED", ""))
+    holds()
+"""
+COMMANDS = ("verify shop", "verify shop --version 3.13", "upgrade shop --to 4.3", "accept shop --confirm live")
+OPTIONS_WITH_VALUES = ("--version", "--reports", "--junitxml", "--seed", "--scenario", "-k", "-p", "-o", "--ignore")
+STRAY_WORDS = (
+    *("", " ", "-", "--", "-V", "-VV", "-xV", "-xh", "-host", "--vers", "--hel", "--help=", "--pla", "--plan="),
+    *("--setup-plan", "--setup-only", "--fixtures", "--markers", "--cache-show", "--collect", "@arguments", "--lf"),
+    *("-pno:rmqha", "-pno:python", "-pno:runner", "-pno:main", "-pno:pytest_rmqha.session.verification"),
+)
+ENVIRONMENTS = (
+    *[{}] * 6,
+    {"PYTEST_ADDOPTS": "--co"},
+    {"PYTEST_ADDOPTS": "--help"},
+    {"PYTEST_ADDOPTS": "--version"},
+    {"PYTEST_ADDOPTS": "--rmq-plan"},
+)
+
+
+def use_suite_without_engine(suites: Path) -> None:
+    """Replace the shipped scenarios with one that passes, and leave out the preparation of the engine."""
+    from pytest_rmqha.commands import verify
+    from pytest_rmqha.config.source import shipped
+
+    shipped.suites_folder = lambda: suites
+    verify._prepare_machine = lambda *_, **__: None
+    machine.keep_interpreter()
+
+
+@pytest.fixture
+def rmqha(tmp_path):
+    """Return a function that runs the command in a folder with the deployment ``shop``."""
+    (tmp_path / "suites").mkdir()
+    (tmp_path / "suites/test_one.py").write_text(SUITE)
+    (tmp_path / "arguments").write_text("--collect-only\n")
+    write_cluster(tmp_path / "shop")
+
+    def run(words, **variables):
+        change = partial(use_suite_without_engine, tmp_path / "suites")
+        return machine.run("rmqha", words, tmp_path, {**os.environ, **variables}, change)
+
+    return run
+
+
+def has_tested_shop(folder: Path) -> bool:
+    """Return whether the scenario was called, and a finished manifest says that it passed on the deployment."""
+    for file in folder.rglob("manifest.json"):
+        manifest = json.loads(file.read_text())
+        outcomes = [scenario["outcome"] for scenario in manifest["scenarios"]]
+        is_of_shop = manifest["settings"]["deployment"]["value"] == str(folder / "shop")
+        if outcomes == ["passed"] and is_of_shop and manifest["exit_status"] == 0:
+            return (folder / "called").exists()
+    return False
+
+
+def draw_mistake(draw: random.Random) -> list[str]:
+    """Return a command with a stray word, an option whose value is missing or empty, or a misplaced option."""
+    words = draw.choice(COMMANDS).split()
+    option = draw.choice(OPTIONS_WITH_VALUES)
+    stray_words = [draw.choice(STRAY_WORDS)]
+    mistake = draw.choice([stray_words, stray_words, [option], [option, ""], [f"{option}="]])
+    position = draw.randint(0, len(words))
+    return [*words[:position], *mistake, *words[position:]]
+
+
+@pytest.mark.parametrize("case", range(CASES))
+def test_mistaken_command_exits_with_0_only_if_it_tested_the_deployment(rmqha, tmp_path, case):
+    draw = random.Random(SEED + case)
+    words = draw_mistake(draw)
+    variables = draw.choice(ENVIRONMENTS)
+
+    result = rmqha(words, **variables)
+
+    description = f"{variables} rmqha {shlex.join(words)}\n{result.text}"
+    assert result.code != SAFE or has_tested_shop(tmp_path), description
+    assert result.code != UNSAFE, description
+
+
+@pytest.mark.parametrize("command", ["verify shop --version v3.13", "upgrade shop --to 4.3.x"])
+def test_passed_run_exits_with_0(rmqha, tmp_path, command):
+    result = rmqha(command.split())
+
+    assert result.code == SAFE, result.text
+    assert has_tested_shop(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("command", "variables", "code"),
+    [
+        ("verify shop --co", {}, SAFE),
+        ("verify shop", {"RMQ_PLAN": "1"}, SAFE),
+        ("accept --help", {}, SAFE),
+        ("verify shop --plan -V", {}, NOTHING_RAN),
+        ("verify shop", {"PYTEST_ADDOPTS": "--co"}, NOTHING_RAN),
+        ("verify shop --setup-only", {}, NO_VERDICT),
+        ("verify shop --version", {}, WRONG_USE),
+        ("verify --reports shop", {}, WRONG_USE),
+        ("verify", {"RMQ_DEPLOYMENT": ""}, WRONG_USE),
+        ("--version 4.3 verify shop", {}, 2),
+        ("verify shop", {"PLANTED": "broken()"}, UNSAFE),
+        ("verify shop", {"PLANTED": "os.kill(os.getpid(), signal.SIGTERM)"}, INTERRUPTED),
+        ("verify shop", {"PLANTED": "pytest.exit('enough', returncode=0)"}, NO_VERDICT),
+        ("verify shop", {"PLANTED": "shutil.rmtree('reports'); pathlib.Path('reports').touch()"}, NO_VERDICT),
+    ],
+)
+def test_exit_code(rmqha, command, variables, code):
+    result = rmqha(command.split(), **variables)
+
+    assert result.code == code, result.text
+
+
+def test_plugin_that_exits_with_0_gives_no_verdict(rmqha, tmp_path):
+    (tmp_path / "suites/conftest.py").write_text("def pytest_configure(): raise SystemExit(0)")
+
+    assert rmqha(["verify", "shop"]).code == NO_VERDICT

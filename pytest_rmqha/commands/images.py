@@ -21,7 +21,8 @@ from pytest_rmqha.backends.containers.images.store import (
     find_missing,
 )
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, find_series
+from pytest_rmqha.expectations.series import SERIES, find_series, is_patch_release, normalise_version, remove_patch
+from pytest_rmqha.expectations.support import describe_asked_patch
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.parsers import parse_value
 from pytest_rmqha.runs.settings import Settings, refuse_empty, resolve
@@ -88,6 +89,9 @@ def run(arguments: argparse.Namespace) -> int:
     request = _resolve_request(arguments, registry)
 
     print(endpoint.describe(), file=sys.stderr)
+    asked = arguments.series or os.environ.get("RMQ_VERSION", "")
+    if is_patch_release(asked) and "broker" not in request.overrides:
+        print(f"rmqha: {describe_asked_patch(normalise_version(asked))}", file=sys.stderr)
     selected_series = list(PACKAGED) if arguments.all_lines else [_choose_series(request)]
     for series in selected_series:
         specs = image_specs(series, request.overrides, official=request.is_official)
@@ -155,7 +159,7 @@ def _read_deployment(given: Mapping[str, str | None]) -> tuple[Settings, Topolog
 def _choose_series(request: _ImageRequest) -> str:
     """Return the requested series, or else that of a user-supplied broker image, unless RMQ_VERSION selects one."""
     if request.series:
-        return request.series
+        return remove_patch(normalise_version(request.series)) or request.series
     image = request.overrides.get("broker")
     if image and not os.environ.get("RMQ_VERSION"):
         return find_series(detect_version(image)) or default_series()

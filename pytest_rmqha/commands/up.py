@@ -11,6 +11,7 @@ from dataclasses import replace
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import STACK_OPTIONS, load_files, open_stack, read_settings
+from pytest_rmqha.expectations.support import describe_asked_patch
 from pytest_rmqha.runs.settings import OPTIONS
 from pytest_rmqha.session.clean_stop import CleanStop
 
@@ -32,6 +33,8 @@ def run_up(arguments: argparse.Namespace) -> int:
     given = read_settings(**{name: getattr(arguments, name, None) for name in STACK_OPTIONS})
     settings, files = load_files(replace(given, keep="always", reuse=None))
     print(endpoint.describe(), file=sys.stderr)
+    if settings.asked_patch:
+        print(f"rmqha: {describe_asked_patch(settings.asked_patch)}", file=sys.stderr)
 
     began = time.monotonic()
     stop = CleanStop()

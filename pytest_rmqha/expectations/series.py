@@ -6,6 +6,7 @@ guesses.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -56,6 +57,29 @@ FEATURE_FLAGS_CODE = SOURCE + "v4.2.0/deps/rabbit/src/rabbit_core_ff.erl"
 
 QUORUM_MEMBERS = 3
 """A new quorum queue's size (``quorum_cluster_size`` in rabbit_quorum_queue.erl, 3.9 to 4.3). 3.8 uses all nodes."""
+
+_WRITTEN_VERSION = re.compile(
+    r"v?(?P<series>\d{1,2}\.\d{1,2})(?:\.[x*]|(?P<patch>\.\d{1,3}))?", re.ASCII | re.IGNORECASE
+)
+"""Matches ``4.3``, ``v4.3``, ``4.3.x`` and ``4.3.6``."""
+
+
+def normalise_version(text: str) -> str:
+    """Return a version that a user has written as ``4.3`` or ``4.3.6``, or an empty string if it is none."""
+    match = _WRITTEN_VERSION.fullmatch(text.strip())
+    if match is None:
+        return ""
+    return match["series"] + (match["patch"] or "")
+
+
+def is_patch_release(text: str) -> bool:
+    match = _WRITTEN_VERSION.fullmatch(text)
+    return match is not None and match["patch"] is not None
+
+
+def remove_patch(version: str) -> str:
+    """Return ``4.3`` for ``4.3.6``."""
+    return ".".join(version.split(".")[:2])
 
 
 def parse_version(version: str) -> tuple[int, ...]:

@@ -36,6 +36,16 @@ def describe_assumed_series(series: str) -> str:
     return f"your brokers run RabbitMQ {series}, the default. Results differ by series: state yours with --rmq-version"
 
 
+def describe_asked_patch(asked: str, running: str = "") -> str:
+    """Return the warning that a patch release selects only its series. ``running`` is the real one, if it is known."""
+    if running:
+        fact = f"the brokers ran {running}"
+    else:
+        fact = "that selects only its series, so the brokers may run another patch release"
+    advice = f"To test exactly {asked}, name an image such as rabbitmq:{asked}-management"
+    return f"RabbitMQ {asked} was asked for, but {fact}. {advice}"
+
+
 def describe_assumed_expectations(unknown_series: str, series: Series) -> str:
     """Return the expectations that an unknown series takes over from ``series``."""
     expectations = [f"the metadata store is {series.store.capitalize()}"]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.config.source.quantities import parse_seconds
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.expectations.series import parse_version
+from pytest_rmqha.expectations.series import normalise_version, parse_version, remove_patch
 
 EXPECTED_RUN = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
 MAX_SHARDS = 99
@@ -27,7 +27,7 @@ CONFIG_FILES = (*BROKER_TARGETS, *BALANCER_TARGETS)
 MIN_NAME_SIMILARITY = 0.6
 
 SEED = re.compile(r"\d{1,18}")  # 1234567
-VERSION_NUMBER = re.compile(r"\d+(\.\d+)*")  # 4 or 4.2.1
+MEANT_AS_VERSION = re.compile(r"v?\d+(\.[^:/]*)?|latest", re.IGNORECASE)  # 4, v4.x or 4.2-management, but no image
 IMAGE_REFERENCE = re.compile(r"[a-z0-9][\w.:/-]*(@sha256:[0-9a-f]{64})?")  # rabbitmq:3.13-management
 REGISTRY_PREFIX = re.compile(r"[a-z0-9][\w.:/-]*")  # registry.example.org:5000/mirror
 KEPT_RUN_NAME = re.compile(r"[a-z0-9][a-z0-9-]*")  # run-1
@@ -145,26 +145,39 @@ def image(text: str, _base: Path) -> str | None:
 
 
 def series_or_newer(*series: str) -> Reader:
-    """Return a parser that accepts a known release series, or one that is newer than all of them."""
-    read_known = one_of(*series)
+    """Return a parser that accepts a known release series, or one that is newer than all of them.
 
-    def read(text: str, base: Path) -> object:
-        is_major_minor = text.count(".") == 1
-        is_newer = is_major_minor and parse_version(text) > parse_version(series[-1])
-        return text if is_newer else read_known(text, base)
+    Like the parsers below, it reads ``v4.3`` and ``4.3.x`` as ``4.3``, and keeps the patch number of ``4.3.6``.
+    """
+
+    def read(text: str, _base: Path) -> str:
+        version = normalise_version(text)
+        is_newer = parse_version(version) > parse_version(series[-1])
+        if remove_patch(version) in series or is_newer:
+            return version
+        raise BadValue(
+            "one of " + ", ".join(series), _suggest_series(text, series, f"use one of these, e.g. {series[-1]}")
+        )
 
     return read
+
+
+def _suggest_series(text: str, series: Sequence[str], otherwise: str) -> str:
+    if f"{text}0" in series:
+        return f"write {text}0, in quotes if it is in a YAML or TOML file, where it would be read as the number {text}"
+    return suggest(text, series, otherwise)
 
 
 def series_or_image(*series: str) -> Reader:
     """Return a parser that accepts a release series or an image reference."""
 
     def read(text: str, base: Path) -> str | None:
-        if text not in series and VERSION_NUMBER.fullmatch(text):
-            allowed = f"one of the series {', '.join(series)}, or an image"
-            raise BadValue(
-                allowed, suggest(text, series, "name one of them, or an image such as rabbitmq:4.2-management")
-            )
+        version = normalise_version(text)
+        if remove_patch(version) in series:
+            return version
+        if MEANT_AS_VERSION.fullmatch(text):
+            remedy = _suggest_series(text, series, "name one of them, or an image such as rabbitmq:4.2-management")
+            raise BadValue(f"one of the series {', '.join(series)}, or an image", remedy)
         return image(text, base)
 
     return read

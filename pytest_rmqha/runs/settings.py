@@ -15,7 +15,15 @@ from typing import Any, NamedTuple
 from pytest_rmqha.backends.common.image_spec import ImageSpec, image_specs
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, Series, find_series, find_unknown_series, format_series
+from pytest_rmqha.expectations.series import (
+    SERIES,
+    Series,
+    find_series,
+    find_unknown_series,
+    format_series,
+    is_patch_release,
+    remove_patch,
+)
 from pytest_rmqha.runs.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.runs.options import OPTIONS as OPTIONS
 from pytest_rmqha.runs.options import PROFILES as PROFILES
@@ -38,7 +46,17 @@ OF_IMAGE = "detected from "
 WITHOUT_MIRRORS = "4.0"
 """The first release series without mirrored queues."""
 SEED_LIMIT = 2**31
-FIELDS_WITHOUT_OPTION = frozenset({"sources", "upgrade_line", "upgrade_steps", "unknown_series", "uses_official_image"})
+FIELDS_WITHOUT_OPTION = frozenset(
+    {
+        "sources",
+        "upgrade_line",
+        "upgrade_steps",
+        "unknown_series",
+        "uses_official_image",
+        "asked_patch",
+        "asked_upgrade_patches",
+    }
+)
 
 NEVER_EMPTY = (
     "deployment",
@@ -140,6 +158,10 @@ class Settings:
     new_config: Path | None = None
     upgrade_steps: tuple[UpgradeStep, ...] = ()
     """The steps to ``upgrade_to``. There are none until its images have been inspected."""
+    asked_patch: str = ""
+    """The patch release, such as 4.3.6, that the user has stated as the version. Only its series selects the image."""
+    asked_upgrade_patches: tuple[str, ...] = ()
+    """The same for ``upgrade_via`` and ``upgrade_to``."""
 
     @property
     def broker_series(self) -> str:
@@ -321,7 +343,24 @@ def resolve(
         values["deployment"] = values["servers"]
         sources["deployment"] = sources["servers"]
     _check_combinations(values, sources)
-    return Settings(**values, sources=sources).with_version(values["version"])
+    return _separate_patches(Settings(**values, sources=sources))
+
+
+def _separate_patches(settings: Settings) -> Settings:
+    """Return the settings with a series in place of each patch release, which is kept so that the run can say so."""
+    via = settings.upgrade_via.split(",") if settings.upgrade_via else []
+    target = settings.upgrade_to or ""
+    return replace(
+        settings.with_version(settings.version),
+        upgrade_via=",".join(map(_reduce_to_series, via)) or None,
+        upgrade_to=_reduce_to_series(target) or None,
+        asked_patch=settings.version if is_patch_release(settings.version) else "",
+        asked_upgrade_patches=tuple(filter(is_patch_release, [*via, target])),
+    )
+
+
+def _reduce_to_series(version_or_image: str) -> str:
+    return remove_patch(version_or_image) if is_patch_release(version_or_image) else version_or_image
 
 
 def _check_combinations(values: Mapping[str, Any], sources: Mapping[str, str]) -> None:

@@ -10,7 +10,6 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.common.files import load_configuration
-from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.campaign.reader import read_schedule
 from pytest_rmqha.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
@@ -22,7 +21,7 @@ from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.records import Deselected
 from pytest_rmqha.runs.resume import Resumed
-from pytest_rmqha.session import agreement, ending, order, resumed_run, selection, upgrade
+from pytest_rmqha.session import agreement, ending, new_config, order, resumed_run, selection, upgrade
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, read
@@ -202,8 +201,7 @@ def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configur
     config.stash[SETTINGS] = settings
     files = load_configuration(settings, topology)
     backend.validate_files(files)
-    if settings.new_config is not None and settings.upgrade_steps:
-        backend.validate_files(load_files_for(settings, files, settings.upgrade_steps[-1].after))
+    new_config.load_new_files(config, settings, files)
     if settings.app is not None:
         backend.validate_application(settings.app, files)
     if settings.replay is not None:

@@ -14,6 +14,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
 from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.expectations.support import (
+    describe_asked_patch,
     describe_assumed_expectations,
     describe_assumed_series,
     describe_ended_support,
@@ -22,7 +23,7 @@ from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.config_base import list_rollout_notes
-from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
+from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
 from pytest_rmqha.upgrade.findings import UpgradeStepReport
 
@@ -62,7 +63,18 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     if _NOTES not in stash and CONFIGURATION in stash:
         stash[_NOTES] = _list_run_notes(stash[SETTINGS], stash[CONFIGURATION])
     notes = [*stash.get(_NOTES, []), *stash.get(_STACK_NOTES, []), *item.stash.get(_NOTES, [])]
-    return tuple(merge_notes(notes))
+    return tuple(merge_notes([*notes, *_list_patch_notes(item.config)]))
+
+
+def _list_patch_notes(config: pytest.Config) -> list[Note]:
+    """Return a note for each patch release that was asked for, unless the brokers were seen to run it."""
+    settings = config.stash[SETTINGS]
+    texts = [describe_asked_patch(patch) for patch in settings.asked_upgrade_patches]
+    if settings.asked_patch:
+        running = config.stash[RUN].facts.get("stack", {}).get("rabbitmq")
+        if running and running != settings.asked_patch:
+            texts.append(describe_asked_patch(settings.asked_patch, running))
+    return [Note(ASSUMPTION, text) for text in texts]
 
 
 def _list_run_notes(settings: Settings, configuration: Configuration) -> list[Note]:

@@ -30,14 +30,16 @@ from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.config.compose import reader
 from pytest_rmqha.config.deployment.application import read_application
+from pytest_rmqha.config.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
 from pytest_rmqha.config.deployment.compose.files import read_project
 from pytest_rmqha.config.deployment.describe import Description
+from pytest_rmqha.config.deployment.overrides import read_overrides
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.expectations.series import find_series
+from pytest_rmqha.expectations.series import find_series, is_patch_release, remove_patch
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import (
@@ -87,9 +89,24 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
         settings.refuse_unknown_series()
 
     settings = resolve_store(settings, topology)
+    settings = _settle_asked_patch(settings, version)
+    if settings.deployment is not None and not settings.image:
+        deployment = read_deployment(settings.deployment)
+        if has_stock_brokers(deployment):  # otherwise an upgrade asks the brokers for their flags
+            refuse_unknown_flags(deployment)
     if _prefers_official_image(settings, topology):
         settings = replace(settings, uses_official_image=image_store.is_present(official_image(settings.version)))
     return next_version.resolve_upgrade(settings, version or settings.broker_series)
+
+
+def _settle_asked_patch(settings: Settings, image_version: str) -> Settings:
+    """Return the settings with the patch release of an option or ``rmqha.yaml``, unless the image is known to be it."""
+    asked = settings.asked_patch
+    if settings.deployment is not None and not is_series_stated(settings):
+        stated = read_overrides(read_deployment(settings.deployment).folder).version
+        if is_patch_release(stated) and remove_patch(stated) == settings.broker_series:
+            asked = stated
+    return replace(settings, asked_patch="" if asked == image_version else asked)
 
 
 def _prefers_official_image(settings: Settings, topology: Topology) -> bool:

@@ -9,9 +9,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.errors import UnsupportedSetting, suggest
+from pytest_rmqha.config.deployment.cluster_state import refuse_unknown_flags
+from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.errors import UnsupportedSetting, UserInputError, suggest
 from pytest_rmqha.node import Node
 from pytest_rmqha.upgrade.features import read_enabled, read_flags
+
+
+def require_stated_flags_exist(node: Node, deployment: Deployment) -> None:
+    """Raise UnsupportedSetting for a flag in ``rmqha.yaml`` that the user's own image does not know either."""
+    try:
+        refuse_unknown_flags(deployment, [flag.name for flag in read_flags(node)])
+    except UserInputError as error:
+        raise UnsupportedSetting(str(error)) from None
 
 
 def choose_flags(node: Node, stated: Mapping[str, bool]) -> frozenset[str]:

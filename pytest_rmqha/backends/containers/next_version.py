@@ -75,6 +75,7 @@ def resolve_upgrade(settings: Settings, running: str) -> Settings:
             raise UserInputError(option, name, expected, "specify a later version")
         waypoint = Waypoint(name) if name in SERIES else Waypoint(image_store.detect_version(name), name)
         if not waypoint.version:
+            _refuse_stray_word(option, name)
             return settings
         upgrades.refuse_upgrade(previous.version, waypoint.version, option)
         waypoints.append(waypoint)
@@ -82,6 +83,14 @@ def resolve_upgrade(settings: Settings, running: str) -> Settings:
 
     steps = plan_upgrade(settings.series, waypoints)
     return replace(settings, upgrade_line=steps[-1].after.name, upgrade_steps=steps)
+
+
+def _refuse_stray_word(option: str, name: str) -> None:
+    """Raise UserInputError for a word such as ``newest``, which would be pulled as one of Docker's official images."""
+    has_tag_or_owner = ":" in name or "/" in name
+    if not has_tag_or_owner:
+        expected = f"one of the series {', '.join(SERIES)}, or an image that declares its RABBITMQ_VERSION"
+        raise UserInputError(option, name, expected, "name one of them, or an image such as rabbitmq:4.2-management")
 
 
 def _list_requests(settings: Settings) -> list[tuple[str, str]]:

@@ -119,6 +119,14 @@ def check_brokers(
     return _check_members(brokers, topology, images, files, labels)
 
 
+def check_balancers(
+    topology: Topology, images: Mapping[str, str], files: Mapping[str, Files], labels: Mapping[str, str]
+) -> list[Finding]:
+    """Return only what the checks of HAProxy and keepalived find. The arguments are those of ``preflight``."""
+    balancers = [(role, member) for role, member in _select_distinct_members(topology, files) if role == "balancer"]
+    return _check_members(balancers, topology, images, files, labels)
+
+
 def _check_members(
     members: Iterable[tuple[str, Member]],
     topology: Topology,

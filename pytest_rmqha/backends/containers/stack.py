@@ -25,10 +25,10 @@ from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.exits import ExitMonitor
-from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags
+from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags, require_stated_flags_exist
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.backends.containers.preflight import preflight
+from pytest_rmqha.backends.containers.preflight import check_balancers, preflight
 from pytest_rmqha.backends.containers.upgrade import Upgrade
 from pytest_rmqha.backends.containers.versions import check_running_version, image_tags, read_versions
 from pytest_rmqha.backends.protocol import Release
@@ -77,6 +77,11 @@ class Stack(Parts):
         findings = preflight(self.topology, images, self.config_files, labels, settings.version, imported=self.imported)
         if self.imported is not None:
             findings += check_importable(self.imported, settings.version)
+        if settings.new_config is not None and self.upgrade_path is not None:
+            # The rehearsal lets the new brokers check their files, and reports what they reject.
+            target = self.upgrade_path.target
+            new_images = {**self.images, **target.release.built_images}
+            findings += check_balancers(self.topology, new_images, target.files.members, labels)
         refuse(findings)
         return [str(finding) for finding in findings]
 
@@ -135,6 +140,7 @@ class Stack(Parts):
         """Give the cluster the user's feature flags, and return the control of a new upgrade."""
         deployment = self.configuration.deployment
         if deployment is not None:
+            require_stated_flags_exist(self.nodes[0], deployment)
             flags = choose_flags(self.nodes[0], deployment.feature_flags)
             if flags != read_enabled(self.nodes[0]):
                 self.initial_flags = flags

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.config.deployment.collected import read_collected
+from pytest_rmqha.config.deployment.compose.broker_image import is_official
+from pytest_rmqha.config.deployment.overrides import Overrides, read_overrides
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, Series, find_series
+from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.expectations.feature_flags import KNOWN_FLAGS, is_known_flag
+from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, Series, find_series, find_unknown_series
 
+PLUGIN_ARCHIVE = ".ez"
 KHEPRI_PREVIEW = "3.13"
 """The series that can run on Khepri, although ``--rmq-store`` does not offer it there."""
 
@@ -52,6 +56,37 @@ def refuse_impossible_store(overrides: Overrides, version: str) -> None:
         f"{series.store}, the only metadata store of that series",
         "remove the key, or correct the version",
     )
+
+
+def has_stock_brokers(deployment: Deployment) -> bool:
+    """Return whether the brokers are a known series with only its bundled plugins, so that all its flags are known."""
+    image = dict(deployment.topology.images).get("broker")
+    if find_unknown_series(deployment.version) or (image and not is_official(image)):
+        return False
+    for broker in deployment.topology.brokers:
+        service = deployment.services[broker.service]
+        if service.build or any(file.target.endswith(PLUGIN_ARCHIVE) for file in service.files):
+            return False
+    return True
+
+
+def refuse_unknown_flags(deployment: Deployment, broker_flags: Collection[str] = ()) -> None:
+    """Raise UserInputError for a flag in ``rmqha.yaml`` that neither RabbitMQ, the servers nor a running broker has."""
+    overrides = read_overrides(deployment.folder)
+    unlisted = [name for name in overrides.feature_flags if not is_known_flag(name)]
+    if not unlisted:
+        return
+    record = read_collected(deployment.folder)
+    observed = [*broker_flags, *(record.feature_flags if record else ())]
+    for name in unlisted:
+        if name not in observed:
+            otherwise = "correct or remove it; if a plugin or a newer release adds it, name that image with --rmq-image"
+            raise UserInputError(
+                f"feature flag in {overrides.locate('feature_flags', name)}",
+                name,
+                "a name that 'rabbitmqctl list_feature_flags' prints",
+                suggest(name, [*KNOWN_FLAGS, *observed], otherwise),
+            )
 
 
 def describe_disabled_flags(flags: Mapping[str, bool]) -> list[str]:

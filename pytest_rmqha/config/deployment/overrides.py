@@ -19,7 +19,7 @@ from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.config.source.yaml_reader import get_line
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES
+from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES, normalise_version
 
 FILE_NAME = "rmqha.yaml"
 MISSPELT_FILE_NAMES = ("rmqha.yml", "rmqha.yaml.txt", ".rmqha.yaml", ".rmqha.yml", "RMQHA.yaml")
@@ -33,8 +33,6 @@ FLAG_STATES = {"true": True, "false": False, "enabled": True, "disabled": False}
 
 INTERFACE = re.compile(r"\w[\w.-]{0,14}", re.ASCII)
 """Matches ``ens192`` or ``bond0.100``. Linux allows 15 characters."""
-_VERSION = re.compile(r"\d{1,2}\.\d{1,2}(?:\.\d{1,3})?", re.ASCII)
-"""Matches a release series such as ``3.13``, or a release such as ``4.1.2``."""
 _FLAG_NAME = re.compile(r"[a-z][a-z0-9_.]*")
 """Matches ``stream_filtering`` or ``rabbitmq_4.0.0``."""
 _PORT = re.compile(r"[0-9]{1,5}")
@@ -185,7 +183,8 @@ class _OverridesReader:
     def _read_setting(self, key: str, node: yaml.Node) -> object:
         match key:
             case "version":
-                return self._read_text(node, key, _VERSION.fullmatch, "a RabbitMQ version such as 3.13 or 4.1.2")
+                expected = "a RabbitMQ version such as 3.13 or 4.1.2"
+                return normalise_version(self._read_text(node, key, normalise_version, expected))
             case "build":
                 return self._read_text(node, key, lambda text: text.lower() in BUILDS, "upstream or debian").lower()
             case "store":

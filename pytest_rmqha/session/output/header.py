@@ -8,9 +8,10 @@ from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.expectations.support import describe_asked_patch
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.settings import OF_IMAGE, Settings, list_compose_images
-from pytest_rmqha.session import config_base
+from pytest_rmqha.session import config_base, new_config
 from pytest_rmqha.session.notes import describe_series_assumptions
 from pytest_rmqha.session.stash import (
     ACCEPTED,
@@ -31,6 +32,7 @@ def describe_tested_stack(config: pytest.Config) -> list[str]:
     lines += _describe_images(settings, files)
     lines += _describe_files(settings, files)
     lines += format_steps(config)
+    lines += new_config.format_header(config)
     lines += describe_two_node_cluster(files.brokers, settings.series)
     if settings.own_files is not None:
         lines += config_base.format_header(config)
@@ -56,6 +58,9 @@ def _describe_images(settings: Settings, files: Configuration) -> list[str]:
         series = settings.unknown_series or settings.series
         lines.append(f"RabbitMQ series: {series}, {source}")
     lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
+    for patch in (settings.asked_patch, *settings.asked_upgrade_patches):
+        if patch and settings.servers is None:
+            lines.append(f"ASSUMED: {describe_asked_patch(patch)}")
     return lines
 
 

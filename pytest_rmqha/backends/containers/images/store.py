@@ -19,7 +19,15 @@ from pytest_rmqha.backends.containers.images.building import build, build_base, 
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.backends.containers.images.toxiproxy_source import toxiproxy_server
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.series import REFERENCE, SERIES, find_newest_series, find_series, find_unknown_series
+from pytest_rmqha.expectations.series import (
+    REFERENCE,
+    SERIES,
+    find_newest_series,
+    find_series,
+    find_unknown_series,
+    normalise_version,
+    remove_patch,
+)
 
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
 PROGRAMS: Mapping[str, str] = {
@@ -97,7 +105,8 @@ def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
 
 def default_series() -> str:
     """Return the default release series of ``rmqha images``."""
-    return os.environ.get("RMQ_VERSION") or REFERENCE
+    written = os.environ.get("RMQ_VERSION") or REFERENCE
+    return remove_patch(normalise_version(written)) or written
 
 
 def detect_version(image: str) -> str:

@@ -1,0 +1,75 @@
+"""Checks the files of ``--rmq-new-config`` like those of any deployment, and describes what they change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import pytest
+
+from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.backends.common.upgrade_files import derive_settings, load_files_for
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.config.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.findings import Finding, refuse
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.results.model import FileChange
+from pytest_rmqha.runs.compare.files import deployed_changes
+from pytest_rmqha.runs.compare.services import compare_services
+from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.session.output import plan
+from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
+from pytest_rmqha.waiting import truncate
+
+NEW_FILES: pytest.StashKey[Configuration] = pytest.StashKey()
+WARNINGS: pytest.StashKey[Sequence[Finding]] = pytest.StashKey()
+MAX_LINES = 20
+"""The changed lines that are shown for each file, without ``-v``."""
+MAX_LINE_LENGTH = 200
+
+
+def load_new_files(config: pytest.Config, settings: Settings, current: Configuration) -> None:
+    """Load the new files, if there are any. Raise UserInputError if a run of them alone would be refused."""
+    if settings.new_config is None:
+        return
+    # The target is unknown until its image is on the engine.
+    series = settings.upgrade_steps[-1].after if settings.upgrade_steps else settings.series
+    files = load_files_for(settings, current, series)
+    get_backend(settings).validate_files(files)
+    if files.deployment is not None and not settings.image and has_stock_brokers(files.deployment):
+        refuse_unknown_flags(files.deployment)
+    findings = plan.check_files(files, derive_settings(settings, series))
+    refuse(findings)
+    config.stash[NEW_FILES] = files
+    config.stash[WARNINGS] = findings
+
+
+def format_header(config: pytest.Config) -> list[str]:
+    """Return the changed files and lines, with secrets masked, and the warnings about the new files."""
+    if NEW_FILES not in config.stash:
+        return []
+    verbose = config.get_verbosity() > 0
+    changes = _find_changes(config.stash[CONFIGURATION], config.stash[NEW_FILES])
+    summary = "changes:" if changes else "changes nothing"
+    lines = [f"new configuration {config.stash[SETTINGS].new_config} {summary}"]
+    for change in changes:
+        lines += _format_change(change, verbose=verbose)
+    lines += plan.format_problems(config.stash[WARNINGS], verbose=verbose)
+    return [clean(line) for line in lines]
+
+
+def _find_changes(current: Configuration, new: Configuration) -> Sequence[FileChange]:
+    changes = deployed_changes(current, new, clean)
+    if current.deployment is not None and new.deployment is not None:
+        changes += compare_services(current.deployment, new.deployment, clean)
+    return changes
+
+
+def _format_change(change: FileChange, *, verbose: bool) -> Iterator[str]:
+    state = f"{change.what}; {change.note}" if change.note else change.what
+    yield f"  {change.name} of {', '.join(change.members)} ({state})"
+    shown = change.lines if verbose else change.lines[:MAX_LINES]
+    for line in shown:
+        yield f"    {truncate(clean(line), MAX_LINE_LENGTH)}"
+    if hidden := len(change.lines) - len(shown):
+        yield f"    and {format_count(hidden, 'more line')} (see -v)"

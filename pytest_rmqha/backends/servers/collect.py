@@ -14,7 +14,12 @@ from pathlib import Path
 import yaml
 
 from pytest_rmqha.backends.servers import drift, host_files, substitutes
-from pytest_rmqha.backends.servers.definitions import export_definitions, omit_transient_queues
+from pytest_rmqha.backends.servers.definitions import (
+    Definitions,
+    export_definitions,
+    list_transient_queues,
+    omit_transient_queues,
+)
 from pytest_rmqha.backends.servers.remote_files import RemoteFile as RemoteFile
 from pytest_rmqha.backends.servers.survey import (
     HAPROXY,
@@ -27,12 +32,14 @@ from pytest_rmqha.backends.servers.survey import (
 )
 from pytest_rmqha.backends.servers.unloaded_files import describe_unloaded_files
 from pytest_rmqha.config.deployment import collected, overrides
-from pytest_rmqha.config.deployment.collected import Collected, CollectedHost, SshAccess
+from pytest_rmqha.config.deployment.collected import Collected, CollectedHost, SshAccess, TransientQueue
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.upgrade.features import LIST_DEPRECATED_IN_USE
 
 EXPORT = "definitions.json"
+MAX_TRANSIENT_QUEUES = 50
+"""Clients may have thousands, and servers.yaml has a limited size."""
 HOST_SETTINGS = (host_files.HOSTS, host_files.HOSTNAME, host_files.SYSCTL, *host_files.HAPROXY_VARIABLES)
 """These files stay in the folder even if no program's settings name them."""
 SERVER_ADDRESS = re.compile(rb"(?m)^\s*server\s+\S+\s+([\d.]+)")
@@ -64,8 +71,10 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
 
     withheld = _add_host_files(reading, hosts)
     reading.files[overrides.FILE_NAME] = RemoteFile(_format_overrides(hosts, brokers, addresses).encode())
-    [definitions] = on_each([brokers[0]], _export_definitions)  # on_each turns a failure into a UserInputError
-    reading.files[EXPORT] = RemoteFile(definitions)
+    # on_each turns a failure into a UserInputError.
+    [export] = on_each([brokers[0]], lambda broker: export_definitions(broker.ssh))
+    reading.files[EXPORT] = RemoteFile(_format_definitions(export))
+    _add_transient_queues(reading, export)
 
     binary = [name for name, file in reading.files.items() if file.content is None]
     _keep_used_files(reading, hosts)
@@ -178,10 +187,37 @@ def _find_address(host: Survey, brokers: Sequence[Survey]) -> str:
     return next(iter(host.addresses))
 
 
-def _export_definitions(host: Survey) -> bytes:
-    """Return the definitions in a stable order, without what a run of ours or a connected client has declared."""
-    export = omit_transient_queues(export_definitions(host.ssh))
-    return json.dumps(export, indent=2, sort_keys=True, ensure_ascii=False).encode() + b"\n"
+def _format_definitions(export: Definitions) -> bytes:
+    """Return the definitions in a stable order, without the queues that come and go with their clients."""
+    lasting = omit_transient_queues(export)
+    return json.dumps(lasting, indent=2, sort_keys=True, ensure_ascii=False).encode() + b"\n"
+
+
+def _add_transient_queues(reading: CollectedFolder, export: Definitions) -> None:
+    """Record the queues that the definitions omit, for an upgrade. A check for drift does not compare them."""
+    first_of_kind: dict[TransientQueue, TransientQueue] = {}
+    others = []
+    for entry in list_transient_queues(export):
+        queue = TransientQueue(
+            vhost=entry["vhost"],
+            name=entry["name"],
+            durable=entry.get("durable", True),
+            auto_delete=entry.get("auto_delete", False),
+            arguments=json.dumps(entry.get("arguments") or {}, sort_keys=True),
+        )
+        kind = queue.model_copy(update={"name": ""})
+        if kind in first_of_kind:
+            others.append(queue)
+        else:
+            first_of_kind[kind] = queue
+
+    queues = [*first_of_kind.values(), *others]
+    if len(queues) > MAX_TRANSIENT_QUEUES:
+        reading.warnings.append(
+            f"{collected.FILE_NAME} lists only {MAX_TRANSIENT_QUEUES} of the {len(queues)} transient queues, "
+            "beginning with one of each kind"
+        )
+    reading.record = reading.record.model_copy(update={"transient_queues": queues[:MAX_TRANSIENT_QUEUES]})
 
 
 def _keep_used_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> None:

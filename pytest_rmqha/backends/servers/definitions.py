@@ -60,12 +60,16 @@ def _belongs_to_run(section: str, entry: Entry) -> bool:
     return str(vhost).startswith(VHOST_PREFIX) or is_own_user(str(user))
 
 
+def list_transient_queues(definitions: Definitions) -> list[Entry]:
+    """Return the queues that come and go with their clients. An export has no exclusive queues."""
+    return [
+        queue for queue in definitions.get("queues", ()) if queue.get("auto_delete") or not queue.get("durable", True)
+    ]
+
+
 def omit_transient_queues(definitions: Definitions) -> Definitions:
     """Return the definitions without the queues that come and go with their clients, and without their bindings."""
-    transient = set()
-    for queue in definitions.get("queues", ()):
-        if queue.get("auto_delete") or not queue.get("durable", True):
-            transient.add((queue.get("vhost"), queue.get("name")))
+    transient = {(queue.get("vhost"), queue.get("name")) for queue in list_transient_queues(definitions)}
 
     def is_transient(queue: Entry) -> bool:
         return (queue.get("vhost"), queue.get("name")) in transient

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -58,6 +59,16 @@ def _require_match(pattern: re.Pattern[str], expected: str) -> AfterValidator:
     return AfterValidator(check)
 
 
+def _require_json_object(text: str) -> str:
+    try:
+        value = json.loads(text)
+    except (ValueError, RecursionError):
+        value = None
+    if not isinstance(value, dict):
+        raise ValueError("Input should be a JSON object in quotes")
+    return text
+
+
 # OpenSSH passes these through a shell for ProxyCommand and ProxyJump.
 Word = Annotated[str, _require_match(WORD, "a name without spaces, shell characters or a leading hyphen")]
 NonEmptyWord = Annotated[Word, _require_match(NOT_EMPTY, "a host's name or address")]
@@ -95,6 +106,21 @@ class CollectedHost(SshAccess):
     versions: dict[str, str] = {}
 
 
+class TransientQueue(_Record):
+    """A queue that comes and goes with its clients, and is not exclusive. JSON keeps the types of its arguments."""
+
+    vhost: str
+    name: str
+    durable: bool = False
+    auto_delete: bool = False
+    arguments: Annotated[str, AfterValidator(_require_json_object)] = "{}"
+
+    @property
+    def entry(self) -> dict[str, Any]:
+        """The queue as a definitions file would state it."""
+        return {**self.model_dump(), "arguments": json.loads(self.arguments)}
+
+
 class Collected(_Record):
     """The content of ``servers.yaml``. ``substitutes`` has a sentence for each thing that stayed on the servers."""
 
@@ -105,6 +131,7 @@ class Collected(_Record):
     store: Literal["", "mnesia", "khepri"] = ""
     feature_flags: dict[str, bool] = {}
     deprecated_features: list[str] = []
+    transient_queues: list[TransientQueue] = []
     substitutes: list[str] = []
 
 
@@ -125,6 +152,15 @@ def read_collected(folder: Path) -> Collected | None:
     """
     path = folder / FILE_NAME
     return _RecordReader(str(path)).read(path) if path.is_file() else None
+
+
+def read_transient_queues(folder: Path) -> list[tuple[int, TransientQueue]]:
+    """Return the queues that the folder's record lists, each after the number of the line that has its name."""
+    path = folder / FILE_NAME
+    reader = _RecordReader(str(path))
+    record = reader.read(path) if path.is_file() else None
+    queues = record.transient_queues if record else []
+    return [(reader.find_line(("transient_queues", index, "name")), queue) for index, queue in enumerate(queues)]
 
 
 def require_collected(folder: Path) -> Collected:

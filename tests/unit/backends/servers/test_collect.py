@@ -7,7 +7,7 @@ import pytest
 
 from pytest_rmqha.backends.servers import collect, remote_files
 from pytest_rmqha.backends.servers.ssh import SshConnection
-from pytest_rmqha.config.deployment.collected import SshAccess
+from pytest_rmqha.config.deployment.collected import SshAccess, read_transient_queues
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.collected_servers import CONF, FILES, read_fake_servers
@@ -164,3 +164,37 @@ def test_deprecated_features_are_recorded_and_are_no_drift(tmp_path, folder, ans
     assert not host.ssh.changes
     assert [*collect.list_drift(reading, folder)] == []
     assert [*collect.list_drift(read_fake_servers(), tmp_path / "new")] == []
+
+
+def define_transient(name, **properties):
+    return {"name": name, "vhost": "/", "durable": False, "auto_delete": False, "arguments": {}, **properties}
+
+
+def test_transient_queues_are_recorded_and_are_no_drift(tmp_path, folder):
+    queues = [define_transient("null", arguments={"x-expires": 60000}), define_transient("two\nlines")]
+    reading = read_fake_servers(export={"queues": queues})
+    collect.write_folder(reading, tmp_path / "new")
+
+    assert [queue.entry for _, queue in read_transient_queues(tmp_path / "new")] == queues
+    assert read_transient_queues(folder) == []
+    assert [*collect.list_drift(read_fake_servers(export={"queues": []}), tmp_path / "new")] == []
+
+
+def test_record_of_many_transient_queues_is_limited_but_has_each_kind(tmp_path):
+    queues = [define_transient(f"reply.{number}") for number in range(5000)]
+    reading = read_fake_servers(export={"queues": [*queues, define_transient("rare", auto_delete=True)]})
+    collect.write_folder(reading, tmp_path)
+
+    names = [queue.name for _, queue in read_transient_queues(tmp_path)]
+
+    assert len(names) == collect.MAX_TRANSIENT_QUEUES
+    assert "rare" in names
+    assert "only 50 of the 5001 transient queues" in str(reading.warnings)
+
+
+def test_recorded_arguments_that_are_no_json_object_are_refused(folder):
+    with (folder / "servers.yaml").open("a") as record:
+        record.write("transient_queues:\n- {vhost: /, name: replies, arguments: lazy}\n")
+
+    with pytest.raises(UserInputError, match=r"transient_queues\.0\.arguments"):
+        load_deployment(folder)

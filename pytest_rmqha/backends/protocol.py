@@ -25,6 +25,7 @@ from pytest_rmqha.rollout.steps import RolloutStep
 from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.topology import Topology
+from pytest_rmqha.upgrade.backup import RejectedEntry
 from pytest_rmqha.upgrade.steps import UpgradeStep
 
 OPTIONAL_CAPABILITIES = {
@@ -123,6 +124,9 @@ class UpgradeControl(ChangeControl, Protocol):
 
     def reinstall(self, step: UpgradeStep, node: Node) -> None:
         """Stop a broker that has failed to boot, and give it the step's version and files again."""
+
+    def restore_export(self, node: Node) -> list[RejectedEntry]:
+        """Import the broker's export into a new broker of its version, and return what that one rejects."""
 
     def complete(self, step: UpgradeStep) -> None:
         """Record that the cluster has the step's release series and metadata store."""

@@ -151,6 +151,14 @@ def list_definitions(export: Mapping[str, Any]) -> Iterator[tuple[str, Entry]]:
             yield describe_entry(section, entry), {**attributes, "section": section}
 
 
+def omit_harness(export: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a definitions export without the entries of the harness."""
+    remaining = dict(export)
+    for section in NAMES:
+        remaining[section] = [entry for entry in export.get(section) or () if not _belongs_to_harness(section, entry)]
+    return remaining
+
+
 def describe_entry(section: str, entry: Entry) -> str:
     """Return the key under which a ``State`` has this entry of the definitions."""
     description = NAMES[section].format_map(entry)

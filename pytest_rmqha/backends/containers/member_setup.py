@@ -97,7 +97,7 @@ def hosts_file(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) ->
 class PreflightContainer:
     """A short-lived container without a network that mirrors a member's image, host name, mounts and limits.
 
-    ``environment`` is added to the member's variables.
+    ``environment`` is added to the member's variables. ``limit`` is the number of seconds that a script may take.
     """
 
     client: Any
@@ -105,6 +105,7 @@ class PreflightContainer:
     image: str
     labels: Mapping[str, str]
     environment: Mapping[str, str]
+    limit: float = LIMIT
 
     def run(
         self, script: str, copies: Sequence[FileToPut], files: Sequence[ConfigFile]
@@ -120,7 +121,7 @@ class PreflightContainer:
             generated = generate_certificates(self.member, files, partial(has_file, container), put)
             container.start()
             with contextlib.suppress(requests.exceptions.RequestException):  # the output shows what did not finish
-                container.wait(timeout=LIMIT)
+                container.wait(timeout=self.limit)
             return bytes(container.logs()).decode(errors="replace"), generated
         finally:
             container.remove(force=True, v=True)

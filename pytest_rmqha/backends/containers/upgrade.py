@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.backends.containers import bring_up, listening, project
+from pytest_rmqha.backends.containers import bring_up, listening, project, restore
 from pytest_rmqha.backends.containers.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.preflight import check_brokers
 from pytest_rmqha.backends.containers.rollout import Installer
@@ -15,7 +15,9 @@ from pytest_rmqha.config.source.findings import UNCHECKED, Finding, select_error
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.location import Location
 from pytest_rmqha.node import Node
+from pytest_rmqha.rollout.state import omit_harness
 from pytest_rmqha.rollout.steps import plan_replacement
+from pytest_rmqha.upgrade.backup import RejectedEntry
 from pytest_rmqha.upgrade.omissions import omit_boot_definitions, omit_lines
 from pytest_rmqha.upgrade.steps import UpgradeStep
 
@@ -110,6 +112,9 @@ class Upgrade(Installer):
     def reinstall(self, step: UpgradeStep, node: Node) -> None:
         node.stop_service()
         self._install(node.service, self.versions[step])
+
+    def restore_export(self, node: Node) -> list[RejectedEntry]:
+        return restore.restore_export(self.stack, node, omit_harness(node.api.definitions()))
 
     def complete(self, step: UpgradeStep) -> None:
         self.stack.series = step.after

@@ -152,6 +152,13 @@ def explain_rejection(files: Sequence[ConfigFile], answer: str) -> Rejection:
     return Rejection(location, is_recognised=is_recognised, needs_plugin=kind.fix is ADD_PLUGIN)
 
 
+def explain_entry(entry: Entry, answer: str) -> tuple[str, str]:
+    """Return the key to blame in an entry that is known to be the rejected one, and the reason in words."""
+    reason = _unwrap(answer)
+    kind, why = _classify_reason(reason)
+    return kind.key or _choose_key(entry, _find_quoted_names(reason)), why
+
+
 def _find_quoted_names(reason: str) -> set[str]:
     names: set[str] = set()
     for pattern in _QUOTED:

@@ -33,6 +33,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.series import REFERENCE, SERIES
+from pytest_rmqha.expectations.support import describe_asked_patch
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.settings import OPTIONS, Settings, list_image_specs, resolve
 
@@ -197,6 +198,8 @@ def _print_description(files: Configuration, settings: Settings) -> None:
         description = describe_as_run(files.deployment, settings)
         lines += [clean(line) for line in format_description(description)]
     lines += files.origin()
+    if settings.asked_patch:
+        lines.append(f"ASSUMED: {describe_asked_patch(settings.asked_patch)}")
     lines += describe_two_node_cluster(files.brokers, settings.series)
     for line in lines:
         print(line)

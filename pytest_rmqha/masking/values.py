@@ -27,6 +27,28 @@ _BASE64_BITS = 6  # per character
 _BASE64_GROUP = 3  # bytes
 
 
+class _Index:
+    """Finds the strings that may occur in a text. Definitions can hold thousands of passwords, too many to try each."""
+
+    MIN_INDEXED = 1000
+
+    def __init__(self, strings: Collection[str]) -> None:
+        self._longest_first = sorted(strings, key=len, reverse=True)
+        self._by_ending: dict[str, list[str]] = {}
+        for entry in strings:
+            self._by_ending.setdefault(entry[-MIN_DISTINCTIVE_LENGTH:], []).append(entry)
+
+    def list_candidates(self, text: str) -> list[str]:
+        """Return them longest first, so that one which contains another is masked as a whole."""
+        if len(self._longest_first) < self.MIN_INDEXED:
+            return self._longest_first
+        pieces = (text[start : start + MIN_DISTINCTIVE_LENGTH] for start in range(len(text)))
+        candidates = []
+        for ending in self._by_ending.keys() & pieces:
+            candidates += self._by_ending[ending]
+        return sorted(candidates, key=len, reverse=True)
+
+
 class Values:
     """A set of secrets. ``masked`` is for messages; ``mask_distinctive`` is also safe for names and code.
 
@@ -45,22 +67,21 @@ class Values:
         return re.sub(whole_word, MASKED, text)
 
     def mask_distinctive(self, text: str) -> str:
-        for encoding in self._distinctive_encodings:
+        for encoding in self._distinctive_encodings.list_candidates(text):
             if encoding in text:
                 text = text.replace(encoding, MASKED)
-        for fragment in self._distinctive_fragments:
+        for fragment in self._distinctive_fragments.list_candidates(text):
             if fragment in text:
                 text = re.sub(re.escape(fragment) + _BASE64_TAIL, MASKED, text)
         return text
 
     @cached_property
-    def _distinctive_encodings(self) -> list[str]:
-        """Return the encodings longest first, so that one which contains another is masked as a whole."""
+    def _distinctive_encodings(self) -> _Index:
         encodings: set[str] = set()
         for value in self.known:
             if _is_distinctive(value):
                 encodings.update(_encodings(value))
-        return sorted(encodings, key=len, reverse=True)
+        return _Index(encodings)
 
     @cached_property
     def _word_encodings(self) -> frozenset[str]:
@@ -71,12 +92,12 @@ class Values:
         return frozenset(encodings)
 
     @cached_property
-    def _distinctive_fragments(self) -> frozenset[str]:
+    def _distinctive_fragments(self) -> _Index:
         fragments: set[str] = set()
         for value in self.known:
             if _is_distinctive(value):
                 fragments.update(_base64_fragments(value))
-        return frozenset(fragments)
+        return _Index(fragments)
 
 
 def join_alternatives(texts: Collection[str]) -> str:

@@ -21,7 +21,7 @@ _NAME = r"""
       | secret_key
       | (?:api|access) [_-]? key            # api-key
     )
-    [\w.-]*
+    [\w.-]{0,200}                           # bounded, because a long word would take quadratic time
   | [\w.-]* [_-] (?:pass|secret|token) \b   # these words count only as a suffix: default_pass
 """
 _KEY = rf"""

@@ -43,6 +43,7 @@ from pytest_rmqha.expectations.series import find_series, is_patch_release, remo
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.settings import (
+    OF_IMAGE,
     Settings,
     image_overrides,
     list_image_specs,
@@ -102,7 +103,7 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
 def _settle_asked_patch(settings: Settings, image_version: str) -> Settings:
     """Return the settings with the patch release of an option or ``rmqha.yaml``, unless the image is known to be it."""
     asked = settings.asked_patch
-    if settings.deployment is not None and not is_series_stated(settings):
+    if settings.deployment is not None and settings.sources["version"].startswith(OF_IMAGE):
         stated = read_overrides(read_deployment(settings.deployment).folder).version
         if is_patch_release(stated) and remove_patch(stated) == settings.broker_series:
             asked = stated

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from pytest_rmqha.errors import UserInputError
 
+MAX_DEPTH = 50
 VARIABLE_NAME = "[A-Za-z_][A-Za-z0-9_]*"
 _REFERENCE = re.compile(rf"\$(?:(?P<dollar>\$)|(?P<name>{VARIABLE_NAME})|(?P<brace>\{{))")
 """Matches ``$$``, ``$NAME`` or ``${``."""
@@ -109,5 +110,9 @@ def _find_closing_brace(text: str) -> int | None:
         elif text[position] == "{":
             depth += 1
             position += 1
+        if depth > MAX_DEPTH:
+            raise InterpolationError(
+                "variables nested in one another", f"at most {MAX_DEPTH} levels", "check the braces"
+            )
         position += 1
     return None

@@ -10,6 +10,7 @@ import yaml
 
 from pytest_rmqha.config.compose.container_settings import get_nested
 from pytest_rmqha.config.deployment.overrides import StatedRole, format_roles
+from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 
 OPERATOR_DEFAULTS = (
     "cluster_partition_handling = pause_minority",
@@ -60,7 +61,7 @@ def _count_brokers(texts: Sequence[str]) -> int | None:
 
 def _list_replicas(text: str) -> Iterator[int | None]:
     """Yield the replicas of each resource that runs brokers, or None where another file may decide them."""
-    for resource in yaml.safe_load_all(text):
+    for resource in yaml.load_all(text, TabTolerantLoader):
         if get_nested(resource, "kind") in ("Kustomization", "HelmRelease"):
             yield None
         elif _runs_brokers(resource):

@@ -16,7 +16,7 @@ from pytest_rmqha.config.deployment.listing import is_file
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import read_file
-from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
+from pytest_rmqha.config.source.yaml_loader import MAX_BRACKETS, TabTolerantLoader
 from pytest_rmqha.config.source.yaml_reader import get_line
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES, normalise_version
@@ -119,7 +119,9 @@ def _parse(path: Path) -> yaml.Node | None:
     try:
         node: yaml.Node | None = yaml.compose(text, TabTolerantLoader)
     except (yaml.YAMLError, RecursionError) as error:
-        got = getattr(error, "problem", None) or "control characters or very deep nesting"
+        got = (
+            getattr(error, "problem", None) or f"control characters or very deep nesting (the limit is {MAX_BRACKETS})"
+        )
         if repr("\t") in got:
             got = "a tab in the indentation"
         mark = getattr(error, "problem_mark", None)

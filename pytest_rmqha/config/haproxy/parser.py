@@ -406,12 +406,12 @@ def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEF
     ``ports`` holds the brokers' ports; the default AMQP ports always count.
     """
     all_sections = list(sections)
-    unused = find_unused_backends(all_sections)
+    unused = set(find_unused_backends(all_sections))
     candidates = [section for section in all_sections if section not in unused]
 
     with_port = [section for section in candidates if _has_amqp_port(section, ports)]
-    connected = _find_connected_sections(with_port, candidates)
-    return [section for section in candidates if section in with_port or section in connected]
+    selected = {*with_port, *_find_connected_sections(with_port, candidates)}
+    return [section for section in candidates if section in selected]
 
 
 def _find_connected_sections(with_port: Sequence[Section], candidates: Sequence[Section]) -> list[Section]:

@@ -18,6 +18,7 @@ from pytest_rmqha.config.rabbitmq.json_text import ENTRY_START, KeyLines, find_k
 from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding
+from pytest_rmqha.config.source.limits import MAX_DEPTH
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.expectations.series import parse_version
 
@@ -41,9 +42,17 @@ def parse_definitions(file: ConfigFile) -> Any:
 
 def parse_lenient_json(text: str) -> Any:
     try:
-        return json.loads(text)
+        return _parse_json(text)
     except ValueError:
-        return json.loads(normalise_like_jsx(text), strict=False)
+        return _parse_json(normalise_like_jsx(text), strict=False)
+
+
+def _parse_json(text: str, *, strict: bool = True) -> Any:
+    """Raise JSONDecodeError also for deep nesting, in text that ``read_file`` has not recognised as definitions."""
+    try:
+        return json.loads(text, strict=strict)
+    except RecursionError:
+        raise json.JSONDecodeError(f"More than {MAX_DEPTH} levels of nesting", text, 0) from None
 
 
 def read_definitions(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
@@ -93,7 +102,7 @@ def _check_utf8(file: ConfigFile, severity: str) -> Iterator[Finding]:
 
 def _check_syntax(file: ConfigFile, is_lenient: bool) -> Iterator[Finding]:
     try:
-        json.loads(file.text)
+        _parse_json(file.text)
     except json.JSONDecodeError as error:
         reason = f"invalid JSON: {error.msg} (column {error.colno})"
         if _is_accepted_by_jsx(file) and is_lenient:

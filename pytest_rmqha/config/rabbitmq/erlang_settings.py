@@ -9,7 +9,7 @@ path ``rabbit.tcp_listeners``, and becomes ``listeners.tcp.1 = 5672``.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import NamedTuple
 
 from pytest_rmqha.config.rabbitmq.erlang_terms import (
@@ -87,6 +87,7 @@ def parse_erlang_settings(text: str) -> tuple[ErlangVariable, ...]:
     return tuple(variables)
 
 
+@cache  # it is asked for every earlier key whenever a file sets a variable
 def get_erlang_variable(key: str) -> str:
     """Return the Erlang variable that a rabbitmq.conf key sets: ``rabbit.tcp_listeners`` for ``listeners.tcp.1``."""
     for path, prefix in KEY_PREFIXES.items():

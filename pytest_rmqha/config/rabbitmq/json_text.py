@@ -7,8 +7,9 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 # Strings are matched first, so that nothing inside them is taken for syntax.
-_STRING = r'"(?:\\.|[^"\\])*"'
-_COMMENT = r"//[^\n]*|/\*.*?\*/"
+# One that is not terminated extends to the end of the text, which would otherwise be searched again from each quote.
+_STRING = r'"(?:[^"\\]++|\\.)*+"?'
+_COMMENT = r"//[^\n]*|/\*.*?(?:\*/|\Z)"
 _STRING_OR_COMMENT = re.compile(rf"{_STRING}|{_COMMENT}", re.DOTALL)
 """Matches ``"text"``, ``// note`` and ``/* note */``."""
 _STRING_OR_COMMA = re.compile(rf"{_STRING}|,(?=\s*[\]}}])", re.DOTALL)
@@ -39,7 +40,8 @@ def normalise_like_jsx(text: str) -> str:
 
 def _blank_comment(match: re.Match[str]) -> str:
     text = match[0]
-    if text.startswith('"'):
+    is_unterminated = text.startswith("/*") and not text.endswith("*/")
+    if text.startswith('"') or is_unterminated:
         return text
     return " " + "\n" * text.count("\n")
 

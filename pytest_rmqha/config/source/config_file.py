@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import re
 import stat
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,13 +12,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pytest_rmqha.config.source.comments import get_comment_stripper
+from pytest_rmqha.config.source.limits import refuse_excessive_definitions, refuse_large_file
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.queues.limit import refuse_too_many_queues
 
-LARGE_FILE_BYTES = 1_000_000
-MAX_DEFINITIONS_MEGABYTES = 20
-_DEFINITIONS_SECTION = re.compile(rb'"(?:vhosts|queues|exchanges|bindings)"\s*:\s*\[')
-"""Matches the start of a section of definitions, such as ``"queues": [``."""
 BROKER_TARGETS: Mapping[str, str] = {
     "rabbitmq.conf": "/etc/rabbitmq/rabbitmq.conf",
     "rabbitmq.config": "/etc/rabbitmq/rabbitmq.config",
@@ -157,31 +152,15 @@ def convert_to_utf8(content: bytes) -> bytes:
 def read_file(path: Path, target: str) -> ConfigFile:
     """Read a file, or raise UserInputError."""
     try:
+        refuse_large_file(path, path.stat().st_size)
         content = path.read_bytes()
     except OSError as error:
         raise UserInputError(
             "configuration file", str(path), "a readable file", f"make it readable ({error.strerror})"
         ) from None
-    if len(content) > LARGE_FILE_BYTES:
-        _refuse_large_definitions(path, convert_to_utf8(content))
+    refuse_excessive_definitions(path, convert_to_utf8(content))
     mode = 0o755 if path.stat().st_mode & stat.S_IXUSR else 0o644
     return ConfigFile(name=path.name, origin=path, target=target, content=content, mode=mode)
-
-
-def _refuse_large_definitions(path: Path, content: bytes) -> None:
-    """Raise UserInputError for definitions that no run accepts, before anything searches them line by line."""
-    if not content.lstrip().startswith(b"{") or not _DEFINITIONS_SECTION.search(content):
-        return
-    if len(content) > MAX_DEFINITIONS_MEGABYTES * 1_000_000:
-        expected = f"at most {MAX_DEFINITIONS_MEGABYTES} MB"
-        remedy = "verify some vhosts at a time, or keep a few queues and bindings of each kind"
-        raise UserInputError(f"definitions {path}", f"{len(content) / 1_000_000:.1f} MB", expected, remedy)
-    try:
-        queues = json.loads(content).get("queues")
-    except (ValueError, RecursionError):
-        return  # the lints report the syntax
-    if isinstance(queues, list):
-        refuse_too_many_queues(len(queues))
 
 
 def find_file(files: Sequence[ConfigFile], name: str) -> ConfigFile | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import warnings
 from fnmatch import fnmatchcase
-from functools import lru_cache
+from functools import cache
 from pathlib import PurePosixPath
 
 MAX_PATTERNS = 1000
@@ -44,11 +44,11 @@ def matches(path: str, pattern: str) -> bool:
     return len(path_parts) == len(pattern_parts) and all(map(fnmatchcase, path_parts, pattern_parts))
 
 
-@lru_cache(maxsize=MAX_PATTERNS)
+@cache  # each is tried on every queue, so a cache that cannot hold them all would never be hit
 def compile_policy_pattern(pattern: str) -> re.Pattern[str] | None:
     """Compile a policy pattern. Return None if Python rejects it or reads it unlike PCRE, as with ``[[:alpha:]]``."""
     try:
         with warnings.catch_warnings(action="error"):
             return re.compile(pattern)
-    except (re.error, Warning):
+    except (re.error, Warning, RecursionError, OverflowError):
         return None

@@ -31,17 +31,7 @@ _TAB_INDENTATION = re.compile(r" *\t\s*[^\s#]")
 _WORD_SEPARATOR = re.compile(r"[\s_-]+")
 """Matches what separates the words in ``max outage``, ``max-outage`` and ``max_outage``."""
 MAX_SHOWN = 60
-MAX_BRACKETS = 50
 MAX_BYTES = 1_000_000
-
-
-class _ShallowLoader(TabTolerantLoader):
-    """Gives up on deep brackets early. PyYAML's scanner needs quadratic time for them."""
-
-    def fetch_flow_collection_start(self, token_class: type[yaml.Token]) -> None:
-        if self.flow_level >= MAX_BRACKETS:
-            raise RecursionError
-        super().fetch_flow_collection_start(token_class)
 
 
 @dataclass(frozen=True)
@@ -69,7 +59,7 @@ class YamlReader:
     def _parse_yaml(self, text: str) -> yaml.Node | None:
         """Return the root node, or None if the document is empty."""
         try:
-            loader = _ShallowLoader(text)
+            loader = TabTolerantLoader(text)
             root: yaml.Node | None = loader.get_single_node()
         except yaml.reader.ReaderError as error:
             line = text[: error.position].count("\n") + 1

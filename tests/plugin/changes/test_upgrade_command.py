@@ -60,6 +60,8 @@ def test_via_adds_series_and_images_and_each_step_is_a_test(plan):
     ("arguments", "message"),
     [
         ("shop", "required: --to"),
+        ("shop --to latest", "one of the series 3.8, 3.9, 3.10"),
+        ("shop --to newest", "one of the series 3.8, 3.9, 3.10"),
         ("shop --to 3.12", "downgrades are not supported"),
         ("shop --to 4.3 --via 4.2 --via 4.1", "via: got 4.1, from 4.2"),
         ("shop --to 4.3 -n 2", "omit -n"),
@@ -80,11 +82,37 @@ def test_two_brokers_are_refused(plan, tmp_path):
 
 
 def test_new_config_may_change_settings(plan, tmp_path):
-    write_cluster(tmp_path / "new", "heartbeat = 17\n")
+    write_cluster(tmp_path / "new", "heartbeat = 17\ndefault_pass = example-only-41\n")
 
     result = plan("shop --to 4.3 --new-config new")
 
     assert result.code == 0, result.text
+    assert "rabbitmq.conf of mq1, mq2, mq3 (changed)\n    +heartbeat = 17\n    +default_pass = ***\n" in result.out
+    assert "example-only-41" not in result.text
+
+
+def test_new_config_with_a_preflight_error_is_refused(plan, tmp_path):
+    write_cluster(tmp_path / "new", bindings="none")
+
+    assert_refused(plan("shop --to 4.3 --new-config new"), "bindings: expected a list of objects")
+
+
+def test_plan_says_that_a_patch_release_selects_only_its_series(plan, tmp_path):
+    overrides = tmp_path / "shop/rmqha.yaml"
+    overrides.write_text(overrides.read_text().replace('"3.13"', "v3.13.2"))
+
+    result = plan("shop --via 4.2.x --to v4.3.6")
+
+    assert STEP.findall(result.out)[-1] == "upgrade from 4.2 to 4.3"
+    assert re.findall(r"ASSUMED: RabbitMQ (\S+) was asked for", result.out) == ["3.13.2", "4.3.6"]
+
+
+def test_unknown_feature_flag_is_refused_unless_an_image_may_add_it(plan, tmp_path):
+    with (tmp_path / "shop/rmqha.yaml").open("a") as overrides:
+        overrides.write("feature_flags: {mqtt_v5: true, rabbitmq_4.0.0: true, stream_filterng: true}\n")
+
+    assert_refused(plan("shop --to 4.3"), "To do: write stream_filtering")
+    assert plan("shop --to 4.3 --image shop/rabbitmq:3.13").code == 0
 
 
 def test_new_config_with_other_members_is_refused(plan, tmp_path):

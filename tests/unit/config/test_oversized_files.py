@@ -1,12 +1,18 @@
-"""A file that is far too large is refused before the slow parsers see it."""
+"""A file that is far too large or too deeply nested is refused before the slow parsers see it."""
 
 import json
+import time
 
 import pytest
 
 from pytest_rmqha.agreement.reader import read_agreement, read_load
+from pytest_rmqha.config.compose.interpolation import InterpolationError, interpolate
+from pytest_rmqha.config.deployment.compose.syntax import load_file
+from pytest_rmqha.config.rabbitmq.definitions import parse_lenient_json
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.masking.values import Values
+from pytest_rmqha.masking.words import redact
 from tests.support.read_folders import read as read_folder
 
 
@@ -46,3 +52,77 @@ def test_configuration_folder_keeps_the_reason(tmp_path):
 
     with pytest.raises(UserInputError, match="queues in the definitions: got 3000; expected at most 2000"):
         read_folder(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("name", "start"), [("definitions.json", "\n"), ("export", '{"queues":\n['), ("export", '{"users":\n[')]
+)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_deeply_nested_definitions_are_refused_with_their_line(tmp_path, name, start, encoding):
+    (tmp_path / name).write_text(start + "[" * 5000, encoding=encoding)
+
+    with pytest.raises(UserInputError, match=rf"{name}:2: got deeper nesting.*at most 100 levels"):
+        read_file(tmp_path / name, "")
+
+
+def test_brackets_in_strings_are_no_nesting(tmp_path):
+    file = tmp_path / "definitions.json"
+    file.write_text(json.dumps({"queues": [{"name": '"' + "[" * 500}]}))
+
+    assert read_file(file, "").content == file.read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("section", "count", "message"),
+    [("policies", 9000, "9000 policies; expected at most 2000"), ("users", 100_001, "expected at most 100000")],
+)
+def test_too_many_objects_are_refused(tmp_path, section, count, message):
+    file = tmp_path / "definitions.json"
+    file.write_text(json.dumps({section: [{"name": "example"}] * count}))
+
+    with pytest.raises(UserInputError, match=message):
+        read_file(file, "")
+
+
+@pytest.mark.parametrize(("name", "limit"), [("definitions.json", 20), ("haproxy.cfg", 5), ("core", 100)])
+def test_huge_file_is_refused_whatever_it_holds(tmp_path, name, limit):
+    with (tmp_path / name).open("wb") as file:
+        file.truncate(limit * 1_000_000 + 1)
+
+    with pytest.raises(UserInputError, match=f"expected at most {limit} MB"):
+        read_file(tmp_path / name, "")
+
+
+@pytest.mark.parametrize("piece", ["[", '"\\', "/* "])
+def test_unterminated_json_is_invalid_without_a_long_search(piece):
+    began = time.process_time()
+
+    with pytest.raises(json.JSONDecodeError):
+        parse_lenient_json("[" + piece * 50_000)
+    assert time.process_time() - began < 2
+
+
+def test_long_word_is_masked_without_a_long_search():
+    word = "password" * 5000
+    began = time.process_time()
+
+    assert redact(f"{word}_, db_password=hidden") == f"{word}_, db_password=***"
+    assert time.process_time() - began < 2
+
+
+def test_each_of_many_passwords_is_masked():
+    secrets = Values([f"example-{number}-only" for number in range(500)])
+
+    assert secrets.masked("example-7-only, example-499-only, example-500-only") == "***, ***, example-500-only"
+
+
+def test_deeply_nested_compose_file_is_refused(tmp_path):
+    (tmp_path / "compose.yaml").write_text("services: " + "[" * 5000)
+
+    with pytest.raises(UserInputError, match="more than 50 levels"):
+        load_file(tmp_path / "compose.yaml")
+
+
+def test_deeply_nested_variables_are_refused():
+    with pytest.raises(InterpolationError, match="at most 50 levels"):
+        interpolate("${A:-" * 2000 + "}" * 2000, {})

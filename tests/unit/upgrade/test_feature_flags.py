@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags
+from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags, require_stated_flags_exist
 from pytest_rmqha.errors import InvariantNotUpheld, UnsupportedSetting
 from pytest_rmqha.faults.upgrade import flags_enabled
 from pytest_rmqha.upgrade.features import list_pending, read_deprecated_in_use, read_flags, would_migrate
@@ -51,6 +51,15 @@ def test_stated_flags_amend_those_of_a_new_broker():
 def test_misspelt_flag_cannot_be_disabled():
     with pytest.raises(UnsupportedSetting, match=r"no feature flag stream_filterng .*stream_filtering"):
         choose_flags(make_broker(stream_filtering="enabled"), {"stream_filterng": False})
+
+
+def test_flag_of_a_plugin_must_be_known_to_the_broker(tmp_path):
+    (tmp_path / "rmqha.yaml").write_text("feature_flags: {of_my_plugin: true}")
+    deployment = Mock(folder=tmp_path)
+
+    require_stated_flags_exist(make_broker(of_my_plugin="enabled"), deployment)
+    with pytest.raises(UnsupportedSetting, match=r"rmqha\.yaml:1: got of_my_plugin"):
+        require_stated_flags_exist(make_broker(quorum_queue="enabled"), deployment)
 
 
 def test_copy_must_start_with_exactly_the_chosen_flags():

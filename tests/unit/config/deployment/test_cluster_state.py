@@ -7,6 +7,7 @@ import pytest
 from pytest_rmqha.backends.common.files import load_configuration, resolve_store
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.backends.servers.collect import write_folder
+from pytest_rmqha.config.deployment.cluster_state import refuse_unknown_flags
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.collected_servers import read_fake_servers
@@ -84,3 +85,11 @@ def test_only_ordinary_runs_substitute_the_flags(load, upgrade_first):
     substitutions = describe_as_run(load("version: 3.13"), settings).substitutions
     sentence = "The copy enables feature flags that the servers have not: stream_filtering."
     assert (sentence in substitutions) != upgrade_first
+
+
+def test_flag_that_the_servers_have_is_known(tmp_path):
+    write_folder(read_fake_servers(enabled=["of_my_plugin", "of_another"], disabled=["khepri_db"]), tmp_path)
+    (tmp_path / "rmqha.yaml").write_text("feature_flags: {of_my_plugin: false, of_anoter: false}")
+
+    with pytest.raises(UserInputError, match=r"got of_anoter.*write of_another"):
+        refuse_unknown_flags(load_deployment(tmp_path))

@@ -105,6 +105,14 @@ class Hosts(Protocol):
         """Probe the address from another member and return the value of a ``PortState``."""
 
 
+RECONNECT_PAUSE = 8.0
+"""Seconds between attempts to reach a host that does not answer.
+
+``ufw limit ssh`` rejects the sixth connection in 30 s, and counts rejected ones too. This pause allows four, and leaves
+one for a further connection.
+"""
+
+
 class ServiceManager(Protocol):
     """The service manager of real hosts. A service has one or more programs, each with a unit."""
 

@@ -9,6 +9,7 @@ import pytest
 from pytest_rmqha import dialling
 from pytest_rmqha.checkers.verdict import is_accepted
 from pytest_rmqha.checkers.vip import TRANSITION
+from pytest_rmqha.outside import RECONNECT_PAUSE
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
@@ -73,6 +74,9 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
     manager = rmq_stage.manager
     limit = rmq_budget.of(SERVICE_RESTART, "recovery")
+    boot_limit = rmq_budget.of(HOST_REBOOT, "boot")
+    # The run's own pause between two attempts to connect must not count against the host.
+    boot_noticed_within = replace(boot_limit, stated=boot_limit.stated + RECONNECT_PAUSE)
     members = (*rmq_stage.balancers, *rmq_stage.cluster.nodes)
     # A host is identified by its services, so that one with several members is rebooted only once.
     hosts = dict.fromkeys(manager.list_beside(member.service) for member in members)
@@ -81,7 +85,7 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
     for services in hosts:
         # One service of each other host shows whether the run itself is still connected.
         witnesses = [other[0] for other in hosts if other != services]
-        reboot = rebooted(manager, services, rmq_budget.of(HOST_REBOOT, "boot"), witnesses)
+        reboot = rebooted(manager, services, boot_noticed_within, witnesses)
         if not permits.allow(reboot):
             continue
         workload = load_through_the_entry_point(rmq_stage)

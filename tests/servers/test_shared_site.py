@@ -1,10 +1,21 @@
 """On balancers that also serve a database, a run tests all that it can without touching the database."""
 
+import pytest
+
 from tests.servers.imitation import BROKERS, DATABASE_SECRET, JUMP
 from tests.servers.observations import count_commands, read_boot_ids, read_latest_manifest, read_state
 
 SITE = "shared"
 STRIKE_A_SHARED_PROGRAM = {"V1", "V4", "V5", "H1", "H2", "H3"}
+
+
+@pytest.fixture(scope="module")
+def folder(servers, collect):
+    """Collect the servers, and state the VIP: HAProxy accepts AMQP on the database's too."""
+    path = collect("collected")
+    with (path / "rmqha.yaml").open("a") as overrides:
+        overrides.write(f"vip: {servers.vip}\n")
+    return path
 
 
 def test_file_of_the_database_stays_on_its_host(folder):

@@ -37,16 +37,22 @@ FileValidator = Callable[[Configuration, Problems], None]
 
 
 @functools.cache
-def read_deployment(path: Path) -> Deployment:
+def read_deployment(path: Path, *, is_copy: bool = True) -> Deployment:
     """Import a deployment once, so that later edits affect only the next run."""
-    return load_deployment(path)
+    return load_deployment(path, is_copy=is_copy)
+
+
+def _read_deployment_of(settings: Settings) -> Deployment:
+    assert settings.deployment is not None
+    if settings.servers is None:
+        return read_deployment(settings.deployment)
+    return read_deployment(settings.deployment, is_copy=False)
 
 
 def read_deployment_topology(settings: Settings, validate: FileValidator) -> Topology:
     """Return the deployment's topology. If the import is refused, raise all that is wrong with the files at once."""
-    assert settings.deployment is not None
     try:
-        return read_deployment(settings.deployment).topology
+        return _read_deployment_of(settings).topology
     except ImportRefused as refusal:
         if not is_series_stated(settings) and not settings.image:
             _check_version(refusal.draft, refusal.problems)
@@ -65,7 +71,7 @@ def load_unchecked_configuration(settings: Settings, topology: Topology) -> Conf
     """Load the run's configuration without checking it, and register its secrets for masking."""
     if settings.deployment is not None:
         # An option or an image may have selected a series that the files do not state.
-        deployment = align_khepri_flag(read_deployment(settings.deployment), settings.version)
+        deployment = align_khepri_flag(_read_deployment_of(settings), settings.version)
         configuration = Configuration.of_deployment(deployment)
     else:
         configuration = Configuration.read(topology, configuration_folders(settings), settings.config)
@@ -113,7 +119,7 @@ def adopt_deployment_series(settings: Settings, validate: FileValidator) -> Sett
     """
     if settings.deployment is None or is_series_stated(settings):
         return settings
-    deployment = read_deployment(settings.deployment)
+    deployment = _read_deployment_of(settings)
     if find_series(deployment.version) is None:
         problems = Problems()
         _check_version(deployment, problems)
@@ -124,7 +130,7 @@ def adopt_deployment_series(settings: Settings, validate: FileValidator) -> Sett
 def resolve_store(settings: Settings, topology: Topology) -> Settings:
     """Return the settings with their metadata store. Raise UserInputError if the series or node types rule it out."""
     if settings.deployment is not None and not settings.store:
-        deployment = read_deployment(settings.deployment)
+        deployment = _read_deployment_of(settings)
         if deployment.store and not deployment.version:  # the import could not check it
             refuse_impossible_store(read_overrides(deployment.folder), settings.version)
         if len(Series(settings.version).stores) > 1:

@@ -15,6 +15,7 @@ from pytest_rmqha.backends.common.files import (
     resolve_store,
 )
 from pytest_rmqha.backends.servers import collect, survey
+from pytest_rmqha.backends.servers.addresses import require_stated_addresses
 from pytest_rmqha.backends.servers.consent import Inspection, inspect_servers, require_no_traffic
 from pytest_rmqha.backends.servers.inventory import list_hosts
 from pytest_rmqha.backends.servers.load_host import LoadHost
@@ -24,6 +25,7 @@ from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.stack import ServerStack
 from pytest_rmqha.config.deployment.collected import require_collected
 from pytest_rmqha.config.deployment.describe import Description, describe
+from pytest_rmqha.config.deployment.overrides import read_overrides
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
@@ -38,6 +40,12 @@ from pytest_rmqha.topology import HAPROXY, Topology
 CAPABILITIES = frozenset({"links", "servers", "reboots"})
 TOOLS = ("systemd-run", "journalctl", "nft", "ss", "bash", "awk", "timeout")
 HAS_PREFLIGHT = False
+WHEN_STOPPED = {
+    survey.KEEPALIVED: "so this host cannot hold the VIP",
+    survey.HAPROXY: (
+        "although keepalived is. A run needs HAProxy on the standby too, so no notify script of keepalived may stop it"
+    ),
+}
 
 
 def read_topology(settings: Settings) -> Topology:
@@ -104,6 +112,7 @@ def _inspect(settings: Settings, files: Configuration, closing: contextlib.ExitS
     survey.require_one_cluster(hosts)
     _require_load_host(load_host, hosts)
     survey.on_each(hosts, _require_identified, "correct that, or test a copy with rmqha verify. Nothing was changed")
+    require_stated_addresses(hosts, record, read_overrides(settings.servers))
     servers = _match_members(hosts, files.topology, settings)
     _require_same_files(hosts, settings.servers)
     return inspect_servers(servers, load_host, files, settings)
@@ -127,9 +136,7 @@ def _require_load_host(load_host: LoadHost, hosts: Sequence[survey.Survey]) -> N
 def _require_identified(host: survey.Survey) -> None:
     """Raise ToolFailed unless each of the host's programs runs in a unit that a fault may strike."""
     obstacles = [program.obstacle for program in host.programs.values() if program.obstacle]
-    obstacles += [
-        f"{program} is configured, but not running, so this host cannot hold the VIP" for program in host.stopped
-    ]
+    obstacles += [f"{program} is configured, but not running, {WHEN_STOPPED[program]}" for program in host.stopped]
     if obstacles:
         raise ToolFailed(f"{host.name}: {'; '.join(obstacles)}")
 
@@ -149,6 +156,8 @@ def _match_members(hosts: Sequence[survey.Survey], topology: Topology, settings:
         server = by_address.get(member.address)
         if server is None:
             raise ToolFailed(f"{service}: none of the hosts has its address, {member.address}")
+        if not _is_host_of(server.survey, member.hostname):
+            raise ToolFailed(f"{service}: its address, {member.address}, belongs to {server}")
         missing = [program for program in needed if program not in server.survey.programs]
         if missing:
             raise ToolFailed(f"{service}: {' and '.join(missing)} is not running")
@@ -161,6 +170,11 @@ def _match_members(hosts: Sequence[survey.Survey], topology: Topology, settings:
     services = [member.service for member in topology.members]
     servers = survey.on_each(services, find_server, "start it, or collect the servers again")
     return dict(zip(services, servers, strict=True))
+
+
+def _is_host_of(host: survey.Survey, hostname: str) -> bool:
+    short_name, _, _domain = hostname.lower().partition(".")
+    return host.name == short_name
 
 
 def _list_needed_programs(topology: Topology, service: str) -> list[str]:
@@ -218,7 +232,7 @@ def warn_if_busy(_settings: Settings, _say: Callable[[str], None]) -> None:
 
 
 def describe_deployment(deployment: Deployment, _settings: Settings) -> Description:
-    """Describe the servers. They run as they are, so nothing is assumed or replaced."""
+    """Describe the servers. They run as they are, so nothing is replaced, and the import has guessed no target."""
     return replace(describe(deployment), substitutions=(), assumptions=())
 
 

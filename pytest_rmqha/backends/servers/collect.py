@@ -14,6 +14,7 @@ from pathlib import Path
 import yaml
 
 from pytest_rmqha.backends.servers import drift, host_files, substitutes
+from pytest_rmqha.backends.servers.addresses import find_address
 from pytest_rmqha.backends.servers.definitions import (
     Definitions,
     export_definitions,
@@ -34,7 +35,7 @@ from pytest_rmqha.backends.servers.unloaded_files import describe_unloaded_files
 from pytest_rmqha.config.deployment import collected, overrides
 from pytest_rmqha.config.deployment.collected import Collected, CollectedHost, SshAccess, TransientQueue
 from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
+from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.upgrade.features import LIST_DEPRECATED_IN_USE
 
 EXPORT = "definitions.json"
@@ -44,8 +45,6 @@ HOST_SETTINGS = (host_files.HOSTS, host_files.HOSTNAME, host_files.SYSCTL, *host
 """These files stay in the folder even if no program's settings name them."""
 SERVER_ADDRESS = re.compile(rb"(?m)^\s*server\s+\S+\s+([\d.]+)")
 """Matches HAProxy's ``server mq1 192.0.2.11``."""
-ROUTE_SOURCE = re.compile(r" src (\S+)")
-"""Matches in ``192.0.2.11 dev eth0 src 192.0.2.21``, which ``ip route get`` prints."""
 VERSION_PART = re.compile(r"\d+")
 """Matches each number in ``3.13.7+2``."""
 
@@ -65,7 +64,7 @@ class CollectedFolder:
 def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
     """Read the hosts' files and definitions. Raise UserInputError if they are not one cluster, or cannot be read."""
     brokers = require_one_cluster(hosts)
-    own_addresses = on_each(hosts, lambda host: _find_address(host, brokers))
+    own_addresses = on_each(hosts, lambda host: find_address(host, brokers))
     addresses = {host.name: address for host, address in zip(hosts, own_addresses, strict=True)}
     reading = CollectedFolder(_build_record(hosts, brokers[0], addresses, ssh_config))
 
@@ -155,7 +154,7 @@ def _format_overrides(hosts: Sequence[Survey], brokers: Sequence[Survey], addres
     networks = {}
     for host in hosts:
         address = addresses[host.name]
-        networks[host.name] = {"address": address, "interface": host.addresses[address]}
+        networks[host.name] = {"address": address, "interface": host.addresses[address]} if address else {}
     version_numbers = VERSION_PART.findall(brokers[0].versions[RABBITMQ])
     is_debian_build = all(broker.has_debian_build for broker in brokers)
     stated = {
@@ -166,25 +165,6 @@ def _format_overrides(hosts: Sequence[Survey], brokers: Sequence[Survey], addres
         "hosts": networks,
     }
     return yaml.safe_dump(stated, sort_keys=False)
-
-
-def _find_address(host: Survey, brokers: Sequence[Survey]) -> str:
-    """Return the address under which a broker's peer knows it, or from which a balancer reaches the brokers."""
-    peers = [broker for broker in brokers if broker is not host]
-    peer = peers[0] if peers else host
-    if host.broker:
-        _, _, node_host = host.node.partition("@")
-        preferred = peer.ssh.must('getent ahostsv4 "$1" | cut -d" " -f1', node_host).split()
-    else:
-        route = host.ssh.must('ip -4 route get "$1"', _find_address(peer, brokers))
-        preferred = ROUTE_SOURCE.findall(route)
-
-    for address in preferred:
-        if address in host.addresses:
-            return address
-    if not host.addresses:
-        raise ToolFailed(f"{host.ssh}: it has no IPv4 address")
-    return next(iter(host.addresses))
 
 
 def _format_definitions(export: Definitions) -> bytes:
@@ -236,7 +216,7 @@ def _keep_used_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> None:
                 used.update(str(file.origin).removeprefix(f"{folder}/") for file in service.files)
         except UserInputError as error:
             problem = str(error).replace(f"{folder}/", "")
-            reading.warnings.append(f"the folder cannot be tested as it is: {problem}")
+            reading.warnings.append(f"a copy of the folder cannot be tested as it is: {problem}")
             used.update(reading.files)
     reading.files = {name: file for name, file in reading.files.items() if name in used and file.content is not None}
 
@@ -266,6 +246,8 @@ def _list_second_networks(
     used_by_haproxy = {address.decode() for address in SERVER_ADDRESS.findall(text)}
     for broker in brokers:
         cluster_address = addresses[broker.name]
+        if not cluster_address:  # the user has to choose it
+            continue
         other_addresses = broker.addresses.keys() - {cluster_address}
         for address in sorted(used_by_haproxy & other_addresses):
             problem = f"HAProxy reaches {broker.name} at {address}, but its peers reach it at {cluster_address}"

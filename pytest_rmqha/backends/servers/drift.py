@@ -54,7 +54,8 @@ def compare_records(known: Collected, live: Collected) -> Iterator[str]:
         for key in ("address", "system", "versions"):
             live_value = getattr(host, key)
             known_value = getattr(known.hosts.get(name), key, "nothing")
-            if live_value != known_value:
+            is_left_to_user = key == "address" and "" in (live_value, known_value)  # it has several candidates
+            if live_value != known_value and not is_left_to_user:
                 yield f"{name}: {key} is {live_value}, but the folder has {known_value}"
 
 

@@ -45,7 +45,7 @@ def read_host_files(host: Survey) -> FetchedFiles:
         _join_into_main_file(host, program, fetcher.settings.get(program, ()), result.files)
 
     result.files[HOSTNAME] = RemoteFile(f"{host.hostname}\n".encode())
-    if HAPROXY in host.programs:
+    if HAPROXY in (*host.programs, *host.stopped):
         value = int(host.ssh.must("cat /proc/sys/net/ipv4/ip_nonlocal_bind"))
         text = f"# The value of the running kernel\nnet.ipv4.ip_nonlocal_bind = {value}\n"
         result.files[SYSCTL] = RemoteFile(text.encode())

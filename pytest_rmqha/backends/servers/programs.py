@@ -19,21 +19,30 @@ LAUNCHER = "rabbitmq-server"
 PLAIN_UNIT = re.compile(r"\w[\w@.:-]*\.service", re.ASCII)
 """Matches ``haproxy.service`` and ``keepalived@mq.service``. Such a name needs no quotes in a command."""
 DETAILS_SCRIPT = r"""
-program=$1 unit=$2 pid=$3 age=$4
+program=$1 unit=$2 pid=$3 age=$4 main_pid=$5
 loaded=$(($(date +%s) - age))
 if [ $program = keepalived ] && at=$(TZ=UTC systemctl show -p StateChangeTimestamp "$unit" | grep -o '[0-9].*'); then
   loaded=$(date -d "$at" +%s) # it keeps its processes in a reload
 fi
 echo "$loaded"
-[ $program = rabbitmq ] || {
-  base64 -w0 /proc/$pid/cmdline
-  echo
-  /proc/$pid/exe -v 2>&1 | head -n 1
-}
+[ $program = rabbitmq ] && exit
+base64 -w0 /proc/$pid/cmdline
+echo
+
+[ "$pid" = "$main_pid" ] && [ -r /proc/$pid/exe ] || exit 0
+# The file is opened first, so the one that is checked is the one that runs, even if the pid is reused.
+exec 3</proc/$pid/exe
+binary=/proc/$$/fd/3
+[ "$(systemctl show -p MainPID "$unit")" = "MainPID=$pid" ] && [ $binary -ef /proc/$pid/exe ] || exit 0
+case $(basename "$(readlink $binary)") in "$program"*) ;; *) exit 0 ;; esac
+[ -n "$(find -L $binary -maxdepth 0 -uid 0 ! -perm /022)" ] || exit 0
+$binary -v 2>&1 | head -n 1
 """
 """Prints the Unix time at which a program loaded its settings.
 
-For HAProxy and keepalived, two more lines have the command line in Base64 and the version banner.
+For HAProxy and keepalived, two more lines have the command line in Base64 and the version banner. The banner needs
+a run of the binary as root. That happens only if the process is still the main one of its unit, and if its binary has
+the program's name and can be written by root alone.
 """
 VERSION = re.compile(r"(?:version |Keepalived v)(\d+(?:\.\d+)+)")
 """Matches in ``HAProxy version 2.6.12-1`` and ``Keepalived v2.2.7 (01/16,2022)``."""
@@ -84,11 +93,16 @@ def identify(ssh: SshConnection, program: str, processes: Processes) -> Program 
     youngest_age = min(process.age for process in instances if process.unit == oldest.unit)
     age = youngest_age if program == HAPROXY else oldest.age
 
-    details = _parse_details(ssh.must(DETAILS_SCRIPT, program, oldest.unit, str(oldest.pid), str(age)))
+    main_pids = {unit.name: unit.main_pid for unit in own_units}
+    main_pid = main_pids.get(oldest.unit, 0)
+    pid = main_pid or oldest.pid
+    details = _parse_details(ssh.must(DETAILS_SCRIPT, program, oldest.unit, str(pid), str(age), str(main_pid)))
+    # The arguments name files that collect reads as root, and any user can give a process this name.
+    is_trusted = bool(main_pid) or (oldest.uid == 0 and not oldest.is_in_container)
     return Program(
         unit=oldest.unit,
         started=details.loaded_at,
-        arguments=details.arguments,
+        arguments=details.arguments if is_trusted else (),
         version=details.version,
         uid=oldest.uid,
         obstacle=_find_obstacle(program, oldest, own_units),
@@ -108,7 +122,7 @@ def _parse_details(output: str) -> _Details:
 
 def _is_main_process(program: str, unit: Unit, processes: Processes) -> bool:
     main = processes.get(unit.main_pid)
-    if main is None or main.is_in_container:
+    if main is None or main.is_in_container or main.unit != unit.name:
         return False
     return is_instance(main, program) or (program == RABBITMQ and main.name == LAUNCHER)
 

@@ -48,6 +48,7 @@ def _describe_run(inspection: Inspection, permitted: Mapping[Server, Sequence[Fa
     for host in hosts:
         yield f"  {host}: {_describe_programs(host)}"
     yield f"  The load client runs on {inspection.load_host.ssh}."
+    yield from _describe_vip(inspection.policy)
     yield ""
 
     yield "Faults:"
@@ -59,6 +60,14 @@ def _describe_run(inspection: Inspection, permitted: Mapping[Server, Sequence[Fa
     yield from _describe_footprint(inspection.policy, hosts)
     for address in inspection.unexplained:
         yield f"  No file explains {address}, so the run cannot be SAFE."
+
+
+def _describe_vip(policy: FaultPolicy) -> Iterator[str]:
+    if not policy.topology.vip:
+        return
+    all_routers = [policy.readers[balancer].read_routers() for balancer in policy.balancers]
+    instances = " and ".join(sorted({routers.own.name for routers in all_routers if routers}))
+    yield f"  The stack's VIP is {policy.topology.vip}, of the VRRP instance {instances}."
 
 
 def _describe_commands(inspection: Inspection, permitted: Mapping[Server, Sequence[FaultKind]]) -> list[str]:

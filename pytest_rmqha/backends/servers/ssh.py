@@ -27,6 +27,7 @@ from pytest_rmqha.backends.servers.shell_protocol import Unreachable as Unreacha
 from pytest_rmqha.clock import now
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.outside import RECONNECT_PAUSE
 from pytest_rmqha.waiting import truncate
 
 OPTIONS = (
@@ -56,7 +57,6 @@ command -v timeout >/dev/null || timeout() {{ shift 3; "$@"; }}
 SESSION_REFUSED = "Session open refused by peer"  # OpenSSH does not translate its messages
 MAX_SHELLS = 6  # sshd allows ten sessions on a connection by default
 CONNECT_LIMIT = 45.0
-RETRY_AFTER = 0.5
 RETRY_FURTHER_AFTER = 30.0  # the period in which "ufw limit" counts connections
 SHELL_WAIT_LIMIT = 200.0  # longer than the slowest command may take
 ANSWER_MARGIN = 5  # seconds for a shell to answer after its command's time limit
@@ -253,11 +253,11 @@ class SshConnection:
             return master
 
     def _add_first_master(self, access: SshAccess) -> None:
-        """Open a connection, unless that has just failed: the watchers would queue up behind a host that is down."""
+        """Open a connection, unless that has just failed: a firewall may lock out a client that keeps trying."""
         if now() >= self._retry_first_at:
             if self._try_to_connect(access):
                 return
-            self._retry_first_at = now() + RETRY_AFTER
+            self._retry_first_at = now() + RECONNECT_PAUSE
         raise Unreachable(self._failure)
 
     def _add_further_master(self, access: SshAccess) -> None:

@@ -50,6 +50,8 @@ dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null
 [ -f /etc/keepalived/keepalived.conf ] &&
   grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf' &&
   echo vrrp
+
+grep -Rqs '^[[:space:]]*server[[:space:]-]' /etc/haproxy --include='*.cfg' && echo backends
 """
 """Prints one fact about the host per line. The arguments are the tools to look for. For example::
 
@@ -58,6 +60,7 @@ dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null
     address 192.0.2.11 eth0
     debian                      (the installed package of RabbitMQ has a maintainer at Debian or Ubuntu)
     vrrp                        (one of keepalived's files has a vrrp_instance outside a comment)
+    backends                    (one of HAProxy's files has a server, unlike the package's own)
 """
 
 MAX_PARALLEL_HOSTS = 16
@@ -72,6 +75,16 @@ REMEDY = (
     "check that 'ssh HOST sudo -n true' succeeds without a prompt, and install what is missing. Host keys must be in "
     "known_hosts already"
 )
+
+
+UNSUPPORTED_REMEDY = (
+    "run RabbitMQ as a systemd service on the host itself. For brokers in containers, test their Compose project with "
+    "rmqha verify"
+)
+
+
+class UnsupportedBroker(ToolFailed):
+    """A broker runs where the host's rabbitmqctl does not reach it, so neither access nor a tool is missing."""
 
 
 @dataclass
@@ -122,21 +135,24 @@ def on_each(hosts: Sequence[HostT], action: Callable[[HostT], ResultT], remedy: 
     failures = [error for error in errors if isinstance(error, ToolFailed)]
     if failures:
         lines = "".join(f"\n  - {error}" for error in failures)
+        if all(isinstance(error, UnsupportedBroker) for error in failures):
+            remedy = UNSUPPORTED_REMEDY
         raise UserInputError("servers", f"problems on {len(failures)} of {len(hosts)}:{lines}\n", "none", remedy)
     return [future.result() for future in futures]
 
 
 class _HostReport(NamedTuple):
-    """The parsed output of ``HOST_SCRIPT``. ``has_vrrp`` says that keepalived has a VRRP instance configured."""
+    """The parsed output of ``HOST_SCRIPT``. The flags say that keepalived and HAProxy are configured."""
 
     host: Survey
     missing_tools: list[str]
     has_vrrp: bool
+    has_backends: bool
 
 
 def survey_host(ssh: SshConnection, tools: Sequence[str] = ()) -> Survey:
     """Return what runs on the host. Raise ToolFailed unless it can be read, and has ``TOOLS`` and these ``tools``."""
-    host, missing_tools, has_vrrp = _run_host_script(ssh, tools)
+    host, missing_tools, has_vrrp, has_backends = _run_host_script(ssh, tools)
     if missing_tools:
         problems = "; ".join(f"{tool} is not installed" for tool in missing_tools)
         raise ToolFailed(f"{ssh}: {problems}")
@@ -146,6 +162,8 @@ def survey_host(ssh: SshConnection, tools: Sequence[str] = ()) -> Survey:
     _add_programs(host)
     if has_vrrp and HAPROXY in host.programs and KEEPALIVED not in host.programs:
         host.stopped.append(KEEPALIVED)
+    if has_backends and KEEPALIVED in host.programs and HAPROXY not in host.programs:
+        host.stopped.append(HAPROXY)
     return host
 
 
@@ -153,6 +171,7 @@ def _run_host_script(ssh: SshConnection, tools: Sequence[str]) -> _HostReport:
     host = Survey(ssh)
     missing_tools = []
     has_vrrp = False
+    has_backends = False
     for line in ssh.run("sh", "-c", HOST_SCRIPT, "sh", *TOOLS, *tools).out.splitlines():
         match line.split():
             case ["name", name] if HOST_NAME.fullmatch(name):
@@ -169,7 +188,9 @@ def _run_host_script(ssh: SshConnection, tools: Sequence[str]) -> _HostReport:
                 host.has_debian_build = True
             case ["vrrp"]:
                 has_vrrp = True
-    return _HostReport(host, missing_tools, has_vrrp)
+            case ["backends"]:
+                has_backends = True
+    return _HostReport(host=host, missing_tools=missing_tools, has_vrrp=has_vrrp, has_backends=has_backends)
 
 
 def _add_programs(host: Survey) -> None:
@@ -180,7 +201,12 @@ def _add_programs(host: Survey) -> None:
             host.versions[name] = program.version
 
     if broker := host.programs.get(RABBITMQ):
-        _add_broker_facts(host)
+        try:
+            _add_broker_facts(host)
+        except ToolFailed as error:
+            if broker.obstacle:
+                raise UnsupportedBroker(f"{host.ssh}: {broker.obstacle}, and rabbitmqctl does not reach it") from error
+            raise
         # With several brokers on a host, faults could hit one while rabbitmqctl reports on another.
         answering_process = processes.get(host.broker["pid"])
         is_in_unit = answering_process is not None and answering_process.unit == broker.unit

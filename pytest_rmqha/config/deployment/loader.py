@@ -26,8 +26,12 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import exempt_path
 
 
-def load_deployment(folder: Path) -> Deployment:
-    """Load the deployment in a folder, or that of one Compose file. Raise UserInputError if it cannot be tested."""
+def load_deployment(folder: Path, *, is_copy: bool = True) -> Deployment:
+    """Load the deployment in a folder, or that of one Compose file. Raise UserInputError if it cannot be tested.
+
+    Without ``is_copy``, the servers themselves will be tested: no target is guessed, and a host may have
+    several interfaces.
+    """
     path = folder.absolute()
     is_compose_file = path.is_file() and path.suffix in (".yaml", ".yml") and path.name != FILE_NAME
     if not is_compose_file and not path.is_dir():
@@ -38,7 +42,10 @@ def load_deployment(folder: Path) -> Deployment:
         exempt_path(spelling)
 
     overrides = read_overrides(root)
-    deployment = _load_compose_file(root / path.name, overrides) if is_compose_file else _load_folder(root, overrides)
+    if is_compose_file:
+        deployment = _load_compose_file(root / path.name, overrides)
+    else:
+        deployment = _load_folder(root, overrides, is_copy=is_copy)
     return apply_stated_state(deployment, overrides)
 
 
@@ -72,13 +79,13 @@ def _load_compose_file(file: Path, overrides: Overrides) -> Deployment:
     return import_compose(file.parent, files, overrides, notes)
 
 
-def _load_folder(folder: Path, overrides: Overrides) -> Deployment:
+def _load_folder(folder: Path, overrides: Overrides, *, is_copy: bool) -> Deployment:
     notes = Notes()
     compose_files = find_compose_files(folder, overrides, notes)
     if compose_files:
         deployment = import_compose(folder, compose_files, overrides, notes)
     else:
-        deployment = import_servers(folder, overrides)
+        deployment = import_servers(folder, overrides, is_copy=is_copy)
     if record := collected.read_collected(folder):
         deployment = _add_collected(deployment, record)
 

@@ -113,12 +113,24 @@ def find_interface(host: str, stated: str, statements: Iterable[Statement]) -> s
 
     what = f"network interfaces of {host}"
     if len(interfaces) > 1:
-        remedy = "test a copy of keepalived.conf that names only the interface on which clients reach RabbitMQ"
-        raise UserInputError(what, " and ".join(interfaces), "one, because a run has one network", remedy)
+        remedy = (
+            "test a copy of the folder, whose files name only the interface on which clients reach RabbitMQ. "
+            "rmqha accept has no such limit, and needs the folder unchanged"
+        )
+        raise UserInputError(what, " and ".join(interfaces), "one, because a copy has one network", remedy)
     [interface] = interfaces
     if not INTERFACE.fullmatch(interface):
         raise UserInputError(what, interface, "a name such as ens192", "write the server's own")
     return interface
+
+
+def find_vip_interface(vip: str | None, statements: Sequence[Statement]) -> str:
+    """Return the interface on which keepalived adds the VIP, or "" if the statements do not name one."""
+    for statement in statements:
+        if vip in list_vips([statement]):
+            settings = [other for other in statements if other.block == statement.block[:1]]
+            return next(_list_interfaces([statement, *settings]), "")
+    return ""
 
 
 def _list_interfaces(statements: Iterable[Statement]) -> Iterator[str]:

@@ -8,7 +8,13 @@ from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.config.keepalived.vrrp import find_other_vips
-from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_servers, format_header_lines
+from pytest_rmqha.config.loading.endpoints import (
+    EntryPort,
+    find_services,
+    find_unrelated_servers,
+    format_header_lines,
+    list_entry_ports,
+)
 from pytest_rmqha.config.loading.folder import load_members
 from pytest_rmqha.config.loading.origin import (
     defer_export,
@@ -131,15 +137,28 @@ class Configuration:
     @cached_property
     def services(self) -> Services:
         """Return the AMQP and management endpoints. Raise UserInputError if the test clients cannot use them."""
-        fixed_addresses = {balancer.address for balancer in self.topology.balancers}
         return find_services(
             self.brokers,
             self.balancers,
             vip=self.topology.vip,
-            environments={member.service: dict(member.environment) for member in self.topology.members},
-            other_vips=set(self.other_vips) - fixed_addresses,
+            environments=self._environments,
+            other_vips=self._floating_other_vips,
             entry_port=self.topology.entry_port,
         )
+
+    @property
+    def entry_ports(self) -> list[EntryPort]:
+        """Return the ports on which HAProxy forwards AMQP for the test clients."""
+        vip = self.topology.vip
+        return list_entry_ports(self.brokers, self.balancers, vip, self._environments, self._floating_other_vips)
+
+    @property
+    def _environments(self) -> dict[str, dict[str, str]]:
+        return {member.service: dict(member.environment) for member in self.topology.members}
+
+    @property
+    def _floating_other_vips(self) -> set[str]:
+        return set(self.other_vips) - {balancer.address for balancer in self.topology.balancers}
 
     @cached_property
     def site(self) -> SiteSettings:

@@ -54,7 +54,7 @@ def find_services(
 
     ``environments`` holds each member's variables. ``other_vips`` are further VIPs, which the test clients do not use.
     ``balancers`` holds only those that run HAProxy. Any other proxy is *opaque*: its configuration is not read, and it
-    is taken to pass AMQP through at ``entry_port``.
+    is taken to pass AMQP through at ``entry_port``. With HAProxy, ``entry_port`` chooses among its AMQP ports.
     """
     environments = environments or {}
     listeners = _read_common_listeners(brokers, environments)
@@ -66,7 +66,7 @@ def find_services(
 
     binds_by_balancer = [list(read_binds(files, environments.get(name, {}))) for name, files in balancers.items()]
     entry_point = _EntryBinds(binds_by_balancer, vip, other_vips)
-    amqp_at_vip = entry_point.choose_endpoint(listeners.amqp, DEFAULT_AMQP_PORTS)
+    amqp_at_vip = entry_point.choose_endpoint(listeners.amqp, DEFAULT_AMQP_PORTS, entry_port)
     management_at_vip = entry_point.choose_endpoint(listeners.management, DEFAULT_MANAGEMENT_PORTS)
     if amqp_at_vip is None:
         entry_point.reject_amqp_on_other_vip(listeners.amqp)
@@ -82,6 +82,27 @@ def find_services(
         management_at_vip=management_at_vip,
         others=entry_point.describe_untested(listeners.amqp, tested_ports),
     )
+
+
+class EntryPort(NamedTuple):
+    """A port on which HAProxy forwards AMQP. It is preferred unless another suits the test clients better."""
+
+    port: int
+    where: str
+    is_preferred: bool
+
+
+def list_entry_ports(
+    brokers: Files,
+    balancers: Files,
+    vip: str | None,
+    environments: Mapping[str, Mapping[str, str]],
+    other_vips: Collection[str],
+) -> list[EntryPort]:
+    """Return the AMQP ports among which ``find_services`` chooses."""
+    listeners = _read_common_listeners(brokers, environments)
+    binds_by_balancer = [list(read_binds(files, environments.get(name, {}))) for name, files in balancers.items()]
+    return _EntryBinds(binds_by_balancer, vip, other_vips).list_amqp_ports(listeners.amqp)
 
 
 def _read_common_listeners(brokers: Files, environments: Mapping[str, Mapping[str, str]]) -> Listeners:
@@ -125,7 +146,7 @@ class _EntryBinds:
         self.on_other_vips = [bind for bind in self.all_binds if bind.host in other_vips]
 
     def choose_endpoint(
-        self, listeners: Sequence[ServiceEndpoint], default_ports: Sequence[int]
+        self, listeners: Sequence[ServiceEndpoint], default_ports: Sequence[int], stated_port: int | None = None
     ) -> ServiceEndpoint | None:
         """Return the best endpoint that leads to the ``listeners``, preferring one that all balancers have.
 
@@ -135,13 +156,27 @@ class _EntryBinds:
         routes_by_balancer = [_find_routes(binds, listeners, default_ports) for binds in candidates_by_balancer]
         choices = _merge_routes(routes_by_balancer)
         if choices:
-            return min(choices, key=lambda choice: self._list_drawbacks(choice, choices[choice], default_ports))
+            stated = [choice for choice in choices if choice.port == stated_port]
+            return min(
+                stated or choices, key=lambda choice: self._list_drawbacks(choice, choices[choice], default_ports)
+            )
 
         candidates = itertools.chain.from_iterable(candidates_by_balancer)
         has_unparsed_bind = any(bind.port is None for bind in candidates)
         if has_unparsed_bind:
             return ServiceEndpoint(default_ports[0], prefix=listeners[0].prefix)
         return None
+
+    def list_amqp_ports(self, amqp: Sequence[ServiceEndpoint]) -> list[EntryPort]:
+        """Return the ports that lead to these listeners. A port's number is no evidence that clients use it."""
+        candidates_by_balancer = self._select_candidates(amqp, DEFAULT_AMQP_PORTS)
+        choices = _merge_routes([_find_routes(binds, amqp, DEFAULT_AMQP_PORTS) for binds in candidates_by_balancer])
+        drawbacks = {choice: self._list_drawbacks(choice, bind, default_ports=()) for choice, bind in choices.items()}
+        ports = []
+        for choice, bind in choices.items():
+            is_preferred = drawbacks[choice] == min(drawbacks.values())
+            ports.append(EntryPort(choice.port, bind.file.where(bind.line), is_preferred))
+        return ports
 
     def _select_candidates(
         self, listeners: Sequence[ServiceEndpoint], default_ports: Sequence[int]

@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from pytest_rmqha.config.deployment.network import (
     DEFAULT_INTERFACE,
     find_interface,
+    find_vip_interface,
 )
 from pytest_rmqha.config.deployment.overrides import FILE_NAME
 from pytest_rmqha.config.deployment.servers.members import DraftMember, Members, find_member
@@ -102,7 +103,7 @@ def _build_host(
     return HostSpec(
         name=broker.hostname,
         address=broker.address,
-        interface=_find_interface(members, proxy, on_host),
+        interface=_find_interface(members, network, proxy, on_host),
         aliases=_list_aliases(on_host, broker.hostname),
         hosts_file=hosts_file,
         sysctls=((NONLOCAL_BIND, nonlocal_bind),) if nonlocal_bind else (),
@@ -158,9 +159,13 @@ def _read_nonlocal_bind(sysctl_files: Sequence[ConfigFile]) -> str | None:
     return values[-1] if values else None
 
 
-def _find_interface(members: Members, proxy: DraftMember, on_host: Sequence[DraftMember]) -> str:
+def _find_interface(
+    members: Members, network: ServerNetwork, proxy: DraftMember, on_host: Sequence[DraftMember]
+) -> str:
     entries = [entry for name, entry in members.overrides.hosts.items() if find_member(name, on_host)]
     stated = entries[0].interface if entries else ""
+    if not members.is_copy:  # a server may have several
+        return find_vip_interface(network.vip, proxy.vrrp_statements) or stated or DEFAULT_INTERFACE
     try:
         return find_interface(proxy.name, stated, proxy.vrrp_statements)
     except UserInputError as error:

@@ -21,12 +21,13 @@ from pytest_rmqha.config.deployment.servers.archives import reject_archives
 from pytest_rmqha.config.deployment.servers.brokers import add_brokers
 from pytest_rmqha.config.deployment.servers.exports import find_export
 from pytest_rmqha.config.deployment.servers.hosts import build_hosts
-from pytest_rmqha.config.deployment.servers.layout import Layout, read_layout
+from pytest_rmqha.config.deployment.servers.layout import read_layout
 from pytest_rmqha.config.deployment.servers.members import DraftMember, Members
 from pytest_rmqha.config.deployment.servers.network import ServerNetwork, assign_addresses
 from pytest_rmqha.config.deployment.servers.nginx import adapt_nginx_files, blank_default_site
 from pytest_rmqha.config.deployment.servers.overrides import find_ineffective_keys
 from pytest_rmqha.config.deployment.servers.proxies import add_proxies
+from pytest_rmqha.config.deployment.servers.targets import find_open_targets
 from pytest_rmqha.config.deployment.unsupported import explain_missing_brokers, reject_templates
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.loading.origin import find_boot_definitions
@@ -58,7 +59,7 @@ class ImportRefused(UserInputError):
     draft: Deployment
 
 
-def import_servers(folder: Path, overrides: Overrides) -> Deployment:
+def import_servers(folder: Path, overrides: Overrides, *, is_copy: bool = True) -> Deployment:
     """Derive a deployment from server files. Raise UserInputError with everything that keeps it from being tested."""
     problems = Problems()
     notes = Notes()
@@ -69,36 +70,41 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
     draft = None
     with problems.collecting():
         reject_archives(layout, ignored, notes)
-        members = _find_members(layout, overrides, problems, notes)
+        members = _find_members(Members(layout, overrides, problems, notes, is_copy=is_copy))
         if members.brokers:
-            draft = _build_deployment(members)
+            network = assign_addresses(members)
+            draft = _build_deployment(members, network)
             for error in find_ineffective_keys(members, draft):
                 problems.add(error)
+            if not is_copy:
+                for error in find_open_targets(members, network, draft):
+                    problems.add(error)
 
     _raise_problems(problems, draft)
     assert draft is not None  # otherwise there was a problem
     return draft
 
 
-def _find_members(layout: Layout, overrides: Overrides, problems: Problems, notes: Notes) -> Members:
+def _find_members(members: Members) -> Members:
     """Return the brokers and the proxies. Record a problem if there is no broker."""
-    members = _read_members(layout, overrides, problems, notes)
+    _add_members(members)
     if members.brokers:
         return members
-    problems.add(explain_missing_brokers(layout))
+    layout = members.layout
+    members.problems.add(explain_missing_brokers(layout))
     if not layout.shared.main:
         return members
 
     # The error advises naming the brokers in rmqha.yaml. Go on as if that had been done, to find the other problems.
-    advised = replace(overrides, roles={**overrides.roles, **ADVISED_ROLES})
-    return _read_members(layout, advised, problems, notes)
+    overrides = replace(members.overrides, roles={**members.overrides.roles, **ADVISED_ROLES})
+    advised = Members(layout, overrides, members.problems, members.notes, is_copy=members.is_copy)
+    _add_members(advised)
+    return advised
 
 
-def _read_members(layout: Layout, overrides: Overrides, problems: Problems, notes: Notes) -> Members:
-    members = Members(layout, overrides, problems, notes)
+def _add_members(members: Members) -> None:
     add_proxies(members)  # first, because their servers are a source of brokers
     add_brokers(members)
-    return members
 
 
 def _raise_problems(problems: Problems, draft: Deployment | None) -> None:
@@ -114,10 +120,9 @@ def _raise_problems(problems: Problems, draft: Deployment | None) -> None:
         raise refusal from None
 
 
-def _build_deployment(members: Members) -> Deployment:
+def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
     overrides = members.overrides
     listing = members.layout.listing
-    network = assign_addresses(members)
     hosts = build_hosts(members, network)
 
     export = None
@@ -237,7 +242,7 @@ def _build_topology(
         declared_hosts=hosts,
         other_subnets=network.other_subnets,
         joined_by=BY_DISCOVERY if _has_discovery(members.brokers) else BY_OPERATOR,
-        entry_port=_choose_nginx_port(members) if uses_nginx else None,
+        entry_port=_choose_nginx_port(members) if uses_nginx else members.overrides.entry_port,
         is_sealed=True,
     )
 

@@ -85,9 +85,15 @@ class DraftMember:
 
 
 class Members:
-    """The brokers and proxies found so far, with the state that the steps of the import share."""
+    """The brokers and proxies found so far, with the state that the steps of the import share.
 
-    def __init__(self, layout: Layout, overrides: Overrides, problems: Problems, notes: Notes) -> None:
+    ``is_copy`` is False if the run will test the servers themselves.
+    """
+
+    def __init__(
+        self, layout: Layout, overrides: Overrides, problems: Problems, notes: Notes, *, is_copy: bool = True
+    ) -> None:
+        self.is_copy = is_copy
         self.layout = layout
         self.overrides = overrides
         self.problems = problems

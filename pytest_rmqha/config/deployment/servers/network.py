@@ -63,7 +63,7 @@ def _choose_vip(members: Members, vips: Collection[str]) -> str | None:
     _check_vips(members, vips, usable_vips)
     amqp_addresses = set()
     for proxy in members.proxies:
-        amqp_addresses.update(_list_amqp_hosts(members, proxy))
+        amqp_addresses.update(list_amqp_hosts(members, proxy))
 
     if not usable_vips:
         return None
@@ -121,7 +121,7 @@ def _infer_addresses(
     addresses = [peer for peer in partners_peers if peer not in own_peers]
 
     if not vips:  # then it can only accept clients on its own address
-        addresses += _list_amqp_hosts(members, proxy)
+        addresses += list_amqp_hosts(members, proxy)
     addresses += _list_exclusive_binds(members, vips, proxy, partners)
 
     files_list_every_host = len(set(partners_peers)) == len(members.proxies)
@@ -176,7 +176,7 @@ def list_bound_hosts(members: Members, proxy: DraftMember) -> list[str]:
     return [members.resolve(bind.host) for bind in read_binds(proxy.files, proxy.files.environment)]
 
 
-def _list_amqp_hosts(members: Members, proxy: DraftMember) -> list[str]:
+def list_amqp_hosts(members: Members, proxy: DraftMember) -> list[str]:
     """Return those of the bound hosts at which HAProxy forwards AMQP to the brokers."""
     listeners = members.list_amqp_listeners()
     binds = read_binds(proxy.files, proxy.files.environment)

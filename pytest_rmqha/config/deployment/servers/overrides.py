@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_rmqha.config.deployment.overrides import StatedRole
 from pytest_rmqha.config.deployment.servers.members import Members, find_member
@@ -43,14 +44,17 @@ def _check_hosts(members: Members, deployment: Deployment) -> Iterator[UserInput
     overrides = members.overrides
     known_names = _list_member_names(members)
     host_by_address = {host.address: host for host in deployment.topology.hosts}
+    checked_keys = ("address", "interface") if members.is_copy else ("address",)
     for name, entry in overrides.hosts.items():
+        if overrides.roles.get(name) == StatedRole.IGNORE:  # collect writes an entry for every host
+            continue
         member = find_member(name, members.everyone)
         if member is None:
             remedy = suggest(name.lower(), known_names, "remove it, or give it a role under roles")
             yield UserInputError(f"host in {overrides.locate('hosts', name)}", name, ", ".join(known_names), remedy)
             continue
 
-        for key in ("address", "interface"):
+        for key in checked_keys:
             stated = getattr(entry, key)
             actual = getattr(host_by_address[member.address], key)
             if stated and stated != actual:
@@ -73,10 +77,13 @@ def _check_entry_port(members: Members, deployment: Deployment) -> Iterator[User
 
 
 def _list_entry_ports(members: Members, deployment: Deployment) -> list[int]:
-    """Return the ports on which nginx listens, or else the one that clients use according to the files."""
-    derived_port = Configuration.of_deployment(deployment).services.front.port
-    if deployment.topology.entry_port:  # only nginx has one
+    """Return the ports on which nginx listens, or else those that clients can use according to the files."""
+    unstated = replace(deployment, topology=replace(deployment.topology, entry_port=None))
+    files = Configuration.of_deployment(unstated)
+    derived_ports = [entry.port for entry in files.entry_ports] or [files.services.front.port]
+    if any(not proxy.is_haproxy for proxy in members.proxies):
         text = "\n".join(file.text for proxy in members.proxies for file in proxy.files)
         if nginx_ports := _NGINX_LISTEN.findall(text):
             return [int(port) for port in nginx_ports]
-    return [derived_port]
+        return [deployment.topology.entry_port or files.services.front.port]
+    return derived_ports

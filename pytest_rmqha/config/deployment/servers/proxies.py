@@ -74,7 +74,10 @@ def _read_proxy(members: Members, name: str) -> DraftMember | None:
     if proxy.vrrp_statements:
         got = "keepalived on a host without a haproxy.cfg that has servers"
         expected = "keepalived beside HAProxy, the only use of it that can be tested"
-        remedy = "add the hosts' haproxy.cfg; to test the brokers without the VIP, leave keepalived.conf out"
+        remedy = (
+            "add the hosts' haproxy.cfg, or collect them again if HAProxy was stopped on a standby; "
+            "to test the brokers without the VIP, leave keepalived.conf out"
+        )
         members.problems.add(UserInputError("proxy", got, expected, remedy), decisive=True)
         return None
 

@@ -45,7 +45,11 @@ def main(arguments: Sequence[str]) -> int:
     """Run pytest with these arguments, and return the exit code of the command."""
     observer = _Observer()
     status = _run_pytest(arguments, observer)
-    return _choose_exit_code(observer, status, arguments)
+    try:
+        return _choose_exit_code(observer, status, arguments)
+    except Exception:
+        traceback.print_exc()
+        return pytest.ExitCode.INTERNAL_ERROR
 
 
 def _run_pytest(arguments: Sequence[str], observer: _Observer) -> int:
@@ -73,6 +77,8 @@ def _choose_exit_code(observer: _Observer, status: int, arguments: Sequence[str]
         if _has_shown_requested_list(observer, arguments):
             return exit_code.SAFE
         print(NOTHING_TESTED, file=sys.stderr)
+    if status == exit_code.UNSAFE and observer.config is not None and _resumes_failed_run(observer.config):
+        return exit_code.UNSAFE
     return exit_code.get_exit_code_without_run(status)
 
 
@@ -88,6 +94,13 @@ def _read_result(config: pytest.Config) -> Manifest | None:
         return read_manifest(config.stash[RUN].folder, asked_by="the exit code")
     except UserInputError:
         return None
+
+
+def _resumes_failed_run(config: pytest.Config) -> bool:
+    """Return whether an earlier run holds the failure. If it left no test to run, this session writes no manifest."""
+    from pytest_rmqha.session import resumed_run
+
+    return resumed_run.has_failed(config)
 
 
 def _has_shown_requested_list(observer: _Observer, arguments: Sequence[str]) -> bool:

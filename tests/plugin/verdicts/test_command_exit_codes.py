@@ -141,3 +141,16 @@ def test_plugin_that_exits_with_0_gives_no_verdict(rmqha, tmp_path):
     (tmp_path / "suites/conftest.py").write_text("def pytest_configure(): raise SystemExit(0)")
 
     assert rmqha(["verify", "shop"]).code == NO_VERDICT
+
+
+def test_parallel_run_exits_with_the_code_of_the_merged_result(rmqha):
+    assert rmqha(["verify", "shop", "-n", "2"], PLANTED="broken()").code == UNSAFE
+
+
+def test_resumed_failure_stays_unsafe_although_nothing_is_left_to_run(rmqha, tmp_path):
+    rmqha(["verify", "shop"], PLANTED="broken()")
+    [manifest] = tmp_path.glob("reports/*/manifest.json")
+
+    result = rmqha(["verify", "shop", f"--resume={manifest.parent.name}"])
+
+    assert result.code == UNSAFE, result.text

@@ -17,7 +17,6 @@ from tests.plugin.conftest import HEAD, REQUIRE_NO_PROMISES
 from tests.support.upgrades import write_cluster
 
 SEED = 20_611
-CASES = 40
 SUITE = f"""{HEAD}
 import os, pathlib, shutil, signal
 {REQUIRE_NO_PROMISES}
@@ -29,13 +28,21 @@ def test_one():
     exec(os.environ.get("PLANTED", ""))
     holds()
 """
-COMMANDS = ("verify shop", "verify shop --version 3.13", "upgrade shop --to 4.3", "accept shop --confirm live")
+COMMANDS = (
+    "verify shop",
+    "verify -x shop",
+    "verify shop --version 3.13",
+    "upgrade shop --to 4.3",
+    "accept shop --confirm live",
+)
 OPTIONS_WITH_VALUES = ("--version", "--reports", "--junitxml", "--seed", "--scenario", "-k", "-p", "-o", "--ignore")
 STRAY_WORDS = (
     *("", " ", "-", "--", "-V", "-VV", "-xV", "-xh", "-host", "--vers", "--hel", "--help=", "--pla", "--plan="),
     *("--setup-plan", "--setup-only", "--fixtures", "--markers", "--cache-show", "--collect", "@arguments", "--lf"),
     *("-pno:rmqha", "-pno:python", "-pno:runner", "-pno:main", "-pno:pytest_rmqha.session.verification"),
 )
+HARMLESS_WORDS = ("-q", "-v", "-x", "-s", "-rA", "--tb=no")
+"""With these, only a variable can keep the scenario from running."""
 ENVIRONMENTS = (
     *[{}] * 6,
     {"PYTEST_ADDOPTS": "--co"},
@@ -81,20 +88,20 @@ def has_tested_shop(folder: Path) -> bool:
     return False
 
 
-def draw_mistake(draw: random.Random) -> list[str]:
-    """Return a command with a stray word, an option whose value is missing or empty, or a misplaced option."""
+def draw_command(draw: random.Random, mistake: str) -> list[str]:
+    """Return a command with the mistake at any place after its name. An option gets an empty value, or none."""
     words = draw.choice(COMMANDS).split()
-    option = draw.choice(OPTIONS_WITH_VALUES)
-    stray_words = [draw.choice(STRAY_WORDS)]
-    mistake = draw.choice([stray_words, stray_words, [option], [option, ""], [f"{option}="]])
-    position = draw.randint(0, len(words))
-    return [*words[:position], *mistake, *words[position:]]
+    inserted = [mistake]
+    if mistake in OPTIONS_WITH_VALUES:
+        inserted = draw.choice([[mistake], [mistake, ""], [f"{mistake}="]])
+    position = draw.randint(1, len(words))
+    return [*words[:position], *inserted, *words[position:]]
 
 
-@pytest.mark.parametrize("case", range(CASES))
-def test_mistaken_command_exits_with_0_only_if_it_tested_the_deployment(rmqha, tmp_path, case):
-    draw = random.Random(SEED + case)
-    words = draw_mistake(draw)
+@pytest.mark.parametrize("mistake", [*STRAY_WORDS, *OPTIONS_WITH_VALUES, *HARMLESS_WORDS])
+def test_mistaken_command_exits_with_0_only_if_it_tested_the_deployment(rmqha, tmp_path, mistake):
+    draw = random.Random(f"{SEED} {mistake}")
+    words = draw_command(draw, mistake)
     variables = draw.choice(ENVIRONMENTS)
 
     result = rmqha(words, **variables)

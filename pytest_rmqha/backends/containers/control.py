@@ -2,8 +2,8 @@
 
 This is the *control* of the experiments: the same steps, without a fault.
 
-The entry point is not tried, and a failure that no setting explains is left to the scenarios: both may be the stack's
-fault.
+The entry point is not tried. A failure on some brokers only, or a time-out that nothing explains, is left to the
+scenarios: these may be the stack's fault.
 """
 
 from __future__ import annotations
@@ -15,11 +15,13 @@ from functools import partial
 from pytest_rmqha.adapters.management import Rejected, extract_words
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.broker_image import TRANSIENT_QUEUES, needs_upstream_default
+from pytest_rmqha.backends.containers.client_failures import RELAX, ClientFailure, explain_failures, find_logged_refusal
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.config.loading.site_settings import HEADROOM, find_settings, is_raised, locate_line
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.location import Location
+from pytest_rmqha.node import Node
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.waiting import await_match, poll_until, seconds
@@ -38,9 +40,6 @@ COLLECTION_OF_LIMIT = dict(zip(HEADROOM, ("vhosts", "queues", "exchanges"), stri
 _VHOST_KEYS = r"vhost_max|cluster_exchange_limit|default_(limits|policies)\..*|default_users\..*\.vhost_pattern"
 # A queue is refused or gets another type, as with default_queue_type:
 _QUEUE_KEYS = r"cluster_queue_limit|default_queue_type|default_limits\..*"
-# A client is refused, as with auth_backends.1.authz or ssl_options.verify_fun:
-_CLIENT_KEYS = r"auth_backends\.\d+\.authz"
-_TLS_KEYS = r"ssl_options\.(cacerts|verify_fun|partial_chain|signature_algs).*"
 # The console is silent, as with log.console.level:
 _LOG_KEYS = r"log\.(console|console\.level|default\.level|file\.level)"
 
@@ -167,14 +166,22 @@ def _exchange_messages(stack: Parts) -> None:
         try:
             _pass_messages(Workload(stack.wire, stack.timeline, access, QUEUE_TYPES))
         except HarnessError as error:
-            failures.append(f"{node}: {extract_words(str(error))}")
+            failures.append(_describe_failure(node, error))
     stack.wire.ask("reset", within=30)
 
-    suspects = _locate_settings(stack, f"{_CLIENT_KEYS}|{_TLS_KEYS}" if endpoint.tls else _CLIENT_KEYS)
-    if len(failures) == len(stack.nodes) and suspects:
-        raise UnsupportedSetting(f"the test clients cannot pass a message through any broker ({failures[0]})", suspects)
-    if failures:
-        raise NoVerdict("; ".join(failures))
+    if not failures:
+        return
+    if obstacle := explain_failures(failures, stack.configuration.brokers, tls=endpoint.tls):
+        raise obstacle
+    raise NoVerdict("; ".join(f"{failure.broker}: {failure.reason}" for failure in failures))
+
+
+def _describe_failure(node: Node, error: HarnessError) -> ClientFailure:
+    """Return the client's own error or, after a time-out, the reason in the broker's log, if it has one."""
+    if isinstance(error, ToolFailed):
+        return ClientFailure(node.service, extract_words(str(error)), is_refusal=True)
+    logged = find_logged_refusal(node.read_whole_log(), VHOST)
+    return ClientFailure(node.service, logged or extract_words(str(error)), is_refusal=bool(logged))
 
 
 def _pass_messages(workload: Workload) -> None:
@@ -193,5 +200,4 @@ def _all_have_confirms(progress: Mapping[str, tuple[int, int]]) -> bool:
 
 def _locate_settings(stack: Parts, keys: str) -> list[Location]:
     settings = find_settings(stack.configuration.brokers, keys)
-    fix = "Remove or relax this setting for this run."
-    return [locate_line(setting.file, setting.line, fix=fix) for setting in settings]
+    return [locate_line(setting.file, setting.line, fix=RELAX) for setting in settings]

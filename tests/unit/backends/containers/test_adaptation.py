@@ -14,7 +14,7 @@ from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.client import tls
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import StackNotUp, ToolFailed, UnsupportedSetting
+from pytest_rmqha.errors import NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting
 from pytest_rmqha.timeline import Timeline
 from tests.support.compositions import ENGINE, IMAGES
 from tests.support.member_files import make_config_file
@@ -41,12 +41,13 @@ class Wire:
 
     def __init__(self, refusing=()):
         self.refusing, self.host, self.fetched = refusing, "", []
+        self.error = ToolFailed("access to vhost refused")
 
     def ask(self, verb, **arguments):
         if verb == "open":
             self.host = arguments["host"]
         if verb == "declare" and self.host in self.refusing:
-            raise ToolFailed("access to vhost refused")
+            raise self.error
         if verb == "get":
             self.fetched.append((self.host, arguments["queue"]))
         return {"found": 1, "streams": {"p": {"confirmed": 1, "delivered": 0}}}
@@ -191,9 +192,49 @@ def test_setting_that_keeps_clients_out_of_every_broker_stops_the_run():
         control.run_control(make_stack(AUTHORISATION, refusing=(MQ1, MQ2)))
 
 
-@pytest.mark.parametrize(("rabbitmq", "refusing"), [(AUTHORISATION, (MQ2,)), ("connection_max = 0\n", (MQ1, MQ2))])
-def test_fault_of_the_stack_is_left_to_the_scenarios(rabbitmq, refusing):
-    stack = make_stack(rabbitmq, refusing)
+@pytest.mark.parametrize("refusing", [(MQ1, MQ2), (MQ2,)])
+def test_frame_size_that_the_client_refuses_stops_the_run_at_its_line(refusing):
+    stack = make_stack("channel_max = 64\nframe_max = 4096\n", refusing)
+    stack.wire.error = ToolFailed("ValueError Min AMQP 0.9.1 Frame Size is 8192, but got 4096")
+
+    with pytest.raises(UnsupportedSetting, match=r"but got 4096.*From RabbitMQ 4\.1") as stop:
+        control.run_control(stack)
+
+    assert [location.line for location in stop.value.locations] == [2]
+
+
+@pytest.mark.parametrize(("rabbitmq", "lines"), [("heartbeat = 9\nchannel_max_per_node = 0\n", [2]), ("", [])])
+def test_unknown_refusal_on_every_broker_stops_the_run_with_its_reason(rabbitmq, lines):
+    with pytest.raises(UnsupportedSetting, match="access to vhost refused") as stop:
+        control.run_control(make_stack(rabbitmq, refusing=(MQ1, MQ2)))
+
+    assert [location.line for location in stop.value.locations] == lines
+
+
+def test_time_out_is_explained_by_the_brokers_log():
+    stack = make_stack("channel_max = 64\nmax_message_size = 16\n", refusing=(MQ1, MQ2))
+    stack.wire.error = NoVerdict("timed out")
+    for node in stack.nodes:
+        node.log += (
+            f"\nChannel error on connection <0.1.0> (vhost: '{control.VHOST}', user: 'load'), channel 1:\n"
+            "operation basic.publish caused a channel exception precondition_failed: message size 256 is larger than 16"
+        )
+
+    with pytest.raises(UnsupportedSetting, match="message size 256 is larger") as stop:
+        control.run_control(stack)
+
+    assert [location.line for location in stop.value.locations] == [2]
+
+
+def test_unexplained_time_out_is_left_to_the_scenarios():
+    stack = make_stack("channel_max = 64\n", refusing=(MQ1, MQ2))
+    stack.wire.error = NoVerdict("timed out")
+    control.run_control(stack)
+    assert "timed out" in stack.timeline.events[-1].text
+
+
+def test_refusal_on_one_broker_is_left_to_the_scenarios():
+    stack = make_stack(AUTHORISATION, refusing=(MQ2,))
     control.run_control(stack)
     assert "access to vhost refused" in stack.timeline.events[-1].text
 

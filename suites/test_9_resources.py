@@ -1,11 +1,16 @@
 """Chapter 9, resources: the effect of one broker's resource alarm on every client."""
 
+import contextlib
+from collections.abc import Iterator, Sequence
+
 import pytest
 from experiments.waits import await_counter, await_stable, count_confirms
 
+from pytest_rmqha.config.loading.alarm_checks import AlarmCheck, find_alarm_checks
 from pytest_rmqha.testing import (
     BROKER_KILL,
     MEMORY_ALARM,
+    Diagnosis,
     EventKind,
     InvariantNotUpheld,
     Node,
@@ -13,6 +18,7 @@ from pytest_rmqha.testing import (
     Stage,
     Workload,
     await_match,
+    blame,
     build_safety_checkers,
     check,
     check_time,
@@ -31,8 +37,10 @@ from pytest_rmqha.testing import (
     new_connections_are_served_within,
     poll_until,
     require,
+    require_testable,
     seconds,
     verify,
+    watch_for,
 )
 
 pytestmark = [
@@ -44,19 +52,24 @@ pytestmark = [
 QUEUE = "ha.backlog"
 BACKLOG = 500
 QUIET_PERIOD = 1.5  # seconds without a confirm after which no message is in flight
+REACTION_MARGIN = 2.0  # seconds for a health check's own duration
+LONGEST_REACTION = 120.0  # seconds; the alarm is not held for a slower health check
 
 
 @pytest.mark.rmq_scenario("L1")
 @experiment(seconds=11)
 def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budget, rmq_diagnose):
-    """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed."""
+    """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed.
+    It is part of the gate if a proxy's health check may see alarms, and lasts until that check would have reacted."""
+    health_checks = find_alarm_checks(rmq_stage.stack.topology, rmq_stage.stack.config_files)
+    suspects = Diagnosis(tuple(health_check.location for health_check in health_checks))
     keeper, *_, alarmed = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
     rmq_stage.replicated(QUEUE, home=keeper)
     workload.prepare()
     workload.publish_some(QUEUE, BACKLOG, stream="backlog")
 
-    with workload.running():
+    with suspecting(suspects), workload.running():
         direct_streams = publish_on_each_broker(rmq_stage, workload, "ha.load", prefix="on")
         workload.await_progress(within=seconds(10), streams=list(direct_streams))
         publishers = set(direct_streams) | {workload.stream_of(queue) for queue in workload.queues}
@@ -65,6 +78,7 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
             raised_at = find_event(rmq_stage.events, EventKind.FAULT_INJECTED).at
             await_all_notified(rmq_stage, "blocked", publishers, raised_at)
             confirms_at_block = await_last_confirm(workload)
+            await_reaction(health_checks)
             consumed = consume_backlog(workload)
             confirmed = count_confirms(workload) - confirms_at_block
 
@@ -87,7 +101,7 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
     judge(check_time("publishers_are_let_on", took, limit, "publishers", "resume after the alarm"))
 
     served = new_connections_are_served_within(rmq_budget.of(MEMORY_ALARM, "connecting"))
-    verify(workload.history, *build_safety_checkers(rmq_diagnose), served)
+    verify(workload.history, *build_safety_checkers(rmq_diagnose), lambda history: blame(served(history), suspects))
 
 
 @pytest.mark.rmq_scenario("L2")
@@ -122,6 +136,28 @@ def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_bu
         check_time("publishers_are_let_on", took, limit, "clients", "resume after the alarm", history=history),
     )
     verify(history, *build_safety_checkers(rmq_diagnose))
+
+
+@contextlib.contextmanager
+def suspecting(suspects: Diagnosis) -> Iterator[None]:
+    """Give a failure in the block these suspect lines, unless it has its own."""
+    try:
+        yield
+    except InvariantNotUpheld as failure:
+        failure.locations = failure.locations or suspects.locations
+        raise
+
+
+def await_reaction(health_checks: Sequence[AlarmCheck]) -> None:
+    """Hold the alarm until every health check that may see it has had the time to take a broker out of service."""
+    if not health_checks:
+        return
+    slowest = max(health_check.reacts_within for health_check in health_checks)
+    require_testable(
+        slowest <= LONGEST_REACTION,
+        f"a health check needs {slowest:g} s to react. Lower its inter times fall to {LONGEST_REACTION:g} s or less",
+    )
+    watch_for(slowest + REACTION_MARGIN, "the health checks to react to the alarm")
 
 
 def publish_on_each_broker(stage: Stage, workload: Workload, queue: str, prefix: str) -> dict[str, Node]:

@@ -17,6 +17,7 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.catalogue import PARTITIONS, Scenario
 from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.config.loading.alarm_checks import find_alarm_checks
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
@@ -44,6 +45,8 @@ MAX_MARKER_ERRORS = 20
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
 CHECKS_AFTER_FAULTS = "G11"
 """The promise that checks a stack after its faults."""
+MEMORY_ALARM = "L1"
+"""The promise that joins the gate if a proxy's health check may see alarms."""
 INSTEAD_OF_SKIP = "use rmq_requires or rmq_profile, so that the report lists the reason"
 REFUSED_MARKS = {
     "flaky": "a verdict is never retried",
@@ -124,7 +127,7 @@ def _explain_inapplicable(
     return (
         _check_options(marks, settings, files)
         or _check_consent(marks, settings)
-        or _check_profile(marks, settings)
+        or _check_profile(marks, settings, files)
         or _check_reference(marks, settings)
         or _check_proxied_services(marks, files)
         or _check_variant(marks, settings)
@@ -159,10 +162,12 @@ def _check_consent(marks: Marks, settings: Settings) -> Objection:
     return NO_OBJECTION
 
 
-def _check_profile(marks: Marks, settings: Settings) -> Objection:
+def _check_profile(marks: Marks, settings: Settings, files: Configuration) -> Objection:
     """Check the profile. On a stack that is not disposable, ``rmq_on_servers`` takes its place."""
     if not is_disposable(settings):
         return NO_OBJECTION if marks.on_servers else _check_backend(marks, settings)
+    if MEMORY_ALARM in marks.ids and find_alarm_checks(files.topology, files.members):
+        return NO_OBJECTION
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
         return requires_profile(marks.profile)
     return NO_OBJECTION

@@ -1,0 +1,127 @@
+"""Finds the health checks of the proxies that may see a broker's resource alarm.
+
+Such a check can take every broker out of service when one of them has an alarm. Only a check that is known to be blind
+to alarms is left out, because the scenario that raises one shows what the others do.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, get_word, parse_duration, read_sections
+from pytest_rmqha.config.keepalived.parser import parse_statements
+from pytest_rmqha.config.keepalived.parser import read as read_keepalived
+from pytest_rmqha.config.loading.origin import Files
+from pytest_rmqha.config.loading.site_settings import locate_line
+from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file_at, find_haproxy_config
+from pytest_rmqha.location import Location
+from pytest_rmqha.topology import HAPROXY, Topology
+
+WHY = "if this check fails during an alarm on any broker, consumers lose the service too, and cannot clear the alarm"
+FIX = "Use a check that does not depend on the cluster's alarms, such as the AMQP handshake."
+
+# HAProxy's defaults for a server. The interval is in seconds.
+DEFAULT_INTER = 2.0
+DEFAULT_FALL = 3
+ASSUMED_REACTION = 10.0
+"""The seconds after which a check whose timing is not read is expected to have reacted."""
+
+_AMQP_HEADER = "414d5150"
+_PARAMETER_WRITE = "PUT /api/global-parameters/"
+"""An alarm blocks only publishers, so this write of the reference configuration succeeds during one."""
+_SERVER_CHECKS = ("agent-check", "healthcheck")
+_COMMAND_SEPARATOR = re.compile(r"[;&|`(){}\n]")
+_REDIRECTION = re.compile(r"\d*>&[\d-]|&>")
+"""Matches ``2>&1``, whose ampersand separates no commands."""
+_SHELL_KEYWORDS = frozenset({"if", "then", "elif", "else", "fi", "!", "exec"})
+_LOCAL_COMMANDS = frozenset(
+    {"killall", "kill", "pkill", "pgrep", "pidof", "ps", "systemctl", "service", "ss", "netstat"}
+    | {"test", "[", "[[", "]", "]]", "exit", "true", "false", "set", "sleep", "echo", "logger", "cat", "grep", "wc"}
+)
+"""These commands look only at their own host."""
+_LOCAL_PAGE = re.compile(r"https?://(?:127\.0\.0\.1|localhost):\d+/[\w-]*")
+"""Matches ``http://127.0.0.1:8405/alive``, but no path of the management API."""
+
+
+class AlarmCheck(NamedTuple):
+    """A health check that may see alarms, and the seconds that it needs to take a server out of service."""
+
+    location: Location
+    reacts_within: float = ASSUMED_REACTION
+
+
+def find_alarm_checks(topology: Topology, members: Mapping[str, Files]) -> list[AlarmCheck]:
+    """Return the checks that may see alarms, first those that mention them. ``members`` is keyed by service."""
+    ports = amqp_ports(members[broker.service] for broker in topology.brokers)
+    checks: list[AlarmCheck] = []
+    for proxy in topology.balancers:
+        files = members[proxy.service]
+        haproxy = find_haproxy_config(files)
+        if proxy.program == HAPROXY and haproxy:
+            for section in find_amqp_sections(read_sections(haproxy, dict(proxy.environment)), ports):
+                checks += _find_in_section(haproxy, section)
+        elif proxy.program != "nginx":  # which has no active checks
+            checks.append(AlarmCheck(Location(proxy.service, text="its health check is not read", why=WHY, fix=FIX)))
+        checks += _find_in_keepalived(files)
+    return sorted(dict.fromkeys(checks), key=lambda check: "alarm" not in check.location.text)
+
+
+def _find_in_section(haproxy: ConfigFile, section: Section) -> Iterator[AlarmCheck]:
+    if not section.servers:
+        return
+    lines = [directive.number for directive in section.find_all("http-check", "send")]
+    for name in ("httpchk", "external-check"):
+        lines += [directive.number for directive in section.find_all("option", name)]
+    for directive in section.find_all("tcp-check"):
+        is_request = get_word(directive.words, 1).startswith("send")
+        content = get_word(directive.words, 2)
+        is_blind = content.lower().startswith(_AMQP_HEADER) or content.startswith(("AMQP", _PARAMETER_WRITE))
+        if is_request and not is_blind:
+            lines.append(directive.number)
+    for server in section.servers:
+        # Another port may belong to an agent that closes it during an alarm.
+        checks_other_program = server.value_of("addr") or server.value_of("port") not in ("", "5671", "5672", "15672")
+        if checks_other_program or server.find_last(*_SERVER_CHECKS):
+            lines.append(server.line)
+
+    for line in lines:
+        yield AlarmCheck(locate_line(haproxy, line, WHY, fix=FIX), _compute_reaction(section))
+
+
+def _compute_reaction(section: Section) -> float:
+    """Return the seconds after which the slowest of the section's checks has failed often enough."""
+    times = []
+    for server in section.servers:
+        interval = parse_duration(server.value_of("inter")) or DEFAULT_INTER
+        fall = server.value_of("fall")
+        times.append(interval * (int(fall) if fall.isdecimal() else DEFAULT_FALL))
+        times.append(parse_duration(server.value_of("agent-inter")) or 0.0)
+    return max(times)
+
+
+def _find_in_keepalived(files: Files) -> Iterator[AlarmCheck]:
+    for statement in parse_statements(read_keepalived(files).lines):
+        if get_word(statement.words, 0) not in ("script", "misc_path"):
+            continue
+        command = " ".join(statement.words[1:]).strip("\"'")
+        script = find_file_at(files, command.partition(" ")[0])
+        text = "\n".join(line for _, line in script.bare_lines) if script else command
+        if not _is_local(text):
+            yield AlarmCheck(locate_line(statement.line.file, statement.line.number, WHY, fix=FIX))
+
+
+def _is_local(script: str) -> bool:
+    """Return whether every command of a shell script is known to look only at its own host's proxy."""
+    for command in _COMMAND_SEPARATOR.split(_REDIRECTION.sub(" ", script)):
+        words = [word.strip("\"'$") for word in command.split() if word not in _SHELL_KEYWORDS]
+        if not words or not words[0] or words[0].startswith(("#", "-")):  # "-eq 0 ]" follows a substitution
+            continue
+        program = PurePosixPath(words[0]).name
+        reads_local_page = program in ("curl", "wget") and any(_LOCAL_PAGE.fullmatch(word) for word in words)
+        if program not in _LOCAL_COMMANDS and not reads_local_page:
+            return False
+    return True

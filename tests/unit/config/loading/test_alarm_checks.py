@@ -1,0 +1,75 @@
+"""Which health checks may see a broker's alarm, and so bring L1 into the gate."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.config.loading.alarm_checks import find_alarm_checks
+from pytest_rmqha.session import selection
+from tests.support.member_files import make_config_file
+from tests.support.read_folders import read
+
+HAPROXY = "listen amqp\n bind :5672\n {check}\n server mq1 198.18.0.1:5672 check inter 5s fall 4 {options}\n"
+ALARMS = 'tcp-check send "GET /api/health/checks/alarms HTTP/1.0"'
+
+
+def find(check="", options="", script="", program="haproxy"):
+    files = [make_config_file("haproxy.cfg", HAPROXY.format(check=check, options=options))]
+    if script:
+        files.append(make_config_file("keepalived.conf", f'vrrp_script check {{\n script "{script}"\n}}\n'))
+    proxy = SimpleNamespace(service="lb1", program=program, environment=())
+    return find_alarm_checks(SimpleNamespace(brokers=(), balancers=[proxy]), {"lb1": files})
+
+
+@pytest.mark.parametrize(
+    ("check", "options", "line"),
+    [
+        (ALARMS, "", 3),
+        ("option httpchk GET /api/aliveness-test/%2F", "port 15672", 3),
+        ("option external-check", "", 3),
+        ("", "agent-check agent-port 7000", 4),
+        ("", "port 9200", 4),
+    ],
+)
+def test_check_that_may_see_alarms_is_found_with_its_reaction_time(check, options, line):
+    (alarm_check,) = find(check, options)
+
+    assert (alarm_check.location.line, alarm_check.reacts_within) == (line, 20)
+
+
+@pytest.mark.parametrize("check", ["", "tcp-check send-binary 414d515000000901"])
+def test_check_of_the_amqp_port_is_blind_to_alarms(check):
+    assert find(check) == []
+
+
+@pytest.mark.parametrize(
+    ("script", "may_see"),
+    [
+        ("/usr/bin/killall -0 haproxy", False),
+        ("curl -f http://127.0.0.1:8405/alive", False),
+        ("curl -f http://127.0.0.1:15672/api/health/checks/alarms", True),
+        ("pidof haproxy && rabbitmq-diagnostics check_alarms", True),
+        ("/opt/unknown.sh", True),
+    ],
+)
+def test_keepalived_script_may_see_alarms_unless_it_is_known_to_be_local(script, may_see):
+    assert bool(find(script=script)) is may_see
+
+
+@pytest.mark.parametrize(("program", "may_see"), [("nginx", False), ("envoy", True)])
+def test_unknown_proxy_may_see_alarms(program, may_see):
+    assert bool(find(program=program)) is may_see
+
+
+@pytest.mark.parametrize("series", ["3.10", "4.3"])
+@pytest.mark.parametrize(("check", "is_in_gate"), [("", False), (ALARMS, True)])
+def test_memory_alarm_joins_the_gate_only_for_such_a_check(tmp_path, series, check, is_in_gate):
+    (tmp_path / "enabled_plugins").write_text("[rabbitmq_management].")
+    if check:
+        (tmp_path / "haproxy.cfg").write_text(HAPROXY.format(check=check, options=""))
+    _, files = read(tmp_path, line=series)
+    marks = SimpleNamespace(ids=("L1",), profile="nightly")
+
+    objection = selection._check_profile(marks, SimpleNamespace(profile="gate", servers=None), files)
+
+    assert bool(objection) is not is_in_gate

@@ -151,14 +151,14 @@ class QueueChecks:
         diagnosis = Diagnosis(self._loss.locate_limits(expiring, absence))
         return check("confirmed_messages_wait_for_the_longest_outage", not expiring, reason, diagnosis)
 
-    def check_full_queues(self, filled: Sequence[tuple[Target, Stream]]) -> Verdict:
-        """Check that a queue that was filled beyond its length limit lost messages only if it is defined to."""
+    def check_full_queues(self, filled: Sequence[tuple[Target, Stream]]) -> Verdict | None:
+        """Check that no filled queue lost messages unless it is defined to. Return None if there is no other queue."""
         judged = []
         for target, stream in filled:
             if not drops_by_definition(target):
                 judged.append((Messages(target, backlog=stream), stream))
         if not judged:
-            return check("full_queues_keep_messages", True, "no queue that must keep its messages was filled")
+            return None
         return self._check_loss(History(tuple(stream for _, stream in judged)), judged, "at the length limit")
 
     def check_overflow_settings(self, targets: Sequence[Target], warnings: Sequence[IgnoredSetting]) -> Verdict:
@@ -173,13 +173,16 @@ class QueueChecks:
             reason = "no broker warns that it drops messages instead of rejecting them"
         return check("overflow_settings_apply", not dropping, reason, Diagnosis(self._loss.locate_overflow(dropping)))
 
-    def check_headroom(self, targets: Sequence[Target], load: Load | None, failover: float) -> Verdict:
-        """Check that the agreement's load does not fill a queue that drops messages while its consumers fail over."""
-        name = "length_limits_outlast_a_failover"
-        if load is None:
-            return check(name, True, "the agreement states no load, so no length limit is compared with one")
+    def check_headroom(self, targets: Sequence[Target], load: Load | None, failover: float) -> Verdict | None:
+        """Check that the agreement's load does not fill a queue that drops messages while its consumers fail over.
 
+        Return None if the agreement states no load, or no queue drops messages.
+        """
+        name = "length_limits_outlast_a_failover"
         dropping = [target.queue for target in targets if drops_by_definition(target)]
+        if load is None or not dropping:
+            return None
+
         too_short = [queue for queue in dropping if queue.capacity(load.message_size) < load.rate * failover]
         if too_short:
             problems = [f"{queue} {describe_headroom(queue, load)}" for queue in too_short]

@@ -35,7 +35,7 @@ from experiments.baseline.queue_leader_killed import (
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
 from experiments.baseline.shovels import follow_shovels
 from experiments.probes.amqp_ports import check_ports, find_unserved_without, list_amqp_ports, probe_port
-from experiments.probes.certificates import check_certificates, list_certificate_notes
+from experiments.probes.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
 from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import load_access, plan_load, read_inventory, restore_deleted, user_queues
@@ -237,10 +237,12 @@ def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
 
 @pytest.mark.rmq_scenario("G17")
 @pytest.mark.rmq_on_servers
-def test_certificates_are_within_their_validity_period(rmq_observe, rmq_note):
+def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq_note):
     """The certificate and intermediates on each TLS port of the proxies and brokers must be valid now."""
     ports = rmq_observe(inspect_healthy_stack).tls_ports
     now = datetime.now(UTC)
+    if reason := explain_nothing_to_check(ports):
+        deselect(request.node, reason)
 
     rmq_note(*list_certificate_notes(ports, now))
     judge(check_certificates(ports, now))
@@ -264,11 +266,12 @@ def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, r
 
     rmq_note(*list_fill_coverage(bounded, filled, plan.inventory.consumed))
     rmq_note(*log.list_notes(), *list_overflow_risks(bounded, load or Load()))
-    judge(
+    verdicts = [
         queues.check_full_queues([(fill.target, stream) for fill, stream in filled]),
         queues.check_overflow_settings(bounded, log.warnings),
         queues.check_headroom(bounded, load, failover),
-    )
+    ]
+    judge(*(verdict for verdict in verdicts if verdict is not None))
     if any(target.queue.type == "quorum" for target in bounded):  # no other type replaces its overflow setting
         reason = f"the log of {format_list(log.silent_brokers)} omits warnings. Set its level to warning or info"
         require_testable(not log.silent_brokers, reason)
@@ -346,6 +349,7 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq
     notes += [Note(TESTED, "tried while each broker was down", (str(port),)) for port in working]
     rmq_note(*notes)
     broken = [port for port in unreachable if not port.may_refuse]
+    require_testable(working or broken, "no AMQP port of the entry point serves the test client, even without a fault")
     judge(check_ports(working, broken, needed_brokers, within))
 
 

@@ -164,10 +164,19 @@ def _build_port(
     return TlsPort(member, port, tuple(sources.items()))
 
 
+def explain_nothing_to_check(ports: Sequence[TlsPort]) -> str:
+    """Return why there is no certificate of the user's to check, or "". An unreadable one may be the user's."""
+    if not ports:
+        return "requires a TLS port, and this stack has none"
+    if all(port.certificates and not _list_user_certificates(port) for port in ports):
+        return f"requires a certificate of yours, but the run generated those on {format_list(ports)}"
+    return ""
+
+
 def check_certificates(ports: Sequence[TlsPort], now: datetime) -> Verdict:
     """Check that each of the user's certificates is valid at the time ``now``."""
     readable = [port for port in ports if port.certificates]
-    if ports and not readable:
+    if not any(_list_user_certificates(port) for port in readable):
         reason = f"no certificate could be read, neither from a file nor on {format_list(ports)}"
         return Verdict(Outcome.UNDECIDED, "certificates_are_valid", reason)
 

@@ -239,6 +239,15 @@ def test_brokers_file_stands_in_for_a_failed_handshake(checks, serve):
     assert f"is not valid before {read_chain(content)[0].not_before:%Y-%m-%d}" in verdict.reason
 
 
+@pytest.mark.parametrize(("haproxy", "applies"), [(MAIN, False), (MAIN + TLS.format(""), True)])
+def test_certificate_check_applies_only_with_a_tls_port(checks, serve, haproxy, applies):
+    certificates = importlib.import_module("experiments.probes.certificates")
+    ports = certificates.read_tls_ports(Simulation(haproxy))
+
+    assert bool(certificates.explain_nothing_to_check(ports)) is not applies
+    assert certificates.check_certificates(ports, NOW).outcome is Outcome.UNDECIDED
+
+
 def test_unreadable_certificate_is_listed(checks, serve):
     _, notes = judge_certificates(checks, Simulation(MAIN + TLS.format("")))
 

@@ -97,7 +97,6 @@ def test_policy_that_overrides_rejection_is_named_too():
     [
         ({"overflow": "reject-publish"}, stream(5000, nacked=500), Outcome.HELD),
         ({"overflow": "reject-publish"}, stream(0, nacked=500), Outcome.UNDECIDED),
-        ({}, stream(5500, lost=500), Outcome.HELD),
         (DEAD_LETTERS, stream(5500, lost=500), Outcome.BROKEN),
     ],
 )
@@ -105,6 +104,19 @@ def test_full_queue_is_judged_by_its_definition(settings, messages, outcome):
     checks, target = prepare(queue("q", max_length=5000, **settings), queue("z"))
 
     assert checks.check_full_queues([(target, messages)]).outcome is outcome
+
+
+def test_queue_that_is_defined_to_drop_messages_gets_no_verdict_on_loss():
+    checks, target = prepare(queue("q", max_length=5000))
+
+    assert checks.check_full_queues([(target, stream(5500, lost=500))]) is None
+
+
+@pytest.mark.parametrize(("settings", "load"), [({}, None), ({"overflow": "reject-publish"}, Load(rate=2001))])
+def test_headroom_gets_no_verdict_without_a_load_or_a_dropping_queue(settings, load):
+    checks, target = prepare(queue("q", max_length=40_000, **settings))
+
+    assert checks.check_headroom([target], load, 20) is None
 
 
 @pytest.mark.parametrize(("settings", "lines"), [({}, [OVERFLOW_LINE]), (DEAD_LETTERS, [])])
@@ -121,8 +133,6 @@ def test_warning_fails_a_limit_out_of_reach_unless_dead_letters_are_kept(setting
     [
         ({"max_length": 40_000}, Load(rate=2001), ['"x-max-length": 40000']),
         ({"max_length": 40_000}, Load(rate=2000), []),
-        ({"max_length": 40_000}, None, []),
-        ({"max_length": 40_000, "overflow": "reject-publish"}, Load(rate=2001), []),
         ({"max_length_bytes": 10**7}, Load(message_size=4096), ['"x-max-length-bytes": 10000000']),
     ],
 )

@@ -19,6 +19,7 @@ from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.checkers.notes import Note
 from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.location import Location, format_locations
+from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.workload.load import Load
 
@@ -554,6 +555,7 @@ class Manifest(StackIdentity):
     # What was tested
     deployment: Description | None = Field(None, description="What was understood of --rmq-deployment")
     servers: ServersReport | None = Field(None, description="Set if the servers themselves were tested, not a copy")
+    missing_parts: list[MissingPart] = Field([], description="The brokers' plugins and files that the copy lacked")
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
     config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256")
     imported_sha256: dict[str, str] = Field({}, description="Definitions imported after the start: file -> SHA-256")

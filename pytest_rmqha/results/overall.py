@@ -13,6 +13,7 @@ from enum import StrEnum
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, place
 from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.results.missing_part import format_parts
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -56,6 +57,8 @@ class OpenReason(StrEnum):
     UNDECIDED = "undecided"
     BLIND_DEMONSTRATION = "blind"
     UNSAFE_DEMONSTRATION = "unsafe_demonstration"
+
+    MISSING_PART = "missing_part"
 
     NOT_CHOSEN = "not_chosen"
     OTHER_SHARD = "shard"
@@ -149,6 +152,7 @@ def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> Overal
     failed_ids = _collect_ids([*failed_here, *failed_earlier])
     open_items = (
         *_find_open_on_servers(manifest),
+        *_find_missing_parts(manifest),
         *_find_undecided(promises),
         *_find_failed_demonstrations(manifest),
         *_find_unfinished_upgrade(manifest),
@@ -176,6 +180,11 @@ def _find_open_on_servers(manifest: Manifest) -> Iterator[OpenItem]:
         yield OpenItem(OpenReason.SERVERS_CHANGED, detail=format_list(differences, MAX_DIFFERENCES, "; "))
     if manifest.servers and manifest.servers.unexplained_addresses:
         yield OpenItem(OpenReason.UNEXPLAINED_ADDRESS, detail=", ".join(manifest.servers.unexplained_addresses))
+
+
+def _find_missing_parts(manifest: Manifest) -> Iterator[OpenItem]:
+    if manifest.missing_parts:
+        yield OpenItem(OpenReason.MISSING_PART, detail=format_parts(manifest.missing_parts))
 
 
 def _find_undecided(promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
@@ -253,7 +262,7 @@ def describe_unexplained_exit(manifest: Manifest) -> str:
 
 
 def _has_reason_to_fail(manifest: Manifest) -> bool:
-    if manifest.gaps or manifest.has_audit_findings or manifest.has_withheld:
+    if manifest.gaps or manifest.missing_parts or manifest.has_audit_findings or manifest.has_withheld:
         return True
     if manifest.ended_by and manifest.not_reached:
         return True

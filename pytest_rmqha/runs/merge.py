@@ -56,7 +56,8 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
 
     all_passed = bool(records) and all(record.outcome in SUCCESSFUL for record in records)
     needs_cleaning = any(manifest.needs_cleaning for manifest in manifests)
-    is_successful = all_passed and not gaps and not needs_cleaning
+    missing_parts = [part for manifest in manifests for part in manifest.missing_parts]
+    is_successful = all_passed and not gaps and not needs_cleaning and not missing_parts
 
     fields = {
         **_collect_common_fields(manifests),
@@ -76,6 +77,8 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
         "narrowed": _merge_narrowed(manifests),
         "outages": merge_outages(manifests),
     }
+    if missing_parts:
+        fields["missing_parts"] = list(dict.fromkeys(missing_parts))
     server_reports = [manifest.servers for manifest in manifests if manifest.servers]
     if server_reports:
         fields["servers"] = _merge_servers(server_reports, needs_cleaning=needs_cleaning)

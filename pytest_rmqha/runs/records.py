@@ -10,6 +10,7 @@ from typing import TypedDict
 from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.location import Location
 from pytest_rmqha.results import model
+from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord, requires_profile
 
 __all__ = ["NOT_CHOSEN", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
@@ -28,6 +29,7 @@ class Facts(TypedDict, total=False):
     shard: model.Shard
     deployment: Description
     servers: model.ServersReport
+    missing_parts: list[MissingPart]
     config_digest: str
     config_sha256: dict[str, dict[str, str]]
     imported_sha256: dict[str, str]

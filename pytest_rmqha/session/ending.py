@@ -73,7 +73,7 @@ def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
     if not selected_nodeids:
         return
 
-    if session.exitstatus == pytest.ExitCode.OK and _servers_prevent_success(config.stash[MANIFEST], selected_nodeids):
+    if session.exitstatus == pytest.ExitCode.OK and _prevents_success(config.stash[MANIFEST], selected_nodeids):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
         # The manifest records the exit status, so it is built again.
         config.stash[MANIFEST] = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
@@ -109,10 +109,10 @@ def _check_planned_files(session: pytest.Session) -> None:
         session.exitstatus = pytest.ExitCode.USAGE_ERROR
 
 
-def _servers_prevent_success(result: Manifest, selected_nodeids: list[str]) -> bool:
-    """Return whether the final audit has findings, or a fault was withheld, which pytest counts as a mere skip."""
+def _prevents_success(result: Manifest, selected_nodeids: list[str]) -> bool:
+    """Return whether the copy lacks a part, the final audit has findings, or a fault was withheld (a mere skip)."""
     was_withheld = any(test.code == WITHHELD and test.nodeid in selected_nodeids for test in result.left_out)
-    return was_withheld or result.has_audit_findings
+    return was_withheld or result.has_audit_findings or bool(result.missing_parts)
 
 
 def _write_document(config: pytest.Config, folder: Path) -> None:

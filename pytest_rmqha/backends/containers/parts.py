@@ -53,6 +53,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.links import Detour, Link, Links
+from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
@@ -104,6 +105,8 @@ class Parts(RunningStack):
     """The bytes that each broker may write to a disk of its own. With 0 it gets no disk."""
     hides_image_settings: bool = False
     """Whether the brokers ignore the files that their image has in conf.d."""
+    missing_parts: list[MissingPart] = field(default_factory=list)
+    """The user's plugins and files that a broker lacked, on any version that the stack has run."""
     engine: Engine = field(init=False, repr=False)
     tested_version: BrokerVersion = field(init=False, repr=False, compare=False)
     """The version and the release under test, to which a rebuild returns."""

@@ -27,6 +27,7 @@ from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.exits import ExitMonitor
 from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags, require_stated_flags_exist
 from pytest_rmqha.backends.containers.member_images import build_members
+from pytest_rmqha.backends.containers.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight import check_balancers, preflight
 from pytest_rmqha.backends.containers.upgrade import Upgrade
@@ -93,6 +94,8 @@ class Stack(Parts):
         else:
             self.up()
         check_running_version(self, settings)
+        if settings.own_files is not None:
+            record_missing_parts(self)
 
     def describe_stack(self, app: Path | None = None) -> Facts:
         """Return the manifest entries: bring-up times, versions, and the images of the stack and the application."""
@@ -110,6 +113,7 @@ class Stack(Parts):
             "images": images,
             "image_tags": {**image_tags(self.engine), **application_tags},
             "made_of": {"compose": self.compose_digest},
+            "missing_parts": self.missing_parts,  # not a copy, because the steps of an upgrade add to it
             "stack": read_versions(self),
         }
 

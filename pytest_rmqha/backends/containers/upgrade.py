@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.backends.containers import bring_up, listening, project, restore
+from pytest_rmqha.backends.containers.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.preflight import check_brokers
 from pytest_rmqha.backends.containers.rollout import Installer
@@ -118,6 +119,9 @@ class Upgrade(Installer):
 
     def complete(self, step: UpgradeStep) -> None:
         self.stack.series = step.after
+        configuration = self.stack.configuration
+        if configuration.own or configuration.deployment:
+            record_missing_parts(self.stack)
 
     def adopt_target(self) -> None:
         stack = self.stack

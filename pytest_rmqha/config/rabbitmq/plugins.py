@@ -22,7 +22,7 @@ WITH_MANAGEMENT = {
 
 def require_management_plugin(files: Sequence[ConfigFile]) -> None:
     """Raise UserInputError if the management plugin is disabled. Syntax errors are left to the broker's own check."""
-    enabled = _read_enabled_plugins(files)
+    enabled = read_enabled_plugins(files)
     if enabled is None:
         return
     plugins, place = enabled
@@ -32,7 +32,7 @@ def require_management_plugin(files: Sequence[ConfigFile]) -> None:
         raise UserInputError(f"plugins in {place}", got, expected, "add rabbitmq_management for this run")
 
 
-def _read_enabled_plugins(files: Sequence[ConfigFile]) -> tuple[set[str], str] | None:
+def read_enabled_plugins(files: Sequence[ConfigFile]) -> tuple[set[str], str] | None:
     """Return the enabled plugins and where they are listed, or None if there is no valid list."""
     value, place = get_variable("ENABLED_PLUGINS", files, get_member(files).environment)
     if value:

@@ -55,6 +55,7 @@ TEXTS: Mapping[str, str] = {
     "open_not_upgraded": "因升级未成功而未执行：{ids}",
     "open_unfinished_upgrade": "升级的第 {detail} 步未完成。",
     "open_changed": "服务器的状态与运行前不同：{detail}",
+    "open_missing_part": "副本缺少节点的以下插件或文件，因此未对其进行检验：{detail}",
     "open_unexplained": "没有任何文件说明以下地址，因此未检验其故障切换：{detail}",
     "open_shard": "属于本次运行的其他分片：{ids}。请用“rmqha report merge”合并各分片。",
     "open_elsewhere": "已在先前的运行 {detail} 中通过，但其证据不在此处：{ids}。请用“rmqha report merge”合并两次运行。",

@@ -202,6 +202,7 @@ def _describe_gap(item: OpenItem) -> str:
     if item.why == OpenReason.NOT_REACHED and not item.ids:
         return f"the session ended with {item.detail} of its tests not run"
     clauses = {
+        OpenReason.MISSING_PART: f"the copy lacks {item.detail}",
         OpenReason.NOT_CHOSEN: _count_promises(item.ids, "deselected on the command line"),
         OpenReason.WITHHELD: _count_promises(item.ids, "left out to protect the servers"),
         OpenReason.NOT_UPGRADED: _count_promises(item.ids, "not tested because the upgrade did not succeed"),

@@ -339,6 +339,8 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
         costs = [cost for record in manifest.scenarios for cost in record.costs]
         notes += [f"cost: {cost}" for cost in dict.fromkeys(costs)]
     notes += _list_accepted(manifest.scenarios)
+    for location in dict.fromkeys(part.location for part in manifest.missing_parts):
+        notes.append(f"missing: {location.position}: {location.why}. {location.fix}")
     notes += [f"missing: {gap.text}" for gap in manifest.gaps]
     return notes
 

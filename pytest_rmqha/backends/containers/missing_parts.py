@@ -1,0 +1,106 @@
+"""Asks the running brokers of a copy which of the user's plugins and files they lack.
+
+A broker starts without a plugin that it cannot find, and reads many files only when it needs them. Whatever dropped
+the part, be it the image, a mount or ``rmqha collect``, the broker shows the result. What the run has replaced on
+purpose, such as a private key, is present and therefore not reported.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterator, Sequence
+
+from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.config.loading.site_settings import locate_line
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file
+from pytest_rmqha.config.source.references import PathReference, find_required_paths
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.location import Location
+from pytest_rmqha.node import Node
+from pytest_rmqha.results.missing_part import MissingPart
+
+ADD_PLUGIN = (
+    "Name an image that has the plugin with --rmq-image, and for an upgrade with --rmq-upgrade-via and "
+    "--rmq-upgrade-to. If your brokers do not run it, remove it from the list."
+)
+ADD_FILE = "Add the file to the tested folder, or name an image that has it with --rmq-image."
+
+# Erlang that returns the version, the running applications, the plugins in the broker's own list, which an image or a
+# start script may have written, and the positions of the absent PATHS. Each answer is a tuple of a tag and a word.
+INSPECT = (
+    "{ok, File} = application:get_env(rabbit, enabled_plugins_file), "
+    "Paths = [base64:decode(Path) || Path <- [PATHS]], "
+    "[{version, rabbit_misc:version()}] "
+    "++ [{running, Name} || {Name, _, _} <- application:which_applications(30000)] "
+    "++ [{enabled, Name} || Name <- rabbit_plugins:read_enabled(File)] "
+    "++ [{absent, N} || {N, Path} <- lists:zip(lists:seq(0, length(Paths) - 1), Paths), not filelib:is_file(Path)]."
+)
+_ANSWER = re.compile(r"""\{(version|running|enabled|absent),\s*['"]?([^'"}]+)['"]?\}""")
+"""Matches ``{running,rabbit}`` and ``{version,"4.3.6"}``."""
+_ABOUT_LOGS = re.compile(r"(?<![a-z])logs?(?![a-z])")
+"""Matches in ``log.dir = /srv/rabbitmq`` and ``{file, "/srv/rabbit.log"}``. The copy logs to the console instead."""
+
+
+def record_missing_parts(stack: Parts) -> None:
+    """Add what each broker lacks to ``stack.missing_parts``. All brokers must be running."""
+    for node in stack.nodes:
+        for part in find_missing_parts(node, stack.config_files[node.service]):
+            if part not in stack.missing_parts:
+                stack.missing_parts.append(part)
+
+
+def find_missing_parts(node: Node, files: Sequence[ConfigFile]) -> Iterator[MissingPart]:
+    """Yield the enabled plugins that do not run on a broker, and the files that its settings name in vain."""
+    references = _list_named_files(files)
+    answers = _inspect(node, [reference.path for reference in references])
+    version = answers["version"][0]
+
+    stated_plugins, _ = read_enabled_plugins(files) or (set(), "")
+    enabled = {name.strip("'") for name in stated_plugins}.union(answers["enabled"]) - {"", "ALL"}
+    for plugin in sorted(enabled.difference(answers["running"])):
+        yield MissingPart(kind="plugin", name=plugin, version=version, location=_locate_plugin(plugin, files))
+
+    for position in answers["absent"]:
+        file, line, path = references[int(position)]
+        location = locate_line(file, line, f"the copy does not have {path}", fix=ADD_FILE)
+        yield MissingPart(kind="file", name=path, version=version, location=location)
+
+
+def _list_named_files(files: Sequence[ConfigFile]) -> list[PathReference]:
+    """Return the paths in the broker's settings, except those of its logs."""
+    # rabbitmq-env.conf names folders to create, and files without their suffix.
+    settings_files = [file for file in read_settings(files).files if file.name != "rabbitmq-env.conf"]
+    references = []
+    for reference in find_required_paths(settings_files):
+        line = dict(reference.file.bare_lines)[reference.line]
+        if not _ABOUT_LOGS.search(line):
+            references.append(reference)
+    return references
+
+
+def _inspect(node: Node, paths: Sequence[str]) -> dict[str, list[str]]:
+    """Return the broker's answers to ``INSPECT`` by tag. Raise NoVerdict if they cannot be read."""
+    encoded_paths = [base64.b64encode(path.encode()).decode() for path in paths]  # so that none is read as Erlang
+    output = node.evaluate(INSPECT.replace("PATHS", ", ".join(f'"{path}"' for path in encoded_paths)))
+
+    answers: dict[str, list[str]] = {"version": [], "running": [], "enabled": [], "absent": []}
+    for tag, word in _ANSWER.findall(output):
+        answers[tag].append(word)
+    if not answers["version"] or "rabbit" not in answers["running"]:
+        raise NoVerdict(f"{node} did not say which plugins it runs; its answer was: {output[:200]}")
+    return answers
+
+
+def _locate_plugin(plugin: str, files: Sequence[ConfigFile]) -> Location:
+    why = f"{plugin} does not run in the copy"
+    mention = re.compile(rf"\b{re.escape(plugin)}\b")
+    for file in (find_file(files, "rabbitmq-env.conf"), find_file(files, "enabled_plugins")):
+        if file is None:
+            continue
+        for number, line in file.bare_lines:
+            if mention.search(line):
+                return locate_line(file, number, why, fix=ADD_PLUGIN)
+    return Location("enabled_plugins", text="the broker's image or environment enables it", why=why, fix=ADD_PLUGIN)

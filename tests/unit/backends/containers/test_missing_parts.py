@@ -1,0 +1,85 @@
+"""What a broker of the copy lacks, and what that does to the result of a run."""
+
+import base64
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.backends.containers.missing_parts import find_missing_parts
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.report.html import page
+from pytest_rmqha.report.terminal.summary import format_summary
+from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, get_exit_code
+from pytest_rmqha.runs.manifest import DOCUMENT
+from pytest_rmqha.runs.merge_workers import merge_workers
+from tests.support.manifests import manifest, merge, parse, scenario
+from tests.support.member_files import make_config_file
+
+RUNNING = '{version,"4.2.5"},\n {running,rabbit},\n {running,rabbitmq_management}'
+PLUGIN = {
+    "kind": "plugin",
+    "name": "my_plugin",
+    "version": "4.2.5",
+    "location": {"file": "enabled_plugins", "line": 1, "why": "my_plugin does not run in the copy", "fix": "Add it."},
+}
+
+
+def find(answer, name, text):
+    node = SimpleNamespace(evaluate=lambda _: f"[{answer}]")
+    parts = find_missing_parts(node, [make_config_file(name, text)])
+    return [(part.kind, part.name, part.location.line) for part in parts]
+
+
+def test_enabled_plugin_that_does_not_run_is_missing_at_its_line():
+    parts = find(RUNNING, "enabled_plugins", "[rabbitmq_management,\n my_plugin].")
+
+    assert parts == [("plugin", "my_plugin", 2)]
+
+
+def test_plugin_that_only_the_image_enables_is_missing_too():
+    assert find(RUNNING + ",{enabled,my_plugin}", "rabbitmq.conf", "") == [("plugin", "my_plugin", None)]
+
+
+def test_broker_that_runs_all_its_plugins_lacks_nothing():
+    assert find(RUNNING, "enabled_plugins", "[rabbitmq_management].") == []
+
+
+def test_named_file_is_missing_but_a_log_folder_is_not_asked_for():
+    questions = []
+    node = SimpleNamespace(evaluate=lambda question: questions.append(question) or f"[{RUNNING},{{absent,0}}]")
+    settings = make_config_file("rabbitmq.conf", "log.dir = /srv/out\nauth_oauth2.signing_keys.a = /etc/key.pem\n")
+
+    (part,) = find_missing_parts(node, [settings])
+
+    assert (part.kind, part.name, part.location.line) == ("file", "/etc/key.pem", 2)
+    assert base64.b64encode(b"/srv/out").decode() not in questions[0]
+
+
+def test_unreadable_answer_is_not_taken_for_a_complete_copy():
+    with pytest.raises(NoVerdict, match="did not say which plugins it runs"):
+        find("", "enabled_plugins", "[rabbitmq_management].")
+
+
+def test_missing_part_makes_a_safe_run_incomplete_and_every_report_names_it(tmp_path):
+    assert get_exit_code(parse(manifest("a", scenario("test_a"), format=3))) == SAFE
+    run = parse(manifest("a", scenario("test_a"), format=3, missing_parts=[PLUGIN], exit_status=1))
+
+    *summary, final_line = format_summary(run, None, 200)
+    page.write(run, tmp_path)
+
+    named = "my_plugin (enabled_plugins:1; RabbitMQ 4.2.5)"
+    assert get_exit_code(run) == NO_VERDICT
+    assert final_line.startswith(f"INCOMPLETE: nothing failed, but the copy lacks {named}.")
+    assert "my_plugin does not run in the copy. Add it." in "\n".join(summary)
+    assert named in (tmp_path / DOCUMENT).read_text()
+
+
+def test_merge_keeps_the_missing_part_of_any_run():
+    runs = [manifest("a", scenario("test_a"), format=3), manifest("b", scenario("test_b"), format=3)]
+    runs[1]["missing_parts"] = [PLUGIN]
+
+    merged = parse(merge(runs, "both"))
+    of_workers = merge_workers([parse(run) for run in runs])
+
+    assert ([part.name for part in merged.missing_parts], merged.exit_status) == (["my_plugin"], 1)
+    assert [part["name"] for part in of_workers.facts["missing_parts"]] == ["my_plugin"]

@@ -102,17 +102,23 @@ def _read_shovel(entry: Entry, hosts: Collection[str]) -> Shovel:
     )
 
 
+def leads_outside(text: str, hosts: Collection[str]) -> bool:
+    """Return whether a text is the URI of a broker that is none of these hosts."""
+    __tracebackhide__ = True
+    parts = URI.fullmatch(text)
+    return parts is not None and parts["host"].lower() not in {host.lower() for host in (*OWN_HOST, *hosts)}
+
+
 def _find_vhost(uris: str | list[str], hosts: Collection[str]) -> str | None:
     """Return the one vhost of this cluster to which all URIs lead, or None."""
     __tracebackhide__ = True
-    known_hosts = {host.lower() for host in (*OWN_HOST, *hosts)}
     if isinstance(uris, str):
         uris = [uris]
 
     vhosts = set()
     for uri in uris:
         parts = URI.fullmatch(uri)
-        if parts is None or parts["host"].lower() not in known_hosts:
+        if parts is None or leads_outside(uri, hosts):
             return None
         vhosts.add(ESCAPES.sub(_decode, parts["vhost"] or "/"))
     return vhosts.pop() if len(vhosts) == 1 else None

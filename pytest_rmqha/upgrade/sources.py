@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
-from pathlib import Path
 
 from pytest_rmqha.config.deployment import collected, overrides
 from pytest_rmqha.config.diagnosis.suspects import locate
@@ -21,6 +20,9 @@ from pytest_rmqha.rollout.state import NAMES, Entry, describe_entry
 SETTINGS_FILES = (".conf", ".config", "enabled_plugins")
 STATE_FILES = (overrides.FILE_NAME, collected.FILE_NAME)
 HEALTH_CHECK = re.compile(r"\s*option\s+(?:httpchk|tcp-check|external-check)\b")  # option httpchk GET /api/...
+RESERVED_PREFIX = "amq."
+"""Only a broker may give a name that begins with this."""
+COLLECT_AGAIN = "Once the servers no longer have this queue, collect again."
 IMPORT_DEFAULTS = {"vhost": "/", "routing_key": "", "destination_type": "queue", "arguments": {}}
 """The keys that describe an entry, but that a handwritten file may omit."""
 
@@ -40,7 +42,11 @@ class Definition:
 
 
 class Sources:
-    """An index of one configuration. ``definitions`` is keyed by description, like a ``State``."""
+    """An index of one configuration.
+
+    ``definitions`` is keyed by description, like a ``State``. So is ``transient_queues``, which has the queues that
+    ``rmqha collect`` has recorded in servers.yaml.
+    """
 
     def __init__(self, configuration: Configuration) -> None:
         self.configuration = configuration
@@ -52,9 +58,22 @@ class Sources:
                 continue
             self.definitions[description] = definition
 
+        self.transient_queues: dict[str, Entry] = {}
+        self._recorded_lines: dict[str, int] = {}
+        for line, queue in collected.read_transient_queues(configuration.own) if configuration.own else ():
+            entry = {**queue.entry, "section": "queues"}
+            if queue.name.startswith(RESERVED_PREFIX):
+                entry["name"] = f"copy-of-{queue.name}"
+            description = describe_entry("queues", entry)
+            self.transient_queues[description] = entry
+            self._recorded_lines[description] = line
+
     def locate_object(self, description: str, fix: str, key: str = "name") -> Location:
         """Return the line of an object's key, or of a key of its arguments or its policy definition."""
         definition = self.definitions.get(description)
+        if definition is None and description in self._recorded_lines:
+            file = self._read_state_file(collected.FILE_NAME)
+            return locate(file, self._recorded_lines[description], description, why="", fix=f"{fix} {COLLECT_AGAIN}")
         if definition is None:
             return Location("definitions", text=f"{description} is not declared in a file", fix=fix)
 
@@ -83,12 +102,21 @@ class Sources:
                     return locate_line(file, number, fix=fix)
         return None
 
+    def find_mention(self, text: str, fix: str) -> Location | None:
+        """Return the first line in the files of any member that has this text outside a comment."""
+        for file in chain.from_iterable(self.configuration.members.values()):
+            if text.encode() not in file.content:
+                continue
+            for number, line in file.bare_lines:
+                if text in line:
+                    return locate_line(file, number, fix=fix)
+        return None
+
     def locate_cluster_state(self, word: str, fix: str) -> Location:
         """Return the line of rmqha.yaml or servers.yaml that names a store, a feature flag or a deprecated feature."""
         folder = self.configuration.own
-        paths = [folder / name for name in STATE_FILES] if folder else []
-        for path in filter(Path.is_file, paths):
-            file = ConfigFile(name=path.name, origin=path, target="", content=path.read_bytes(), mode=0)
+        names = [name for name in STATE_FILES if folder and (folder / name).is_file()]
+        for file in map(self._read_state_file, names):
             for number, line in enumerate(file.lines, 1):
                 statement, _, _comment = line.partition("#")
                 if word in statement.lower():
@@ -99,6 +127,11 @@ class Sources:
         """Return rabbitmq.conf as a whole, for a finding that no line causes."""
         file = find_file(list(self._iter_settings_files()), "rabbitmq.conf")
         return Location(file.short_origin if file else "rabbitmq.conf", text=text, fix=fix)
+
+    def _read_state_file(self, name: str) -> ConfigFile:
+        assert self.configuration.own is not None
+        path = self.configuration.own / name
+        return ConfigFile(name=name, origin=path, target="", content=path.read_bytes(), mode=0)
 
     def _iter_settings_files(self) -> Iterator[ConfigFile]:
         for files in self.configuration.brokers.values():

@@ -15,6 +15,7 @@ MIGRATION_SERIES = "4.2"
 # Typical seconds on two cores, for the plan.
 SECONDS_PER_RESTART = 20
 SECONDS_PER_STEP = 15
+SECONDS_PER_INSPECTION = 30
 
 
 class StepKind(StrEnum):
@@ -61,10 +62,10 @@ class UpgradeStep:
         return self.before.has_mirrors and not self.after.has_mirrors
 
     def estimate_seconds(self, brokers: int) -> float:
-        if self.kind is not StepKind.BROKERS:
+        if self.kind is StepKind.PREPARE:
             return SECONDS_PER_STEP
-        restarts = brokers + 1  # one broker is also killed
-        return SECONDS_PER_STEP + restarts * SECONDS_PER_RESTART
+        restarts = brokers + 1 if self.kind is StepKind.BROKERS else 0  # one broker is also killed
+        return SECONDS_PER_STEP + SECONDS_PER_INSPECTION + restarts * SECONDS_PER_RESTART
 
 
 def plan_upgrade(start: Series, waypoints: Sequence[Waypoint]) -> tuple[UpgradeStep, ...]:

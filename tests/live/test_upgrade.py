@@ -186,3 +186,21 @@ def test_debians_build_permits_transient_queues_but_not_the_old_locator(tmp_path
     run = Rehearsal(folder, "--to=4.3")
 
     assert run.quote_lines(1, "breaks_applications") == ['"x-queue-master-locator": "min-masters"']
+
+
+def test_crashing_static_shovel_and_unrestorable_policy_block_the_step(tmp_path):
+    policy = {"vhost": "shop", "name": "spread", "pattern": "^x", "definition": {"queue-master-locator": "random"}}
+    folder = write_servers(
+        tmp_path / "stack", {"version": "4.2"}, queues=[make_queue("inbox", QUORUM)], policies=[policy]
+    )
+    (folder / "enabled_plugins").write_text("[rabbitmq_management,rabbitmq_shovel].\n")
+    source = '[{source, [{protocol, amqp091}, {uris, ["amqp:///shop"]}, {queue, <<"inbox">>}]}'
+    destination = '{destination, [{protocol, amqp091}, {uris, ["amqp:///shop"]}]}, {reconnect_delay, 2}]'
+    (folder / "advanced.config").write_text(
+        f"[{{rabbitmq_shovel, [{{shovels, [{{inbound,\n{source},\n{destination}}}]}}]}}].\n"
+    )
+
+    run = Rehearsal(folder, "--to=4.3")
+
+    assert run.code == NOT_SAFE
+    assert set(run.quote_lines(1, "breaks_applications")) == {source, '"queue-master-locator": "random"'}

@@ -92,11 +92,13 @@ export RABBITMQ_PID_FILE="$PWD/pid"
 touch rabbitmq.conf rabbitmq-env.conf
 
 rabbitmq-server >boot.txt 2>&1 &
-if ! rabbitmqctl wait pid --timeout 120 >/dev/null 2>&1; then
+if ! rabbitmqctl wait "$RABBITMQ_PID_FILE" --timeout 120 >/dev/null 2>&1; then
   tail -n 20 boot.txt
   exit 1
 fi
-rabbitmqctl eval "file:set_cwd(\\"$PWD\\"), $(cat import.erl)" && echo "rejected: $(cat result.json)"
+rabbitmqctl eval "file:set_cwd(\\"$PWD\\"), $(cat import.erl)" || exit 1
+printf '\\nrejected: '
+cat result.json
 """
 
 

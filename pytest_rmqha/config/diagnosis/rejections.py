@@ -49,6 +49,8 @@ _BOOT_TERM = re.compile(r'\{error,\s*(?:<<)?"((?:[^"\\]|\\.)*)')
 """Matches ``{error,<<"TEXT">>}``, even if it was truncated."""
 _QUOTED = (re.compile(r'"([^"]*)"'), re.compile(r"'([^']*)'"))
 """Match ``"shop"`` and ``'orders'``. They are applied separately, because one kind of quote can enclose the other."""
+_HYPHENATED = re.compile(r"\w+(?:-\w+)+")
+"""Matches ``queue-master-locator``, a key that a reason names without quotes."""
 _SETTING = re.compile(r'\{<<"([^"]+)">>,[^{}]*\}')
 """Matches ``{<<"ha-mode">>,<<"all">>}``."""
 _BOILERPLATE = re.compile(r"^Validation failed|^precondition_failed:|\(vhost: .*")
@@ -156,7 +158,8 @@ def explain_entry(entry: Entry, answer: str) -> tuple[str, str]:
     """Return the key to blame in an entry that is known to be the rejected one, and the reason in words."""
     reason = _unwrap(answer)
     kind, why = _classify_reason(reason)
-    return kind.key or _choose_key(entry, _find_quoted_names(reason)), why
+    names = _find_quoted_names(reason) | set(_HYPHENATED.findall(reason))
+    return kind.key or _choose_key(entry, names), why
 
 
 def _find_quoted_names(reason: str) -> set[str]:

@@ -12,20 +12,28 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from urllib.parse import quote
 
+from pytest_rmqha.location import Location
 from pytest_rmqha.outside import BrokerApi
-from pytest_rmqha.rollout.state import Entry, State, list_ends
+from pytest_rmqha.rollout.state import NAMES, Entry, State, list_ends
 from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.upgrade.sources import RESERVED_PREFIX, Sources
 
 SECTIONS = ("exchanges", "queues", "bindings")
 """In the order of declaration."""
-RESERVED_PREFIX = "amq."
 TIMEOUT = 30
 TRANSIENT_QUEUES = "transient_nonexcl_queues"
 MAKE_DURABLE = (
     "Declare the queue as durable or exclusive, in the applications too. "
     "A broker that denies such queues does not even start while one exists. "
     f"Until then, set deprecated_features.permit.{TRANSIENT_QUEUES} = true."
+)
+ALIVENESS_QUEUE = "aliveness-test"
+ALIVENESS_PATH = f"api/{ALIVENESS_QUEUE}"
+"""Before 4.1, each request to this health check declares the transient queue ``ALIVENESS_QUEUE``."""
+REPLACE_ALIVENESS_CHECK = (
+    f"The health check /{ALIVENESS_PATH} declares this queue, and checks nothing from 4.1 on. "
+    "Request /api/health/checks/virtual-hosts instead. "
+    f"Then delete the queue: rabbitmqctl delete_queue -p VHOST {ALIVENESS_QUEUE}"
 )
 
 
@@ -43,6 +51,9 @@ def collect_declarations(state: State, sources: Sources, deleted: Collection[str
     The files take precedence over the brokers' export, which omits transient objects and fills in defaults.
     """
     entries = dict(state)
+    for description, queue in sources.transient_queues.items():
+        if NAMES["vhosts"].format(name=queue["vhost"]) in state:
+            entries[description] = queue
     for description, definition in sources.definitions.items():
         entries[description] = definition.attributes
 
@@ -55,6 +66,25 @@ def collect_declarations(state: State, sources: Sources, deleted: Collection[str
             if not any(name in deleted for name in involved):
                 declarations[description] = entry
     return declarations
+
+
+def omit_replaced_check(declarations: Mapping[str, Entry], deployed: Sources, tested: Sources) -> dict[str, Entry]:
+    """Omit the queue of the aliveness check if the corrected files no longer have that check."""
+    is_replaced = _find_aliveness_check(deployed) and not _find_aliveness_check(tested)
+    if not is_replaced:
+        return dict(declarations)
+    return {description: entry for description, entry in declarations.items() if entry.get("name") != ALIVENESS_QUEUE}
+
+
+def _find_aliveness_check(sources: Sources) -> Location | None:
+    return sources.find_mention(ALIVENESS_PATH, REPLACE_ALIVENESS_CHECK)
+
+
+def locate_transient_queue(description: str, name: str, sources: Sources) -> Location:
+    """Return the line that brings a transient queue into being, with the advice that suits its origin."""
+    if name != ALIVENESS_QUEUE:
+        return sources.locate_object(description, MAKE_DURABLE, key="durable")
+    return _find_aliveness_check(sources) or sources.locate_object(description, REPLACE_ALIVENESS_CHECK, key="durable")
 
 
 def _is_built_in(entry: Entry) -> bool:
@@ -134,7 +164,7 @@ def explain_refusal(description: str, entry: Entry, refusal: Refusal, sources: S
     """Return the finding, at the line of the property that the broker's reply names."""
     argument = _find_named_argument(entry, refusal.reply)
     if TRANSIENT_QUEUES in refusal.reply:
-        location = sources.locate_object(description, MAKE_DURABLE, key="durable")
+        location = locate_transient_queue(description, entry["name"], sources)
     elif argument:
         fix = f"Remove or replace {argument}, in the applications too. That requires deleting and declaring it again."
         location = sources.locate_object(description, fix, key=argument)

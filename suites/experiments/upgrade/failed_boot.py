@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from experiments.upgrade.application import WatchedApplication
-from experiments.upgrade.declarations import MAKE_DURABLE, TRANSIENT_QUEUES
+from experiments.upgrade.declarations import MAKE_DURABLE, TRANSIENT_QUEUES, locate_transient_queue
 from experiments.upgrade.record import StepRecord
 from pytest_rmqha.backends.protocol import UpgradeControl
 from pytest_rmqha.location import Location
@@ -69,5 +69,5 @@ def _remove_transient_queues(
         if queue.vhost == application.vhost:
             locations.append(application.locate(f"queue {queue.name}", MAKE_DURABLE))
         else:
-            locations.append(sources.locate_object(str(queue), MAKE_DURABLE, key="durable"))
+            locations.append(locate_transient_queue(str(queue), queue.name, sources))
     return locations

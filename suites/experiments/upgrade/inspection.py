@@ -5,21 +5,44 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from experiments.baseline.shovels import await_running
-from experiments.upgrade.declarations import Refusal, collect_declarations, declare_all, explain_refusal
+from experiments.upgrade.broker_errors import BrokerErrors
+from experiments.upgrade.declarations import (
+    Refusal,
+    collect_declarations,
+    declare_all,
+    explain_refusal,
+    omit_replaced_check,
+)
 from experiments.upgrade.record import StepRecord
 from experiments.workloads.user_queues import EFFECTIVE_POLICY, list_shovels, with_policies
+from pytest_rmqha.backends.protocol import UpgradeControl
+from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.rollout.state import find_temporary
 from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, Note, Stage, clock, format_count, format_list, require, seconds
+from pytest_rmqha.testing import (
+    KNOWN_RISK,
+    NOT_TESTED,
+    Note,
+    Stage,
+    clock,
+    format_count,
+    format_list,
+    poll_until,
+    require,
+    seconds,
+)
+from pytest_rmqha.upgrade.backup import explain_rejected, omit_consequences
 from pytest_rmqha.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
 from pytest_rmqha.upgrade.features import is_permitted, read_deprecated_in_use
 from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.upgrade.static_shovels import find_static_shovels, read_running
 
 MIRRORING = "classic_queue_mirroring"
 """The policies show this deprecated feature, and have findings of their own."""
 SHOVELS_WITHIN = seconds(60)
+STATIC_SHOVELS_WITHIN = seconds(20)
 START_UP_ALLOWANCE = 120  # seconds for which a queue may have existed before the scenario
 
 
@@ -32,7 +55,11 @@ class Inspector:
         self.snapshot = take_snapshot(stage)
         self._first_state = self.snapshot.state
         deleted = {describe("queue", vhost, name) for vhost, name in stage.stack.deleted_queues}
-        self._declarations = collect_declarations(self.snapshot.state, sources, deleted)
+        self._control: UpgradeControl = stage.rollout
+        declarations = collect_declarations(self.snapshot.state, sources, deleted)
+        self._declarations = omit_replaced_check(declarations, Sources(self._control.deployed.configuration), sources)
+        self._blamed: set[str] = set()
+        """The objects that a broker has refused or rejected in a finding."""
         self._refusals = self._declare()
         self._accepted_count = len(self._declarations) - len(self._refusals)
         replies = format_list([refusal.reply for refusal in self._refusals.values()])
@@ -41,6 +68,10 @@ class Inspector:
         parameters = [entry for entry in self.snapshot.state.values() if entry.get("section") == "parameters"]
         internal_shovels = [shovel for shovel in list_shovels(stage, parameters) if shovel.is_internal]
         self._running_shovels = list(await_running(stage, internal_shovels, SHOVELS_WITHIN))
+        self._static_shovels = find_static_shovels(sources.configuration)
+        self._running_static_shovels = self._await_static_shovels(set(self._static_shovels))
+        hosts = list_host_names(stage.cluster.nodes, stage.entry_proxies, stage.stack.vip)
+        self.errors = BrokerErrors(stage, sources, hosts)
 
         deployment = sources.configuration.deployment
         self._used_on_servers = set(deployment.deprecated_features) - {MIRRORING} if deployment else set()
@@ -49,6 +80,9 @@ class Inspector:
         """Yield the declarations that say nothing about an upgrade. Call it before the first ``inspect``."""
         for description, refusal in self._refusals.items():
             yield Note(NOT_TESTED, f"its declaration fails before the upgrade too: {refusal.reply}", (description,))
+        for name in sorted(self._static_shovels.keys() - self._running_static_shovels):
+            reason = "it does not run in the copy even before the upgrade; see the brokers' logs"
+            yield Note(NOT_TESTED, reason, (f"static shovel {name}",))
 
     def list_deprecated(self) -> Iterator[Note]:
         node = self._stage.cluster.any_answering()
@@ -64,7 +98,12 @@ class Inspector:
         return find_temporary([self._first_state, self.snapshot.state], age, self._stage.stack.deleted_queues)
 
     def inspect(self, record: StepRecord) -> None:
-        """Add the findings of a step. The comparison comes first, because a declaration restores a dropped object."""
+        """Add the findings of a step. The declarations come late: they restore dropped objects, and cause errors."""
+        self.errors.begin_steady_state()
+        with self._stage.timeline.waiting("a new broker to import the export"):
+            rejections = self._control.restore_export(self._stage.cluster.any_answering())
+        record.findings += self.errors.find_new()
+
         snapshot = take_snapshot(self._stage)
         record.findings += find_changes(self.snapshot, snapshot, self.sources, self.find_temporary())
         self.snapshot = snapshot
@@ -75,20 +114,28 @@ class Inspector:
             if earlier is None or (earlier.is_only_afresh and not refusal.is_only_afresh):
                 entry = self._declarations[description]
                 record.findings.append(explain_refusal(description, entry, refusal, self.sources))
+                self._blamed.add(description)
         self._refusals = refusals
+        for rejection in omit_consequences(rejections):
+            if rejection.description not in self._blamed:
+                record.findings.append(explain_rejected(rejection, record.step.after.version, self.sources))
+                self._blamed.add(rejection.description)
         record.findings += self._find_denied_features()
         record.findings += self._find_stopped_shovels()
+        record.findings += self._find_stopped_static_shovels()
 
         declared = format_count(self._accepted_count, "object")
         record.coverage = (
-            f"{declared} declared again and afresh, {len(snapshot.state)} definitions and settings compared"
+            f"{declared} declared again and afresh, {len(snapshot.state)} definitions and settings compared, "
+            "the export imported into a new broker, and the brokers' logs read"
         )
 
     def _declare(self) -> dict[str, Refusal]:
         cluster = self._stage.cluster
         default_type = self.sources.configuration.site.default_queue_type or "classic"
         with self._stage.timeline.waiting("the declarations of the applications"):
-            return declare_all(cluster.any_answering().api, self._declarations, f"{cluster.vhost}.empty", default_type)
+            # A transient queue ends with its broker. On the last one, it is there when the first starts a new version.
+            return declare_all(cluster.nodes[-1].api, self._declarations, f"{cluster.vhost}.empty", default_type)
 
     def _find_stopped_shovels(self) -> list[UpgradeFinding]:
         """Require that the shovels run again. They declare queues too, as an application does."""
@@ -102,6 +149,33 @@ class Inspector:
                 findings.append(UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, f"{shovel} no longer runs", location))
         self._running_shovels = list(running)
         return findings
+
+    def _find_stopped_static_shovels(self) -> list[UpgradeFinding]:
+        running = self._await_static_shovels(self._running_static_shovels)
+        findings = []
+        for name in sorted(self._running_static_shovels - running):
+            text = f"static shovel {name} no longer runs"
+            findings.append(
+                UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, text, self._static_shovels[name].location)
+            )
+        self._running_static_shovels = running
+        return findings
+
+    def _await_static_shovels(self, names: set[str]) -> set[str]:
+        """Wait for these shovels, and return those that run on any broker."""
+        if not names:
+            return set()
+
+        def list_running() -> set[str]:
+            running = set()
+            for node in self._stage.cluster.nodes:
+                running |= read_running(node)
+            return names & running
+
+        with self._stage.timeline.waiting("the static shovels to run"):
+            return poll_until(
+                list_running, names.issubset, what="the static shovels", within=STATIC_SHOVELS_WITHIN, every=1
+            )
 
     def _find_denied_features(self) -> list[UpgradeFinding]:
         """Ask about the features that clients use on the servers, because the copy does not have those clients."""

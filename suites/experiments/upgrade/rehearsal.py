@@ -159,6 +159,7 @@ def _take_first_step(procedure: Procedure, traffic: MaintenanceTraffic, rehearsa
 def _take_step(procedure: Procedure, inspector: Inspector, record: StepRecord) -> None:
     stage = procedure.stage
     with record.running():
+        inspector.errors.begin_step()
         if record.step.ends_mirroring:
             _stop_mirroring(stage)
             inspector.snapshot = take_snapshot(stage)

@@ -12,7 +12,10 @@ from tests.support.upgrades import define_policy, define_queue, make_sources, re
 
 LOCATOR = define_policy({"max-length": 5, "queue-master-locator": "min-masters"}, name="spread")
 EXPORT = {"policies": [define_policy({"max-length": 5}), LOCATOR]}
-REASON = 'Validation failed\n\n[{<<"queue-master-locator">>,<<"min-masters">>}] are not recognised policy settings\n'
+REASON = (
+    "Validation failed\n\nuse of deprecated queue-master-locator argument is not permitted\n"
+    ' (vhost: "shop" key: "spread")'
+)
 
 
 def format_output(*rows):

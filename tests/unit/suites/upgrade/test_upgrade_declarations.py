@@ -4,6 +4,7 @@ import importlib
 
 import pytest
 
+from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.rollout.state import list_definitions
 from tests.mutation.scenarios import SUITES
 from tests.support.upgrades import ORDERS, define_exchange, define_queue, make_sources, read_line
@@ -125,3 +126,63 @@ def test_refusal_points_to_the_property_that_the_reply_names(declarations, tmp_p
     assert finding.impact == "breaks_applications"
     assert finding.text.endswith(f"{ORDERS} in an empty vhost: {reply}")
     assert read_line(tmp_path, finding.location) == line
+
+
+RECORD = """\
+cluster: shop
+hosts:
+  mq1: {{ssh: mq1, address: 198.18.60.11}}
+transient_queues:
+- vhost: gone
+  name: replies
+- vhost: shop
+  name: {name}
+"""
+ALIVENESS_CHECK = "#!/bin/sh\n# Asks api/aliveness-test.\ncurl http://127.0.0.1:15672/api/aliveness-test/shop\n"
+ONLY_THE_VHOST = {"vhost shop": {"section": "vhosts", "name": "shop"}}
+
+
+def make_collected_sources(folder, name):
+    folder.mkdir(exist_ok=True)
+    (folder / "servers.yaml").write_text(RECORD.format(name=name))
+    return make_sources(folder, queues=[])
+
+
+def add_aliveness_check(sources, folder):
+    path = folder / "check.sh"
+    path.write_text(ALIVENESS_CHECK)
+    sources.configuration.members["mq1"].append(read_file(path, "/etc/check.sh"))
+    return sources
+
+
+def explain_only_refusal(declarations, sources):
+    entries = declarations.collect_declarations(ONLY_THE_VHOST, sources, ())
+    [(description, refusal)] = declarations.declare_all(Broker(), entries, "empty", "classic").items()
+    return declarations.explain_refusal(description, entries[description], refusal, sources)
+
+
+@pytest.mark.parametrize("name", ["worker.control", "amq.gen-Jx7"])
+def test_collected_transient_queue_is_declared_and_blamed_at_its_line(declarations, tmp_path, name):
+    finding = explain_only_refusal(declarations, make_collected_sources(tmp_path, name))
+
+    assert finding.is_blocking
+    assert read_line(tmp_path, finding.location) == f"name: {name}"
+
+
+def test_queue_of_the_aliveness_check_is_blamed_on_that_check(declarations, tmp_path):
+    sources = add_aliveness_check(make_collected_sources(tmp_path, "aliveness-test"), tmp_path)
+
+    location = explain_only_refusal(declarations, sources).location
+
+    assert read_line(tmp_path, location).startswith("curl")
+    assert "applications" not in location.fix
+
+
+def test_queue_of_the_aliveness_check_is_declared_until_the_check_is_replaced(declarations, tmp_path):
+    with_check = add_aliveness_check(make_collected_sources(tmp_path / "old", "aliveness-test"), tmp_path)
+    without_check = make_collected_sources(tmp_path / "new", "aliveness-test")
+    entries = declarations.collect_declarations(ONLY_THE_VHOST, without_check, ())
+
+    assert declarations.omit_replaced_check(entries, with_check, without_check) == {}
+    assert declarations.omit_replaced_check(entries, with_check, with_check) == entries
+    assert declarations.omit_replaced_check(entries, without_check, without_check) == entries

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.execution.lifecycle import read_settings
 from pytest_rmqha.queues.plan import make_plan
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.queues.sample import find_surplus
@@ -87,10 +88,8 @@ def test_a_run_deletes_the_surplus_and_names_it(monkeypatch, cores, keep, reuse,
         deleted_queues=set(),
     )
     item = SimpleNamespace(stash=pytest.Stash(), config=SimpleNamespace(stash=pytest.Stash()))
-    item.config.stash[SETTINGS], item.config.stash[AGREEMENT] = (
-        SimpleNamespace(keep=keep, servers=None, reuse=reuse),
-        AgreementTerms(),
-    )
+    item.config.stash[SETTINGS] = replace(read_settings(), keep=keep, reuse=reuse)
+    item.config.stash[AGREEMENT] = AgreementTerms()
 
     reduce_queues(item, stack)
 

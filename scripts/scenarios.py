@@ -37,7 +37,8 @@ conditions; `--scenario=ID --plan -v` lists those tests.
 - **kind**: a *promise* must hold on every stack that it applies to. A *demonstration* does something unsafe and must
   observe its cost. Demonstrations, and promises marked *reference*, run on the reference stack only.
 - **profile**: the smallest that includes the test. R9 also needs `--upgrade-to`; R7, R10 and R11 `--rollout`; A1 to A7
-  `--app`; L8 `--campaign`; and L11 `--replay`.
+  `--app`; L8 `--campaign`; and L11 `--replay`. L1 [joins the gate](gate.md#promises-and-budgets) if a proxy's health
+  check may see alarms.
 - **topology**: the shipped ones on which it runs. A blank means all but `1node`.
 - **RabbitMQ**: the release series, each with its default metadata store.
 - **servers**: whether [`rmqha accept`](servers.md) runs it, whatever its profile. *unused* means not with

@@ -43,7 +43,7 @@ from pytest_rmqha.testing import (
     judge,
     nothing_confirmed_is_lost,
 )
-from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeStepReport
+from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeImpact, UpgradeStepReport
 from pytest_rmqha.upgrade.steps import StepKind
 
 pytestmark = [
@@ -120,7 +120,7 @@ def check_step(rehearsal: Rehearsal, record: StepRecord, budget: Budgets) -> lis
 
 
 def check_findings(record: StepRecord) -> list[Verdict]:
-    """Return a failure for each kind of blocking finding. Their absence counts only if the step is complete."""
+    """Return a failure for each kind of blocking finding. Their absence counts only after a whole search."""
     verdicts = []
     for impact, name in CHECK_NAMES.items():
         findings = [finding for finding in record.findings if finding.impact is impact]
@@ -128,9 +128,14 @@ def check_findings(record: StepRecord) -> list[Verdict]:
             texts = list(dict.fromkeys(finding.text for finding in findings))
             diagnosis = Diagnosis(tuple(finding.location for finding in findings))
             verdicts.append(check(name, False, format_list(texts, PROBLEMS_SHOWN, "; "), diagnosis))
-        elif record.is_complete:
+        elif record.is_complete and looks_for(record.step.kind, impact):
             verdicts.append(check(name, True, f"no such finding ({record.coverage})"))
     return verdicts
+
+
+def looks_for(kind: StepKind, impact: UpgradeImpact) -> bool:
+    """The preparation only records what the brokers accept, so that the later steps can be compared with it."""
+    return kind is not StepKind.PREPARE or impact is UpgradeImpact.STOPS_UPGRADE
 
 
 def check_messages(rehearsal: Rehearsal) -> list[Verdict]:

@@ -68,6 +68,17 @@ def test_blocking_finding_fails_its_step_even_if_unreached(suite, rehearsal, is_
     assert list_failures(suite.check_step(rehearsal, record, Budgets())) == failures
 
 
+@pytest.mark.parametrize(
+    ("step_index", "checks"),
+    [(0, ["nothing_stops_the_upgrade"]), (1, ["nothing_stops_the_upgrade", "nothing_breaks_applications"])],
+    ids=["preparation", "brokers"],
+)
+def test_step_passes_only_the_checks_that_it_makes(suite, rehearsal, step_index, checks):
+    record = replace(rehearsal.records[step_index], is_complete=True)
+
+    assert [verdict.checker for verdict in suite.check_findings(record)] == checks
+
+
 @pytest.mark.parametrize(("window", "outage"), [((0, 400), 0), ((400, 900), 300)])
 def test_outage_counts_only_for_the_step_in_which_it_began(suite, rehearsal, window, outage):
     rehearsal.history = replace(rehearsal.history, gaps=(TrafficGap("load", "publish", 500, 800),))

@@ -7,12 +7,12 @@ to alarms is left out, because the scenario that raises one shows what the other
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, get_word, parse_duration, read_sections
-from pytest_rmqha.config.keepalived.parser import parse_statements
+from pytest_rmqha.config.keepalived.parser import Statement, parse_statements
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.loading.site_settings import locate_line
@@ -97,6 +97,7 @@ def _compute_reaction(section: Section) -> float:
     times = []
     for server in section.servers:
         interval = parse_duration(server.value_of("inter")) or DEFAULT_INTER
+        interval = max(interval, parse_duration(server.value_of("fastinter")) or 0.0)  # it applies after a failure
         fall = server.value_of("fall")
         times.append(interval * (int(fall) if fall.isdecimal() else DEFAULT_FALL))
         times.append(parse_duration(server.value_of("agent-inter")) or 0.0)
@@ -104,14 +105,25 @@ def _compute_reaction(section: Section) -> float:
 
 
 def _find_in_keepalived(files: Files) -> Iterator[AlarmCheck]:
-    for statement in parse_statements(read_keepalived(files).lines):
+    statements = list(parse_statements(read_keepalived(files).lines))
+    for statement in statements:
         if get_word(statement.words, 0) not in ("script", "misc_path"):
             continue
         command = " ".join(statement.words[1:]).strip("\"'")
         script = find_file_at(files, command.partition(" ")[0])
         text = "\n".join(line for _, line in script.bare_lines) if script else command
         if not _is_local(text):
-            yield AlarmCheck(locate_line(statement.line.file, statement.line.number, WHY, fix=FIX))
+            location = locate_line(statement.line.file, statement.line.number, WHY, fix=FIX)
+            yield AlarmCheck(location, _compute_script_reaction(statement, statements))
+
+
+def _compute_script_reaction(script: Statement, statements: Sequence[Statement]) -> float:
+    """Return the seconds after which a ``vrrp_script`` has failed often enough, and at least ``ASSUMED_REACTION``."""
+    numbers = {"interval": 1.0, "fall": 1.0}  # keepalived's defaults
+    for statement in statements:
+        if statement.block == script.block and statement.argument.replace(".", "", 1).isdecimal():
+            numbers[statement.keyword] = float(statement.argument)
+    return max(numbers["interval"] * numbers["fall"], ASSUMED_REACTION)
 
 
 def _is_local(script: str) -> bool:

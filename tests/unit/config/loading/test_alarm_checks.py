@@ -13,10 +13,10 @@ HAPROXY = "listen amqp\n bind :5672\n {check}\n server mq1 198.18.0.1:5672 check
 ALARMS = 'tcp-check send "GET /api/health/checks/alarms HTTP/1.0"'
 
 
-def find(check="", options="", script="", program="haproxy"):
+def find(check="", options="", script="", timing="", program="haproxy"):
     files = [make_config_file("haproxy.cfg", HAPROXY.format(check=check, options=options))]
     if script:
-        files.append(make_config_file("keepalived.conf", f'vrrp_script check {{\n script "{script}"\n}}\n'))
+        files.append(make_config_file("keepalived.conf", f'vrrp_script check {{\n script "{script}"\n{timing}\n}}\n'))
     proxy = SimpleNamespace(service="lb1", program=program, environment=())
     return find_alarm_checks(SimpleNamespace(brokers=(), balancers=[proxy]), {"lb1": files})
 
@@ -54,6 +54,19 @@ def test_check_of_the_amqp_port_is_blind_to_alarms(check):
 )
 def test_keepalived_script_may_see_alarms_unless_it_is_known_to_be_local(script, may_see):
     assert bool(find(script=script)) is may_see
+
+
+@pytest.mark.parametrize(("timing", "seconds"), [("", 10), ("interval 30", 30), ("interval 7.5\nfall 4", 30)])
+def test_slow_keepalived_script_gets_the_time_to_react(timing, seconds):
+    (alarm_check,) = find(script="/opt/unknown.sh", timing=timing)
+
+    assert alarm_check.reacts_within == seconds
+
+
+def test_haproxy_check_that_slows_down_after_a_failure_gets_the_time_to_react():
+    (alarm_check,) = find(ALARMS, "fastinter 10s")
+
+    assert alarm_check.reacts_within == 40
 
 
 @pytest.mark.parametrize(("program", "may_see"), [("nginx", False), ("envoy", True)])

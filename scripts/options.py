@@ -25,7 +25,8 @@ The command line overrides the environment, which overrides pytest's ini file. A
 an invalid value ends the session with exit code 4. Relative paths start from the current folder or, in an ini file,
 from that file's. `rmqha verify` also takes [short options](commands.md#short-options), and ignores ini files.
 An empty option such as `--rmq-deployment=` is an error. `rmqha verify` also refuses an empty `RMQ_DEPLOYMENT`,
-`RMQ_CONFIG` or `RMQ_SERVERS` if it would then test the reference stack. A run's header lists each value that was set, with its source.
+`RMQ_CONFIG` or `RMQ_SERVERS` if it would then test the reference stack.
+A run's header lists each value that was set, with its source.
 
 The plugin does nothing, and reads no `RMQ_` variable, unless the session uses one of its options, ini keys, hooks,
 markers or fixtures, or the shipped suites. `-p no:rmqha` turns it off altogether."""

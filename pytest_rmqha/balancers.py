@@ -118,6 +118,11 @@ class Balancer(Member):
         """Start ``haproxy`` or ``keepalived`` with the command line that it had when it was last signalled."""
         self.containers.must(self.service, "sh", "-c", BOOT_SCRIPT, "sh", program, DEFAULT_COMMANDS[program])
 
+    def ensure_running(self, program: str) -> None:
+        """End a fault that has stopped the program."""
+        if not self.runs(program):
+            self.boot(program)
+
     def backends(self) -> Mapping[str, str]:
         """Return the state of each "backend/server", as HAProxy reports it."""
         return self.page.states()

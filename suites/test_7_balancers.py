@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 from experiments.balancers.failover import (
+    HaproxyKill,
     TwoHolders,
     await_preemption,
     await_takeover,
@@ -33,6 +34,7 @@ from pytest_rmqha.testing import (
     BROKER_FREEZE,
     BROKER_KILL,
     KNOWN_RISK,
+    NOT_TESTED,
     Balancer,
     Budget,
     Budgets,
@@ -69,7 +71,6 @@ from pytest_rmqha.testing import (
     format_seconds,
     frozen,
     haproxy_frozen,
-    haproxy_killed,
     judge,
     keepalived_stopped,
     matches_in_time,
@@ -130,9 +131,15 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
 def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2])
+    kill = HaproxyKill()
 
-    old_holder = run_failover(rmq_stage, workload, haproxy_killed)
+    old_holder = run_failover(rmq_stage, workload, kill.make_fault)
 
+    if kill.was_restarted and not rmq_stage.is_disposable and rmq_stage.count_vip_moves() == 0:
+        text = "the VIP's move after a kill of HAProxy, which something on the host started again first"
+        rmq_note(Note(NOT_TESTED, text, (str(old_holder),)))
+        judge_clients(workload.history, rmq_budget, rmq_diagnose)
+        return
     rmq_note(*describe_preemption(rmq_stage, old_holder))
     judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, BALANCER_FAILOVER)
 
@@ -211,7 +218,11 @@ def judge_failover(
     # A late takeover explains a time without a holder. Any other wrong number of holders points to VRRP itself.
     holder_diagnosis = takeover_diagnosis if is_late else diagnose(Symptom.ONE_HOLDER)
     judge(moves_once, in_time, blame(one_holder, holder_diagnosis))
+    judge_clients(history, budget, diagnose)
 
+
+def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser) -> None:
+    """Check that clients lost nothing, and were served again within the limits of a balancer's failover."""
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
     served = attach_diagnosis(served, diagnose, Symptom.CONNECTIONS_SERVED)
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)

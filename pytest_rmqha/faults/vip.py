@@ -78,11 +78,6 @@ def _make_fault(
     )
 
 
-def _start_program(balancer: Balancer, program: str) -> None:
-    if not balancer.runs(program):
-        balancer.boot(program)
-
-
 def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
     """Kill a proxy's host, so that it stops answering. The fault is gone when the proxy runs and ``served`` holds."""
 
@@ -120,7 +115,7 @@ def haproxy_killed(balancer: Balancer, vip: Vip) -> Fault:
         f"haproxy killed on {balancer}",
         FaultKind.HAPROXY,
         inject=lambda: balancer.signal("haproxy", "KILL"),
-        heal=lambda: _start_program(balancer, "haproxy"),
+        heal=lambda: balancer.ensure_running("haproxy"),
         in_effect=lambda: _is_unresponsive(balancer) and _only_program_is_down(balancer, "haproxy"),
     )
 
@@ -205,7 +200,7 @@ def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) ->
         title,
         FaultKind.KEEPALIVED,
         inject=lambda: balancer.signal("keepalived", signal),
-        heal=lambda: _start_program(balancer, "keepalived"),
+        heal=lambda: balancer.ensure_running("keepalived"),
         in_effect=lambda: _only_program_is_down(balancer, "keepalived"),
     )
 

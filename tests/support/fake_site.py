@@ -7,7 +7,7 @@ import json
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
-from pytest_rmqha.backends.servers import footprint, foreign_state, processes, programs, survey
+from pytest_rmqha.backends.servers import footprint, foreign_state, pending_updates, processes, programs, reboot, survey
 from pytest_rmqha.backends.servers.consent import inspect_servers
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.config.deployment.loader import load_deployment
@@ -43,6 +43,7 @@ class FakeProcess:
     parent: int = 1
     age: int = 500
     namespace: int = 1
+    traits: tuple = ("alive",)  # the further lines that the host prints for it
 
 
 @dataclass
@@ -87,6 +88,7 @@ class FakeHost:
         for pid, process in self.processes.items():
             lines.append(f"process {pid} {process.parent} 0 {process.age} {process.namespace} {process.name}")
             lines.append(f"cgroup /proc/{pid}/cgroup:0::/system.slice/{process.unit}")
+            lines += [f"{trait} {pid}" for trait in process.traits]
             if process.name == "beam.smp":
                 lines.append(f"broker {pid}")
         return "\n".join(lines)
@@ -95,6 +97,7 @@ class FakeHost:
         blocks = []
         for name in command[command.index("--") + 1 :]:
             properties = {"Id": name, "ActiveState": "active" if name in self.units else "inactive"}
+            properties["UnitFileState"] = "enabled"
             properties |= self.units.get(name, {})
             blocks.append("\n".join(f"{key}={value}" for key, value in properties.items()))
         return "\n\n".join(blocks)
@@ -127,6 +130,7 @@ class FakeSite:
         self.keepalived = ""
         self.own_instance = ""  # additional lines in the VRRP instance of the VIP
         self.queues = []
+        self.transient_exchanges = []
         self.counters = []
         self.blind_nodes = []
         self.definitions = {"vhosts": [{"name": "/"}]}
@@ -190,6 +194,10 @@ class FakeSite:
             foreign_state.RUNNING_UNITS: lambda *_: "\n".join(f"{unit} loaded active running" for unit in host.units),
             foreign_state.NFTABLES: lambda *_: host.ruleset,
             foreign_state.IPTABLES: lambda *_: host.iptables,
+            reboot.ACTIVE_UNITS: lambda *_: "\n".join(name for name in host.units if not name.endswith(".scope")),
+            reboot.BOOT_UNITS: "default.target",
+            pending_updates.KERNELS_SCRIPT: "6.1.0-9\n6.1.0-9\n",
+            "rabbit_exchange:list()": lambda *_: format_facts(self.transient_exchanges),
             "export_definitions": lambda *_: json.dumps(self.definitions),
             "cluster_partition_handling": lambda *_: self.strategy,
             "rabbit_amqqueue:list()": lambda *_: format_facts(self.queues),

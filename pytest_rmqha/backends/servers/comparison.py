@@ -14,7 +14,7 @@ from pytest_rmqha.backends.servers.boot_definitions import BootFile, has_passwor
 from pytest_rmqha.backends.servers.definitions import Entry, Key, index_definitions
 from pytest_rmqha.backends.servers.foreign_queues import is_temporary
 from pytest_rmqha.backends.servers.foreign_state import Firewall, ForeignState, HostState
-from pytest_rmqha.backends.servers.processes import Unit
+from pytest_rmqha.backends.servers.processes import SESSION_UNITS, Unit
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.replicas import Replicas
@@ -23,8 +23,6 @@ from pytest_rmqha.results.model import ServerDifference
 SECRET_SECTIONS = ("parameters", "global_parameters")
 """Their values, such as the URI of a shovel, may hold passwords."""
 DECLARED_BY_CLIENTS = ("queues", "exchanges", "bindings")
-SESSION_UNITS = ("user@", "getty@", "serial-getty@", "ssh@", "sshd@")
-"""The prefixes of the units that come and go with logins."""
 BAN_LIST = re.compile(r"f2b-|fail2ban|crowdsec|sshguard", re.IGNORECASE)
 """Matches the tables, chains and rules of programs that ban addresses all the time, such as ``-j f2b-sshd``."""
 MAX_RULES_SHOWN = 3
@@ -38,6 +36,8 @@ class Expectations:
     movable: Collection[str]
     has_clients: bool
     boot_files: Sequence[BootFile]
+    expendable_exchanges: Collection[tuple[str, str]] = ()
+    """The virtual host and name of each exchange that is not durable, and that the operator has named."""
 
 
 def compare(before: ForeignState, after: ForeignState, expected: Expectations) -> list[ServerDifference]:
@@ -48,6 +48,7 @@ def compare(before: ForeignState, after: ForeignState, expected: Expectations) -
     differences += _compare_addresses(before.hosts, after.hosts, expected.movable)
     for host, earlier in before.hosts.items():
         later = after.hosts[host]
+        differences += _compare_versions(host, earlier, later)
         differences += _compare_haproxy(host, earlier, later)
         differences += _compare_units(host, earlier.units, later.units)
         differences += _compare_firewall(host, earlier.firewall, later.firewall)
@@ -72,6 +73,8 @@ def _compare_definitions(
         if key not in later:
             if is_of_temporary_queue:
                 yield _make_expected(f"{key} is gone, as its queue is temporary")
+            elif _belongs_to_exchanges(key, entry, expected.expendable_exchanges):
+                yield _make_expected(f"{key} is gone, as agreed for an exchange that is not durable")
             else:
                 yield ServerDifference(f"{key} is gone", restore)
         elif key not in earlier:
@@ -90,6 +93,14 @@ def _belongs_to_queues(key: Key, entry: Entry, queues: Collection[tuple[str, str
     """Return whether the object is one of these (vhost, name) queues, or a binding to one."""
     name = entry.get("destination") if entry.get("destination_type") == "queue" else key.name
     return key.section in ("queues", "bindings") and (key.vhost, name) in queues
+
+
+def _belongs_to_exchanges(key: Key, entry: Entry, exchanges: Collection[tuple[str, str]]) -> bool:
+    """Return whether the object is one of these (vhost, name) exchanges, or a binding from or to one."""
+    if key.section != "bindings":
+        return key.section == "exchanges" and (key.vhost, key.name) in exchanges
+    is_destination = entry.get("destination_type") == "exchange" and (key.vhost, entry["destination"]) in exchanges
+    return is_destination or (key.vhost, entry.get("source")) in exchanges
 
 
 def _is_salted_again(key: Key, earlier: Entry, later: Entry, boot_files: Sequence[BootFile]) -> bool:
@@ -206,6 +217,15 @@ def _compare_addresses(
         else:
             restore = f"put it on {earlier} again; keepalived gives up a VIP when it is restarted on the holder"
             yield ServerDifference(text, restore)
+
+
+def _compare_versions(host: str, before: HostState, after: HostState) -> Iterator[ServerDifference]:
+    """Yield the software that a restart has deployed. The document would sign off the earlier version."""
+    for name, was in before.versions.items():
+        now = after.versions.get(name, was)  # the audit reports a program that is not running
+        if now != was:
+            text = f"on {host}, {name} was {was} and is {now}"
+            yield ServerDifference(text, "collect the servers again, and repeat the run to test that version")
 
 
 def _compare_haproxy(host: str, before: HostState, after: HostState) -> Iterator[ServerDifference]:

@@ -24,6 +24,7 @@ from pytest_rmqha.backends.servers.policy import FaultPolicy
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.survey import on_each
 from pytest_rmqha.backends.servers.traffic import Traffic, read_traffic
+from pytest_rmqha.backends.servers.transient_objects import name_exchange
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError, suggest
@@ -94,6 +95,7 @@ def inspect_servers(
         movable=_list_movable_addresses(policy),
         has_clients=settings.allow_clients,
         boot_files=boot_files,
+        expendable_exchanges=[key for key in policy.transient_exchanges if name_exchange(*key).name in policy.agreed],
     )
     return Inspection(
         policy=policy,

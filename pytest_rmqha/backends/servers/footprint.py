@@ -10,6 +10,8 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.backends.servers import reboot
+from pytest_rmqha.backends.servers.affected import Affected, make_affected, name_unit
 from pytest_rmqha.backends.servers.balancing import (
     BrokerEndpoints,
     Frontend,
@@ -17,6 +19,7 @@ from pytest_rmqha.backends.servers.balancing import (
     find_foreign_frontends,
     read_virtual_routers,
 )
+from pytest_rmqha.backends.servers.pending_updates import list_kernel_update, list_program_update
 from pytest_rmqha.backends.servers.processes import (
     SYSTEMD_PID,
     Process,
@@ -27,10 +30,9 @@ from pytest_rmqha.backends.servers.processes import (
     read_connections,
     read_listeners,
     read_processes,
-    read_units,
 )
 from pytest_rmqha.backends.servers.programs import HAPROXY, KEEPALIVED, LAUNCHER, RABBITMQ, is_instance
-from pytest_rmqha.backends.servers.server import TIMER, Server
+from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS
 from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
@@ -38,25 +40,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.faults.fault import FaultKind
 
-SYSTEM_PROGRAMS = frozenset(
-    {
-        "sshd",
-        "sshd-session",
-        "chronyd",
-        "ntpd",
-        "dhclient",
-        "dhcpcd",
-        "NetworkManager",
-        "avahi-daemon",
-        "rpcbind",
-        "rpc.statd",
-        "systemd-network",
-        "systemd-resolve",
-        "systemd-timesyn",
-        "epmd",
-    }
-)
-"""A reboot may interrupt these without consent. The kernel cuts each name off after 15 characters."""
+PROGRAM_FAULTS = {RABBITMQ: FaultKind.BROKER, HAPROXY: FaultKind.HAPROXY, KEEPALIVED: FaultKind.KEEPALIVED}
 SYSTEM_PROGRAMS_ON_LOOPBACK = frozenset({"exim4", "exim", "master", "sendmail", "rsyslogd", "syslog-ng", "cupsd"})
 """Mail and log daemons serve other hosts unless they listen only on loopback. ``master`` is Postfix."""
 SYSTEM_PORTS = frozenset({22, 111, 4369})
@@ -68,8 +52,6 @@ MAX_SCRIPT_AGE = 30
 """Seconds after which a child of HAProxy or keepalived no longer counts as one of its checks or notifications."""
 TOOL_NODE = re.compile(r"rabbitmqcli|rabbitmq_?prelaunch|c\d+$|epmd-starter")
 """Matches the short-lived Erlang nodes of RabbitMQ's own tools, such as ``rabbitmqcli-512-rabbit``."""
-UNSAFE_IN_NAME = re.compile(r"[^A-Za-z0-9_.@:-]")
-"""Matches a character that would break a list on a command line, such as a comma or a space."""
 
 # Reads lines such as "2: eth0 inet 192.0.2.9/24 scope global eth0", and prints "192.0.2.9".
 # It skips the first address of each interface ($2), and those from DHCP.
@@ -89,23 +71,7 @@ done
 """Prints the further addresses of an interface that neither DHCP nor a file of the network configuration has added."""
 
 
-@dataclass(frozen=True, order=True)
-class Affected:
-    """Something outside the stack. The operator consents to its interruption by ``name``, such as ``vrrp:database``."""
-
-    name: str
-    description: str
-
-    def __str__(self) -> str:
-        return f"{self.name} ({self.description})"
-
-
 Footprint = Mapping[FaultKind, frozenset[Affected]]
-
-
-def _make_affected(kind: str, name: str, description: str) -> Affected:
-    safe_name = UNSAFE_IN_NAME.sub("_", name)
-    return Affected(f"{kind}:{safe_name}", description)
 
 
 @dataclass(frozen=True)
@@ -149,7 +115,7 @@ class FootprintReader:
         if RABBITMQ in self.server.survey.programs:
             erlang_nodes = frozenset(self._list_erlang_nodes())
             footprint[FaultKind.LINKS] = erlang_nodes
-            footprint[FaultKind.BROKER] = erlang_nodes.union(self._list_stopping_with(RABBITMQ, processes))
+            footprint[FaultKind.BROKER] = erlang_nodes.union(self._list_restart_effects(RABBITMQ, processes))
         if self.balancer:
             footprint |= self._read_balancer(self.balancer, processes, listeners)
 
@@ -163,11 +129,24 @@ class FootprintReader:
         footprint[FaultKind.REBOOT] = everything
         return footprint
 
+    def read_couplings(self) -> dict[FaultKind, set[FaultKind]]:
+        """Return the further faults that each causes on this host, because systemd stops one program with another."""
+        units = {PROGRAM_FAULTS[name]: program.unit for name, program in self.server.survey.programs.items()}
+        couplings = {}
+        for kind, unit in units.items():
+            dependents = list_dependents(self.server.ssh, unit)
+            couplings[kind] = {other for other, other_unit in units.items() if other_unit in dependents}
+        return couplings
+
     def _read_rest_of_host(self, processes: Processes, listeners: Sequence[Socket]) -> frozenset[Affected]:
-        """Return the host's other services, its containers and its unexplained addresses."""
+        """Return what a reboot would interrupt, end, start or deploy besides the stack's programs."""
         affected = set(self._list_foreign_listeners(processes, listeners))
         affected.update(_list_containers(processes))
-        affected.update(self._list_manually_started(processes))
+        own_units = {program.unit for program in self.server.survey.programs.values()}
+        listening = {pid for listener in listeners for pid in listener.pids}
+        affected.update(reboot.list_ended(self.server.ssh, processes, own_units, listening))
+        affected.update(reboot.list_started_at_boot(self.server.ssh, own_units))
+        affected.update(list_kernel_update(self.server.survey))
         for address in self.list_unexplained_addresses():
             affected.add(name_address(address, "an address that no file explains"))
         return frozenset(affected)
@@ -178,30 +157,24 @@ class FootprintReader:
         files = self.files.members[service]
         frontends = find_foreign_frontends(haproxy.read_frontends(), files, haproxy.addresses(), self.brokers)
         haproxy_footprint = {_name_frontend(frontend) for frontend in frontends}
-        haproxy_footprint.update(self._list_stopping_with(HAPROXY, processes))
+        haproxy_footprint.update(self._list_restart_effects(HAPROXY, processes))
         routers = self.read_routers()
         if routers is None:
             return {FaultKind.HAPROXY: frozenset(haproxy_footprint)}
 
         vip_footprint = self._read_vip_footprint(routers, frontends, processes, listeners)
         keepalived_footprint = vip_footprint.union(
-            _list_managed_by_keepalived(routers), self._list_stopping_with(KEEPALIVED, processes)
+            _list_managed_by_keepalived(routers), self._list_restart_effects(KEEPALIVED, processes)
         )
 
-        # keepalived may react to the loss of HAProxy, or stop with it.
+        # keepalived may react to the loss of HAProxy.
         haproxy_footprint |= vip_footprint
         haproxy_footprint.update(_list_tracking_instances(routers))
-        if self._keepalived_stops_with_haproxy():
-            haproxy_footprint |= keepalived_footprint
         return {
             FaultKind.HAPROXY: frozenset(haproxy_footprint),
             FaultKind.KEEPALIVED: frozenset(keepalived_footprint),
             FaultKind.VRRP: frozenset(vip_footprint),
         }
-
-    def _keepalived_stops_with_haproxy(self) -> bool:
-        programs = self.server.survey.programs
-        return programs[KEEPALIVED].unit in list_dependents(self.server.ssh, programs[HAPROXY].unit)
 
     def _read_vip_footprint(
         self, routers: VirtualRouters, frontends: Sequence[Frontend], processes: Processes, listeners: Sequence[Socket]
@@ -213,7 +186,7 @@ class FootprintReader:
 
         affected = {*self._list_moving_with_vip(routers), *self._list_foreign_listeners(processes, at_vip)}
         if self.server.ssh.port in used_ports:  # the run's own sessions may be among them
-            affected.add(_make_affected("service", "ssh", "has sessions through the VIP"))
+            affected.add(make_affected("service", "ssh", "has sessions through the VIP"))
         for frontend in frontends:
             if _may_serve_at(vip, frontend, routers, used_ports):
                 affected.add(_name_frontend(frontend))
@@ -240,19 +213,23 @@ class FootprintReader:
         survey = self.server.survey
         for node in survey.broker["erlang_nodes"]:
             if node != survey.node.partition("@")[0] and not TOOL_NODE.match(node):
-                yield _make_affected("erlang", node, "another Erlang node")
+                yield make_affected("erlang", node, "another Erlang node")
 
-    def _list_stopping_with(self, program: str, processes: Processes) -> Iterator[Affected]:
-        """Yield the other processes of the program's unit, and the units that stop with it."""
+    def _list_restart_effects(self, program: str, processes: Processes) -> Iterator[Affected]:
+        """Yield the other processes of the program's unit, the units that stop or start with it, and its update."""
         programs = self.server.survey.programs
         unit = programs[program].unit
         for process in processes.values():
             if process.unit == unit and not _belongs_to(program, process, processes):
-                yield _make_affected("process", process.name, f"runs in {unit}")
+                yield make_affected("process", process.name, f"runs in {unit}")
         own_units = {own.unit for own in programs.values()}
         for dependent in list_dependents(self.server.ssh, unit):
             if dependent not in own_units and not dependent.endswith(".target"):
-                yield _make_affected("service", dependent.removesuffix(".service"), f"stops with {unit}")
+                yield name_unit(dependent, f"stops with {unit}")
+        for requirement in reboot.list_started_with(self.server.ssh, [unit]):
+            if requirement not in own_units:
+                yield name_unit(requirement, f"is stopped, and starts with {unit}")
+        yield from list_program_update(self.server.survey, program, processes)
 
     def _list_foreign_listeners(self, processes: Processes, listeners: Sequence[Socket]) -> Iterator[Affected]:
         """Yield the owners of these sockets, except the stack's programs and those of the system."""
@@ -264,18 +241,9 @@ class FootprintReader:
             if owner is not None:
                 is_exempt = owner.unit in own_units or _is_system_program(owner, listener)
                 if not is_exempt:
-                    yield _make_affected("service", _get_service_name(owner), f"listens on port {listener.port}")
+                    yield make_affected("service", _get_service_name(owner), f"listens on port {listener.port}")
             if _is_of_systemd_or_kernel(listener) and listener.port not in system_ports:
-                yield _make_affected("port", str(listener.port), "a socket of systemd or the kernel")
-
-    def _list_manually_started(self, processes: Processes) -> Iterator[Affected]:
-        """Yield the services that would not run again after a reboot. A scenario tests the stack's own."""
-        own_units = {program.unit for program in self.server.survey.programs.values()}
-        running = {process.unit for process in processes.values() if process.unit.endswith(".service")}
-        for unit in read_units(self.server.ssh, running - own_units):
-            starts_by_itself = unit.starts_at_boot or unit.starts_on_demand
-            if not starts_by_itself and not unit.name.startswith(TIMER):
-                yield _make_affected("service", unit.name.removesuffix(".service"), "does not start at boot")
+                yield make_affected("port", str(listener.port), "a socket of systemd or the kernel")
 
     def _list_own_programs(self) -> list[str]:
         programs = []
@@ -337,7 +305,8 @@ def _is_of_systemd_or_kernel(listener: Socket) -> bool:
 
 
 def _is_system_program(process: Process, listener: Socket) -> bool:
-    return process.name in SYSTEM_PROGRAMS or (listener.is_loopback and process.name in SYSTEM_PROGRAMS_ON_LOOPBACK)
+    is_local_daemon = listener.is_loopback and process.name in SYSTEM_PROGRAMS_ON_LOOPBACK
+    return process.name in reboot.SYSTEM_PROGRAMS or is_local_daemon
 
 
 def _get_service_name(process: Process) -> str:
@@ -349,15 +318,15 @@ def _list_containers(processes: Processes) -> Iterator[Affected]:
     for process in processes.values():
         parent = processes.get(process.parent)
         if process.is_in_container and parent is not None and not parent.is_in_container:
-            yield _make_affected("container", process.name, "a container")
+            yield make_affected("container", process.name, "a container")
         elif process.unit.startswith("machine-qemu"):
-            yield _make_affected("container", process.name, "a virtual machine")
+            yield make_affected("container", process.name, "a virtual machine")
 
 
 def _list_managers(processes: Processes) -> Iterator[Affected]:
     for process in processes.values():
         if process.name in MANAGERS and not process.is_in_container:
-            yield _make_affected("manager", MANAGERS[process.name], "may react to any fault on its host")
+            yield make_affected("manager", MANAGERS[process.name], "may react to any fault on its host")
 
 
 def _list_tracking_instances(routers: VirtualRouters) -> Iterator[Affected]:
@@ -378,18 +347,18 @@ def _list_managed_by_keepalived(routers: VirtualRouters) -> Iterator[Affected]:
 
 def name_instance(instance: VrrpInstance) -> Affected:
     addresses = ", ".join(sorted(instance.vips)) or "no address"
-    return _make_affected("vrrp", instance.name, f"a VRRP instance with {addresses}")
+    return make_affected("vrrp", instance.name, f"a VRRP instance with {addresses}")
 
 
 def name_address(address: str, description: str) -> Affected:
-    return _make_affected("address", address, description)
+    return make_affected("address", address, description)
 
 
 def _name_virtual_server(name: str) -> Affected:
-    return _make_affected("virtual-server", name, "a virtual server of keepalived")
+    return make_affected("virtual-server", name, "a virtual server of keepalived")
 
 
 def _name_frontend(frontend: Frontend) -> Affected:
     binds = ", ".join(f"{host}:{port}" for host, port in frontend.binds)
     description = f"an HAProxy frontend on {binds}" if binds else "an HAProxy frontend"
-    return _make_affected("frontend", frontend.name, description)
+    return make_affected("frontend", frontend.name, description)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pytest_rmqha.backends.servers.definitions import Definitions, export_definitions
 from pytest_rmqha.backends.servers.foreign_queues import Entry, read_foreign_queues
 from pytest_rmqha.backends.servers.haproxy_socket import AdministrativeState
 from pytest_rmqha.backends.servers.processes import Unit, read_units
 from pytest_rmqha.backends.servers.server import TIMER, Server
-from pytest_rmqha.backends.servers.survey import HAPROXY, on_each
+from pytest_rmqha.backends.servers.survey import HAPROXY, on_each, survey_host
 
 ADDRESSES = "ip -o addr show scope global | awk '!/ (dynamic|temporary) / {sub(/\\/.*/, \"\", $4); print $4}'"
 """Prints the host's permanent global addresses, without their prefix lengths."""
@@ -40,12 +40,13 @@ Firewall = Mapping[str, Sequence[str]]
 
 @dataclass(frozen=True, kw_only=True)
 class HostState:
-    """The addresses, running units, firewall rules and administrative HAProxy states of one host."""
+    """The addresses, running units, firewall rules, administrative HAProxy states and versions of one host."""
 
     addresses: frozenset[str]
     units: Mapping[str, Unit]
     firewall: Firewall
     haproxy: Mapping[str, AdministrativeState]
+    versions: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -69,7 +70,9 @@ def _read_host(server: Server) -> HostState:
     ssh = server.ssh
     running = [line.split()[0] for line in ssh.must(RUNNING_UNITS).splitlines()]
     units = read_units(ssh, [name for name in running if not name.startswith(TIMER)])
+    host = survey_host(ssh)
     return HostState(
+        versions={"the system": host.system, **host.versions},
         addresses=frozenset(ssh.must(ADDRESSES).split()),
         units={unit.name: unit for unit in units},
         firewall=parse_nftables(ssh.must(NFTABLES)) | parse_iptables(ssh.must(IPTABLES)),

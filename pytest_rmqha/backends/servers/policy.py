@@ -7,11 +7,17 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.backends.servers.affected import Affected
 from pytest_rmqha.backends.servers.balancing import BrokerEndpoints
-from pytest_rmqha.backends.servers.footprint import Affected, Footprint, FootprintReader
+from pytest_rmqha.backends.servers.footprint import Footprint, FootprintReader
 from pytest_rmqha.backends.servers.foreign_queues import Entry, explain_danger, read_foreign_queues
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.survey import Evaluate, on_each
+from pytest_rmqha.backends.servers.transient_objects import (
+    list_transient_queues,
+    name_exchange,
+    read_transient_exchanges,
+)
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.faults.fault import FaultKind
@@ -70,10 +76,12 @@ class FaultPolicy:
 
         # Filled by read_hosts
         self.footprints: dict[Server, Footprint] = {}
+        self._couplings: dict[Server, Mapping[FaultKind, Collection[FaultKind]]] = {}
         self.runtime_states: dict[Server, list[str]] = {}  # the settings that a restart of HAProxy would lose
 
         # Filled by read_cluster
         self.queues: Sequence[Entry] = ()  # those that are not the run's
+        self.transient_exchanges: Sequence[tuple[str, str]] = ()  # the virtual host and the name of each
         self._partition_handling: _PartitionHandling | None = None  # not every release series has this setting
         self._backends: dict[Server, set[str]] = {}  # the addresses to which each balancer sends AMQP clients
 
@@ -98,14 +106,17 @@ class FaultPolicy:
         remedy = "correct this; a fault is injected only if everything that it reaches is known"
         footprints = on_each(readers, FootprintReader.read, remedy)
         self.footprints.update(zip(hosts, footprints, strict=True))
+        couplings = on_each(readers, FootprintReader.read_couplings, remedy)
+        self._couplings.update(zip(hosts, couplings, strict=True))
 
         balancers = [host for host in hosts if host in self.balancers]
         runtime_states = on_each(balancers, _list_runtime_states, remedy)
         self.runtime_states.update(zip(balancers, runtime_states, strict=True))
 
     def read_cluster(self, evaluate: Evaluate) -> None:
-        """Read the foreign queues, and the brokers to which each balancer sends clients."""
+        """Read the foreign queues and exchanges, and the brokers to which each balancer sends clients."""
         self.queues = read_foreign_queues(evaluate)
+        self.transient_exchanges = read_transient_exchanges(evaluate)
         if self.settings.series.has_partition_strategies and self._partition_handling is None:
             self._partition_handling = _PartitionHandling.parse(evaluate(STRATEGY))
         if self.settings.allow_clients:
@@ -129,10 +140,18 @@ class FaultPolicy:
                 backends.add(host)
         return backends
 
+    def _add_coupled(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> frozenset[FaultKind]:
+        """Return these kinds of fault, and those of the programs that systemd stops in consequence."""
+        all_kinds = set(kinds)
+        for kind, host in itertools.product(kinds, hosts):
+            all_kinds.update(self._couplings[host].get(kind, ()))
+        return frozenset(all_kinds)
+
     def _list_effects(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[tuple[FaultKind, Server]]:
         """Return each kind of fault on each host, and what these faults cause on the balancers."""
+        kinds = self._add_coupled(kinds, hosts)
         effects = list(itertools.product(kinds, hosts))
-        stopped = self._list_stopped_brokers(frozenset(kinds), hosts)
+        stopped = self._list_stopped_brokers(kinds, hosts)
         may_stop_all = FaultKind.LINKS in kinds or self._loses_majority(stopped)
         for balancer in self.balancers:
             # keepalived may check a broker on its own host. A split VIP is split on every balancer.
@@ -147,10 +166,22 @@ class FaultPolicy:
 
     def list_affected(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[Affected]:
         """Return everything outside the stack that these faults would reach."""
-        affected: set[Affected] = set()
+        affected = set(self._list_lost_objects(self._add_coupled(kinds, hosts), hosts))
         for kind, host in self._list_effects(kinds, hosts):
             affected |= self.footprints[host].get(kind, frozenset())
         return sorted(affected)
+
+    def _list_lost_objects(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> Iterator[Affected]:
+        """Yield the queues and exchanges that are not durable, and would not outlast these faults."""
+        stopped = self._list_stopped_brokers(kinds, hosts)
+        if not stopped:
+            return
+        # In a partition, the brokers decide which of them pause or restart.
+        if FaultKind.LINKS in kinds or self._loses_majority(stopped) or self._may_pause_others(kinds, hosts):
+            stopped = self.brokers
+            for vhost, name in self.transient_exchanges:
+                yield name_exchange(vhost, name)
+        yield from list_transient_queues(self.queues, [broker.survey.node for broker in stopped])
 
     def list_unagreed(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[str]:
         """Return the names of what these faults would reach without the operator's consent."""
@@ -158,7 +189,7 @@ class FaultPolicy:
 
     def explain_refusal(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> str:
         """Return why these hosts may not have these faults at the same time, or ""."""
-        return "; ".join(self._list_objections(frozenset(kinds), hosts))
+        return "; ".join(self._list_objections(self._add_coupled(kinds, hosts), hosts))
 
     def _list_objections(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> Iterator[str]:
         if FaultKind.REBOOT in kinds and self.settings.no_reboot:

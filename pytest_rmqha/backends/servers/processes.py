@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -16,8 +16,14 @@ PROCESSES_SCRIPT = r"""
 ps -eo pid=,ppid=,uid=,etimes=,pidns=,comm= | sed 's/^/process /'
 grep -H -e '^0::' -e ':name=systemd:' /proc/[0-9]*/cgroup 2>/dev/null | sed 's/^/cgroup /'
 pgrep -f '^[^ ]*beam.smp .*-s rabbit boot' | sed 's/^/broker /'
+pgrep -f '^-?([^ ]*/)?(ba|da|k|z|t?c|fi)?sh( -[il]+| --login)*$' | sed 's/^/shell /'
+ps -eo pid=,tty=,state= | awk '$2 != "?" {print "terminal", $1} $3 != "Z" {print "alive", $1}'
+echo "reader $$"
 """
-"""Prints the processes, their control groups and the ids of the brokers. The first word of a line says which.
+"""Prints the processes and their control groups, and then the ids of some. The first word of a line says which.
+
+A ``shell`` has neither a script nor a command among its arguments, and the ``reader`` is the shell of this script.
+A process that is not ``alive`` at the end is a zombie, or has ended meanwhile and may lack its control group.
 
 It prints no arguments, because those of another service may hold its secrets.
 """
@@ -27,6 +33,12 @@ SOCKET_OWNER = re.compile(r",pid=(\d+),")
 """Matches in ``users:(("haproxy",pid=512,fd=7))``."""
 STOPPED_WITH = ("RequiredBy", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units which systemd stops together with a unit."""
+STARTED_WITH = ("Requires", "Wants", "BindsTo", "Upholds")
+"""The properties that list the units which systemd starts together with a unit."""
+SESSION_UNITS = ("user@", "getty@", "serial-getty@", "console-getty", "ssh@", "sshd@")
+"""The prefixes of the units that come and go with logins."""
+EXITED = "1"  # the ExecMainCode of a process that was not ended by a signal
+LONGEST_BOOT_TASK = 5_000_000  # microseconds
 UNIT_PROPERTIES = (
     "Id",
     "MainPID",
@@ -37,7 +49,17 @@ UNIT_PROPERTIES = (
     "BusName",
     "TriggeredBy",
     "WantedBy",
+    "LoadState",
+    "FragmentPath",
+    "ConditionResult",
+    "ConditionTimestampMonotonic",
+    "RemainAfterExit",
+    "Result",
+    "ExecMainCode",
+    "ExecMainStartTimestampMonotonic",
+    "ExecMainExitTimestampMonotonic",
     *STOPPED_WITH,
+    *STARTED_WITH,
 )
 
 
@@ -53,6 +75,11 @@ class Process:
     unit: str
     is_in_container: bool
     is_broker: bool
+    has_ended: bool = False
+    is_idle_shell: bool = False
+    """Whether it is a shell that waits for commands on a terminal. Those that it has started are other processes."""
+    is_reader: bool = False
+    """Whether it is the run's own shell, which listed the processes."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -66,6 +93,17 @@ class Unit:
     starts_on_demand: bool
     starts_at_boot: bool
     dependents: tuple[str, ...]
+    requirements: tuple[str, ...] = ()
+    """The units that systemd starts together with it."""
+    file_state: str = ""
+    is_loaded: bool = True
+    is_triggered: bool = False
+    """Whether a timer, a socket, a path or the message bus starts it when it is needed."""
+    is_part_of_system: bool = False
+    """Whether it comes from a package, and is not meant to be enabled or disabled."""
+    has_unmet_condition: bool = False
+    has_finished: bool = False
+    """Whether it is a task that has run to its end since the boot, rather than a service that was stopped."""
 
 
 @dataclass(frozen=True)
@@ -104,6 +142,8 @@ def read_processes(ssh: SshConnection) -> Processes:
     rows = _parse_ps(lines["process"])
     cgroups = _parse_cgroups(lines["cgroup"])
     broker_pids = {int(pid) for pid in lines["broker"]}
+    idle_shells = set(lines["shell"]).intersection(lines["terminal"])
+    alive = set(lines["alive"])
     if SYSTEMD_PID not in rows:
         raise ToolFailed(f"{ssh}: ps did not list its processes")
 
@@ -120,6 +160,9 @@ def read_processes(ssh: SshConnection) -> Processes:
             unit=_find_unit(cgroups.get(pid, "")),
             is_in_container=are_namespaces_known and row.namespace != host_namespace,
             is_broker=pid in broker_pids,
+            has_ended=bool(alive) and row.pid not in alive,  # without that list, every process counts
+            is_idle_shell=row.pid in idle_shells,
+            is_reader=row.pid in lines["reader"],
         )
     return processes
 
@@ -180,7 +223,11 @@ def _parse_unit(block: str) -> Unit:
 
     dependents = " ".join(values.get(key, "") for key in STOPPED_WITH)
     file_state = values.get("UnitFileState", "")
-    has_trigger = bool(values.get("BusName") or values.get("TriggeredBy")) or values.get("Type") == "oneshot"
+    requirements = " ".join(values.get(key, "") for key in STARTED_WITH)
+    is_triggered = bool(values.get("BusName") or values.get("TriggeredBy"))
+    has_trigger = is_triggered or values.get("Type") == "oneshot"
+    is_from_package = values.get("FragmentPath", "").startswith(("/lib/", "/usr/lib/"))
+    was_condition_checked = values.get("ConditionTimestampMonotonic", "0") != "0"
     is_wanted = bool(values.get("WantedBy") or values.get("RequiredBy"))
     return Unit(
         name=values.get("Id", ""),
@@ -188,25 +235,52 @@ def _parse_unit(block: str) -> Unit:
         is_active=values.get("ActiveState") not in ("inactive", "failed"),
         is_under_pacemaker="pacemaker" in values.get("DropInPaths", ""),  # it adds 50-pacemaker.conf
         starts_on_demand=has_trigger and file_state != "enabled",
-        starts_at_boot=is_wanted or file_state not in ("disabled", "transient"),
+        starts_at_boot=file_state == "enabled" or (is_wanted and file_state not in ("enabled-runtime", "transient")),
         dependents=tuple(dependents.split()),
+        requirements=tuple(requirements.split()),
+        file_state=file_state,
+        is_loaded=values.get("LoadState") not in ("masked", "not-found"),
+        is_triggered=is_triggered,
+        is_part_of_system=is_from_package and file_state in ("static", "enabled-runtime"),
+        has_unmet_condition=was_condition_checked and values.get("ConditionResult") == "no",
+        has_finished=_has_finished(values),
     )
+
+
+def _has_finished(values: Mapping[str, str]) -> bool:
+    has_succeeded = values.get("Result") == "success" and values.get("ExecMainCode") == EXITED
+    if not has_succeeded or values.get("RemainAfterExit") == "yes":  # such a unit stays active until it is stopped
+        return False
+    # A daemon may exit with 0 when it is stopped, so only a short life shows a task of another type.
+    lifetime = int(values["ExecMainExitTimestampMonotonic"]) - int(values["ExecMainStartTimestampMonotonic"])
+    return values.get("Type") == "oneshot" or lifetime < LONGEST_BOOT_TASK
 
 
 def list_dependents(ssh: SshConnection, name: str) -> list[str]:
     """Return the active units that stop when this one does, directly or through others."""
-    active: list[str] = []
-    known = {name}
-    waiting = {name}
+    units = _follow(ssh, [name], lambda unit: unit.dependents if unit.is_active else ())
+    return [unit.name for unit in units[1:] if unit.is_active]
+
+
+def list_requirements(ssh: SshConnection, names: Iterable[str]) -> list[Unit]:
+    """Return these units, and all that systemd starts with them, directly or through others."""
+    return _follow(ssh, names, lambda unit: unit.requirements if unit.is_loaded else ())
+
+
+def _follow(ssh: SshConnection, names: Iterable[str], get_next: Callable[[Unit], Iterable[str]]) -> list[Unit]:
+    """Return the units of these names, followed by all that one kind of dependency leads to."""
+    units: list[Unit] = []
+    known = set(names)
+    waiting = set(known)
     while waiting:
-        units = [unit for unit in read_units(ssh, waiting) if unit.is_active]
-        active += [unit.name for unit in units if unit.name != name]
-        dependents: set[str] = set()
-        for unit in units:
-            dependents.update(unit.dependents)
-        waiting = dependents - known
+        following: set[str] = set()
+        # systemctl refuses a template, such as getty@.service.
+        for unit in read_units(ssh, [name for name in waiting if "@." not in name]):
+            units.append(unit)
+            following.update(get_next(unit))
+        waiting = following - known
         known |= waiting
-    return active
+    return units
 
 
 def read_listeners(ssh: SshConnection) -> list[Socket]:

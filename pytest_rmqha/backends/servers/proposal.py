@@ -119,6 +119,10 @@ def _describe_footprint(policy: FaultPolicy, hosts: Sequence[Server]) -> Iterato
         for affected in policy.list_affected([FaultKind.REBOOT], [host]):
             places.setdefault(affected.name, []).append(str(host))
             descriptions.setdefault(affected.name, []).append(affected.description)
+    for affected in policy.list_affected([FaultKind.REBOOT], hosts):
+        if affected.name not in places:  # it is lost only when all brokers are down
+            places[affected.name] = ["the cluster"]
+            descriptions[affected.name] = [affected.description]
     if not places:
         yield "Footprint: the faults reach nothing outside the stack."
         return
@@ -152,10 +156,12 @@ def _list_commands(inspection: Inspection, host: Server, kinds: Sequence[FaultKi
     """Yield the commands that inject and heal these kinds of fault on the host."""
     for kind, program in PROGRAMS.items():
         if kind in kinds:
-            templates = [actions.CRASH, actions.STOP, actions.START]
+            templates = [actions.CRASH, actions.STOP]
             if program != KEEPALIVED:
                 templates += [actions.FREEZE, actions.THAW]
             yield from (host.format(template, program) for template in templates)
+            host.note_dependents(program)
+            yield host.format_start(program)
     if FaultKind.LINKS in kinds:
         yield from _list_link_commands(inspection, host)
     advertisements = match_advertisements(inspection.router_id)

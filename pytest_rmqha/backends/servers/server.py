@@ -14,6 +14,7 @@ from typing import NamedTuple
 from pytest_rmqha import clock
 from pytest_rmqha.backends.servers import unit_log
 from pytest_rmqha.backends.servers.haproxy_socket import StatisticsSocket
+from pytest_rmqha.backends.servers.processes import list_dependents
 from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.survey import Survey
 from pytest_rmqha.dialling import PortState
@@ -40,8 +41,6 @@ KILL = f"{_READ_MAIN_PID}; {CRASH}; {_AWAIT_EXIT} && {STOP}"
 The stop waits until the process has died. Otherwise a clean stop could pass for a kill.
 """
 START = "systemctl reset-failed {unit} 2>/dev/null; systemctl start --no-block {unit}"
-RESTART = f"{KILL}; {START}"
-"""This undoes a long freeze of a broker, which would resume as a partition of its own."""
 REBOOT = "systemctl reboot --no-block || true"  # the shutdown may end the command; the boot id decides
 
 ARM = "systemd-run --quiet --collect --unit={timer} --on-active={seconds} --timer-property=AccuracySec=1s sh -c {undo}"
@@ -86,6 +85,8 @@ class Server:
     armed: set[str] = field(default_factory=set)
     boot_id_before_reboot: str | None = None
     """This is set only while the run reboots the host. Another boot id shows that the reboot is over."""
+    dependents: dict[str, list[str]] = field(default_factory=dict)
+    """The units that were running before the last fault of each program, and that systemd stops with it."""
     lock: threading.RLock = field(default_factory=threading.RLock)
 
     def __str__(self) -> str:
@@ -102,6 +103,21 @@ class Server:
     def format(self, template: str, program: str) -> str:
         """Return a command, such as ``STOP``, for the program's unit."""
         return template.format(unit=self.survey.programs[program].unit)
+
+    def note_dependents(self, program: str) -> None:
+        """Read which units stop with the program. During its fault they are stopped already, so the last list stays."""
+        if program not in self.armed:
+            units = list_dependents(self.ssh, self.survey.programs[program].unit)
+            # Starting a target would also start those of its units that were stopped on purpose.
+            self.dependents[program] = [unit for unit in units if not unit.endswith(".target")]
+
+    def format_start(self, program: str) -> str:
+        """Return the command that starts the program, and every unit that has stopped with it.
+
+        The program comes last, so that its exit code counts. The final audit reports any other unit that is missing.
+        """
+        commands = [START.format(unit=shlex.quote(unit)) for unit in self.dependents.get(program, ())]
+        return "; ".join([*commands, self.format(START, program)])
 
     def record(self, command: str) -> None:
         timestamp = f"{clock.utc(clock.now()):%Y-%m-%dT%H:%M:%SZ}"

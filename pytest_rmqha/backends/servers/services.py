@@ -109,19 +109,22 @@ class ServerServices:
             return now()
 
         script = SIGNAL_COMMANDS[signal]
-        undo = self._build_undo_template(service, program, signal)
-        return server.inject(program, server.format(script, program), server.format(undo, program), within=within)
+        server.note_dependents(program)
+        undo = self._build_undo(service, program, signal)
+        return server.inject(program, server.format(script, program), undo, within=within)
 
-    def _build_undo_template(self, service: str, program: str, signal: str) -> str:
-        """Return the command template that the host's timer runs if the fault is not healed in time."""
+    def _build_undo(self, service: str, program: str, signal: str) -> str:
+        """Return the command that the host's timer runs if the fault is not healed in time."""
+        server = self.servers[service]
+        start = self._build_start(service, program)
         if signal != "STOP":
-            return self._build_start_template(service, program)
-        # After a long freeze, a broker would resume as a partition of its own.
-        return actions.RESTART if program == RABBITMQ else actions.THAW
+            return start
+        if program == RABBITMQ:  # after a long freeze, a broker would resume as a partition of its own
+            return f"{server.format(actions.KILL, program)}; {start}"
+        return server.format(actions.THAW, program)
 
     def start_program(self, service: str, program: str) -> None:
-        server = self.servers[service]
-        server.heal(program, server.format(self._build_start_template(service, program), program))
+        self.servers[service].heal(program, self._build_start(service, program))
 
     def start_stopped_units(self) -> None:
         for service, programs in self.programs.items():
@@ -129,12 +132,12 @@ class ServerServices:
                 if self.servers[service].read_unit(program).is_down:
                     self.start_program(service, program)
 
-    def _build_start_template(self, service: str, program: str) -> str:
-        """Return the command template that starts a program, and whatever may have stopped with it."""
-        if program == HAPROXY and KEEPALIVED in self.programs[service]:  # keepalived may be bound to HAProxy's unit
-            start_keepalived = self.servers[service].format(actions.START, KEEPALIVED)
-            return f"{actions.START}; {start_keepalived}"
-        return actions.START
+    def _build_start(self, service: str, program: str) -> str:
+        """Return the command that starts a program, and whatever may have stopped with it."""
+        server = self.servers[service]
+        if program == HAPROXY and KEEPALIVED in self.programs[service]:  # a check script may stop keepalived
+            return f"{server.format_start(HAPROXY)}; {server.format(actions.START, KEEPALIVED)}"
+        return server.format_start(program)
 
     def exec(self, service: str, *command: str, user: str = "", within: float | None = None) -> ExecResult:
         if service == CLIENT:
@@ -214,8 +217,8 @@ class ServerServices:
     def crash(self, service: str, program: str, limit: Budget) -> None:
         server = self.servers[service]
         script = server.format(actions.CRASH, program)
-        undo = server.format(self._build_start_template(service, program), program)
-        server.inject(program, script, undo, longer=limit)
+        server.note_dependents(program)
+        server.inject(program, script, self._build_start(service, program), longer=limit)
 
     def reboot(self, service: str) -> None:
         if not self.may_reboot:
@@ -273,6 +276,12 @@ class ServerBalancer(Balancer):
 
     def boot(self, program: str) -> None:
         self.containers.start_program(self.service, program)
+
+    def ensure_running(self, program: str) -> None:
+        """Heal even if something else has started the program: its timer is still armed, and other units stopped."""
+        is_armed = program in self.containers.servers[self.service].armed
+        if is_armed or not self.runs(program):
+            self.boot(program)
 
     def runs(self, program: str) -> bool:
         status = self._read_unit(program)

@@ -6,7 +6,7 @@ The recovery is only measured; the scenarios judge it.
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from experiments.baseline.balancer_failover import LONGEST_WATCH, preemption_window
 from experiments.events import find_last_event, get_end_time, list_events
@@ -29,6 +29,7 @@ from pytest_rmqha.testing import (
     Workload,
     clock,
     experiment,
+    haproxy_killed,
     keepalived_killed,
     matches_in_time,
     seconds,
@@ -54,6 +55,24 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
         await_preemption(stage, holder)
         workload.await_progress(within=seconds(15))
     return holder
+
+
+@dataclass
+class HaproxyKill:
+    """Kills HAProxy, and notices if something else starts it before the heal, as a check script or Puppet may."""
+
+    was_restarted: bool = False
+
+    def make_fault(self, balancer: Balancer, vip: Vip) -> Fault:
+        fault = haproxy_killed(balancer, vip)
+
+        def heal() -> None:
+            try:
+                self.was_restarted = balancer.runs("haproxy")
+            finally:
+                fault.heal()
+
+        return replace(fault, heal=heal)
 
 
 def may_preempt(stage: Stage, balancer: Balancer) -> bool:

@@ -15,10 +15,10 @@ def read_footprint(site, host):
     """Return the kinds of faults that reach each thing."""
     policy = site.inspect().policy
     reached = {}
-    for kind, things in policy.footprints[policy.servers[host]].items():
-        if kind is not FaultKind.HOST:
-            for thing in things:
-                reached.setdefault(thing.name, set()).add(kind.value)
+    server = policy.servers[host]
+    for kind in policy.footprints[server].keys() - {FaultKind.HOST}:
+        for thing in policy.list_affected([kind], [server]):
+            reached.setdefault(thing.name, set()).add(kind.value)
     return {name: " ".join(sorted(kinds)) for name, kinds in reached.items()}
 
 

@@ -1,0 +1,51 @@
+"""Finds software that is installed on a host but not yet running, so that a restart would deploy it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_rmqha.backends.servers.affected import Affected, make_affected
+from pytest_rmqha.backends.servers.processes import Processes
+from pytest_rmqha.backends.servers.programs import RABBITMQ, is_instance
+from pytest_rmqha.backends.servers.survey import Survey
+
+KERNELS_SCRIPT = r"""
+uname -r
+ls /boot 2>/dev/null | sed -n 's/^vmlinu[xz]-\([0-9]\+\.\)/\1/p' | sort -V | tail -n 1
+"""
+"""Prints the release of the running kernel, and that of the newest in /boot if there is any."""
+REPLACED_SCRIPT = r"""for pid; do readlink /proc/$pid/exe; done | grep ' (deleted)$'; true"""
+"""Prints the binaries of these processes that were replaced or removed after their start."""
+PACKAGE_SCRIPT = r"""
+dpkg-query -W -f '${db:Status-Status} ${Version}\n' rabbitmq-server 2>/dev/null | sed -n 's/^installed //p'
+rpm -q --qf '%{VERSION}\n' rabbitmq-server 2>/dev/null | grep '^[0-9]'
+true
+"""
+"""Prints the version of RabbitMQ's package, such as ``3.10.8-1.1``. An upgrade need not touch Erlang's binary."""
+
+
+def list_kernel_update(host: Survey) -> Iterator[Affected]:
+    match host.ssh.must(KERNELS_SCRIPT).split():
+        case [running, newest] if newest != running:
+            yield make_affected("update", "kernel", f"Linux {newest} is installed, and {running} is running")
+
+
+def list_program_update(host: Survey, program: str, processes: Processes) -> Iterator[Affected]:
+    unit = host.programs[program].unit
+    running = host.versions[program]
+    in_unit = [process for process in processes.values() if process.unit == unit]
+    pids = [str(process.pid) for process in in_unit if is_instance(process, program)]
+    if host.ssh.must(REPLACED_SCRIPT, *pids).strip():
+        yield make_affected("update", program, f"its binary was replaced after {running} had started")
+    if program == RABBITMQ:
+        for installed in host.ssh.must(PACKAGE_SCRIPT).split():
+            if _get_release(installed) != _get_release(running):
+                yield make_affected("update", program, f"{installed} is installed, and {running} is running")
+
+
+def _get_release(version: str) -> str:
+    """Return ``3.10.8`` for a package's ``1:3.10.8-1.1+deb12u1``."""
+    _epoch, _, release = version.rpartition(":")
+    for separator in "-+~":
+        release = release.partition(separator)[0]
+    return release

@@ -1,0 +1,155 @@
+"""Lists what a reboot would end or start on a host.
+
+Both lists begin with everything, and subtract what is known to need no consent. A thing of a kind that this module
+has never heard of therefore remains, and is named.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from pytest_rmqha.backends.servers.affected import Affected, make_affected, name_unit
+from pytest_rmqha.backends.servers.processes import (
+    SESSION_UNITS,
+    SYSTEMD_PID,
+    Process,
+    Processes,
+    Unit,
+    list_ancestors,
+    list_requirements,
+    read_units,
+)
+from pytest_rmqha.backends.servers.server import TIMER
+from pytest_rmqha.backends.servers.ssh import SshConnection
+
+SYSTEM_PROGRAMS = frozenset(
+    {
+        "sshd",
+        "sshd-session",
+        "chronyd",
+        "ntpd",
+        "dhclient",
+        "dhcpcd",
+        "NetworkManager",
+        "avahi-daemon",
+        "rpcbind",
+        "rpc.statd",
+        "systemd-network",
+        "systemd-resolve",
+        "systemd-timesyn",
+        "epmd",
+    }
+)
+"""A reboot may interrupt these without consent. The kernel cuts each name off after 15 characters."""
+SSH_SERVERS = frozenset({"sshd", "sshd-session", "sshd-auth"})
+LAUNCHERS = SSH_SERVERS | {"cron", "crond", "atd", "anacron"}
+"""These run the jobs of users inside their own unit. A boot starts the unit again, but not the jobs."""
+LOGIN_PROGRAMS = frozenset({"agetty", "login", "sudo", "su", "systemd", "(sd-pam)", "dbus-daemon", "dbus-broker"})
+"""These exist only to serve a login. Whatever they have started is judged by itself."""
+SHELLS = frozenset({"sh", "bash", "dash", "ksh", "zsh"})
+SAME_START = 2
+"""The seconds by which the ages of a shell and of the command that it was started for may differ."""
+RUNNING_TYPES = (".service", ".timer", ".socket", ".path")
+"""The types of unit that run a program, or start one later."""
+ACTIVE_UNITS = "systemctl list-units --plain --no-legend --type=service,timer,socket,path --state=active"
+BOOT_UNITS = "echo default.target; ls /etc/systemd/system/multi-user.target.wants 2>/dev/null; true"
+"""Prints the units with which a boot begins. systemd does not know a link that was made after its last reload."""
+
+
+def list_ended(
+    ssh: SshConnection, processes: Processes, own_units: Collection[str], listening: Collection[int]
+) -> Iterator[Affected]:
+    """Yield the units and jobs that a reboot would end for good.
+
+    Containers are named elsewhere, and so are the processes with the ``listening`` ids.
+    """
+    foreign = {
+        process.pid: process
+        for process in processes.values()
+        if process.unit not in own_units and not _needs_no_consent(process, processes)
+    }
+    busy_units = {process.unit for process in foreign.values() if process.unit.endswith(".service")}
+    active_units = [line.split()[0] for line in ssh.must(ACTIVE_UNITS).splitlines()]
+    names = busy_units.union(active_units).difference(own_units)
+    units = read_units(ssh, [name for name in names if not name.startswith(TIMER)])
+    services = {unit.name: unit for unit in units if not _holds_jobs(unit, processes)}
+
+    for unit in services.values():
+        if unit.starts_at_boot or unit.is_triggered:
+            continue
+        # The system leaves many finished units active, such as the checks of its file systems.
+        if unit.name in busy_units or unit.file_state in ("disabled", "transient"):
+            yield name_unit(unit.name, "does not start at boot")
+
+    jobs = {pid: process for pid, process in foreign.items() if process.unit not in services}
+    for process in jobs.values():
+        if process.parent not in jobs and process.pid not in listening:
+            yield _name_job(process, jobs)
+
+
+def _needs_no_consent(process: Process, processes: Processes) -> bool:
+    """Return whether the process belongs to the system or to the run, or is named as part of a container."""
+    if process.is_in_container or process.unit.startswith("machine-qemu"):
+        return True
+    if process.has_ended or process.is_idle_shell or _is_kernel_thread(process, processes):
+        return True
+    is_system = process.pid == SYSTEMD_PID or process.name in SYSTEM_PROGRAMS | LAUNCHERS | LOGIN_PROGRAMS
+    return is_system or process.unit.startswith(TIMER) or _belongs_to_run(process, processes)
+
+
+def _is_kernel_thread(process: Process, processes: Processes) -> bool:
+    root = processes.get(process.parent, process)
+    return root.name == "kthreadd" and root.parent == 0
+
+
+def _belongs_to_run(process: Process, processes: Processes) -> bool:
+    """Return whether the process descends from the SSH connection over which the processes were listed."""
+    for reader in processes.values():
+        if reader.is_reader:
+            servers = [ancestor for ancestor in list_ancestors(reader, processes) if ancestor.name in SSH_SERVERS]
+            connection = servers[0] if servers else reader
+            return process == connection or connection in list_ancestors(process, processes)
+    return False
+
+
+def _holds_jobs(unit: Unit, processes: Processes) -> bool:
+    """Return whether the unit's processes are not its own: those of a launcher or a login, or those left by a stop."""
+    main = processes.get(unit.main_pid)
+    is_launcher = main is not None and main.name in LAUNCHERS
+    return is_launcher or unit.name.startswith(SESSION_UNITS) or not unit.is_active
+
+
+def _name_job(first: Process, jobs: Mapping[int, Process]) -> Affected:
+    """Name a tree of processes after its first, because the others may come and go.
+
+    A shell that was started for one command, as cron does it, is named after that command.
+    """
+    named = first
+    while named.name in SHELLS:
+        children = [job for job in jobs.values() if job.parent == named.pid and named.age - job.age <= SAME_START]
+        if not children:
+            break
+        named = min(children, key=lambda child: child.pid)
+
+    description = f"a job of the user {first.uid} that no boot starts again"
+    descendants = {job.name for job in jobs.values() if named in list_ancestors(job, jobs)}
+    if descendants:
+        description += f", with {', '.join(sorted(descendants))}"
+    return make_affected("process", named.name, description)
+
+
+def list_started_at_boot(ssh: SshConnection, own_units: Collection[str]) -> Iterator[Affected]:
+    """Yield the stopped units that a boot would start."""
+    for unit in list_started_with(ssh, ssh.must(BOOT_UNITS).split()):
+        if unit not in own_units:
+            yield name_unit(unit, "is stopped, and starts at boot")
+
+
+def list_started_with(ssh: SshConnection, names: Collection[str]) -> Iterator[str]:
+    """Yield the stopped units that systemd would start together with these."""
+    for unit in list_requirements(ssh, names):
+        if unit.is_active or not unit.is_loaded or not unit.name.endswith(RUNNING_TYPES):
+            continue
+        is_system = unit.is_part_of_system or unit.name.startswith(SESSION_UNITS)
+        if not (is_system or unit.has_unmet_condition or unit.has_finished):
+            yield unit.name

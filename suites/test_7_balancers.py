@@ -138,6 +138,8 @@ def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_
     if kill.was_restarted and not rmq_stage.is_disposable and rmq_stage.count_vip_moves() == 0:
         text = "the VIP's move after a kill of HAProxy, which something on the host started again first"
         rmq_note(Note(NOT_TESTED, text, (str(old_holder),)))
+        limit = rmq_budget.of(BALANCER_FAILOVER, "failover")
+        judge(check_one_holder(measure_failover(rmq_stage, old_holder), limit, rmq_budget))
         judge_clients(workload.history, rmq_budget, rmq_diagnose)
         return
     rmq_note(*describe_preemption(rmq_stage, old_holder))

@@ -98,6 +98,9 @@ class FakeHost:
         for name in command[command.index("--") + 1 :]:
             properties = {"Id": name, "ActiveState": "active" if name in self.units else "inactive"}
             properties["UnitFileState"] = "enabled"
+            if name == "default.target":
+                enabled = [unit for unit, values in self.units.items() if "UnitFileState" not in values]
+                properties["Requires"] = " ".join(enabled)
             properties |= self.units.get(name, {})
             blocks.append("\n".join(f"{key}={value}" for key, value in properties.items()))
         return "\n\n".join(blocks)

@@ -27,6 +27,7 @@ from pytest_rmqha.backends.servers.processes import (
     Socket,
     list_ancestors,
     list_dependents,
+    list_requirements,
     read_connections,
     read_listeners,
     read_processes,
@@ -45,6 +46,7 @@ SYSTEM_PROGRAMS_ON_LOOPBACK = frozenset({"exim4", "exim", "master", "sendmail", 
 """Mail and log daemons serve other hosts unless they listen only on loopback. ``master`` is Postfix."""
 SYSTEM_PORTS = frozenset({22, 111, 4369})
 """systemd may hold the sockets of sshd, rpcbind and epmd."""
+X11_PORTS = range(6010, 6100)
 MANAGERS = {"pacemakerd": "pacemaker", "monit": "monit"}
 """The programs that supervise other services, by the name of their process."""
 BROKER_HELPERS = frozenset({LAUNCHER, "epmd", "erl_child_setup"})
@@ -142,10 +144,8 @@ class FootprintReader:
         """Return what a reboot would interrupt, end, start or deploy besides the stack's programs."""
         affected = set(self._list_foreign_listeners(processes, listeners))
         affected.update(_list_containers(processes))
-        own_units = {program.unit for program in self.server.survey.programs.values()}
         listening = {pid for listener in listeners for pid in listener.pids}
-        affected.update(reboot.list_ended(self.server.ssh, processes, own_units, listening))
-        affected.update(reboot.list_started_at_boot(self.server.ssh, own_units))
+        affected.update(reboot.list_effects(self.server.ssh, processes, self._list_own_units(), listening))
         affected.update(list_kernel_update(self.server.survey))
         for address in self.list_unexplained_addresses():
             affected.add(name_address(address, "an address that no file explains"))
@@ -222,30 +222,33 @@ class FootprintReader:
         for process in processes.values():
             if process.unit == unit and not _belongs_to(program, process, processes):
                 yield make_affected("process", process.name, f"runs in {unit}")
-        own_units = {own.unit for own in programs.values()}
-        for dependent in list_dependents(self.server.ssh, unit):
-            if dependent not in own_units and not dependent.endswith(".target"):
+        own_units = self._list_own_units()
+        dependents = [name for name in list_dependents(self.server.ssh, unit) if not name.endswith(".target")]
+        for dependent in dependents:
+            if dependent not in own_units:
                 yield name_unit(dependent, f"stops with {unit}")
-        for requirement in reboot.list_started_with(self.server.ssh, [unit]):
-            if requirement not in own_units:
-                yield name_unit(requirement, f"is stopped, and starts with {unit}")
+        # The heal starts the dependents too, and with them all that they require.
+        for requirement in reboot.list_stopped(list_requirements(self.server.ssh, [unit, *dependents])):
+            is_boot_task = requirement.has_finished and requirement.is_from_package
+            if requirement.name not in own_units and not is_boot_task:
+                yield name_unit(requirement.name, f"is stopped, and starts with {unit}")
         yield from list_program_update(self.server.survey, program, processes)
 
     def _list_foreign_listeners(self, processes: Processes, listeners: Sequence[Socket]) -> Iterator[Affected]:
         """Yield the owners of these sockets, except the stack's programs and those of the system."""
-        survey = self.server.survey
-        own_units = {survey.programs[program].unit for program in self._list_own_programs()}
+        own_units = self._list_own_units()
         system_ports = SYSTEM_PORTS | {self.server.ssh.port}
         for listener in listeners:
             owner = _find_owner(listener, processes)
             if owner is not None:
-                is_exempt = owner.unit in own_units or _is_system_program(owner, listener)
+                is_exempt = owner.unit in own_units or _is_system_program(owner, listener, processes)
                 if not is_exempt:
                     yield make_affected("service", _get_service_name(owner), f"listens on port {listener.port}")
             if _is_of_systemd_or_kernel(listener) and listener.port not in system_ports:
                 yield make_affected("port", str(listener.port), "a socket of systemd or the kernel")
 
-    def _list_own_programs(self) -> list[str]:
+    def _list_own_units(self) -> set[str]:
+        """Return the units of the host's roles. A keepalived on a host that is not a balancer is foreign."""
         programs = []
         if RABBITMQ in self.server.survey.programs:
             programs.append(RABBITMQ)
@@ -253,7 +256,7 @@ class FootprintReader:
             programs.append(HAPROXY)
             if self.files.topology.vip:
                 programs.append(KEEPALIVED)
-        return programs
+        return {self.server.survey.programs[program].unit for program in programs}
 
 
 def _may_serve_at(vip: str, frontend: Frontend, routers: VirtualRouters, used_ports: Collection[int]) -> bool:
@@ -304,7 +307,10 @@ def _is_of_systemd_or_kernel(listener: Socket) -> bool:
     return not listener.is_loopback
 
 
-def _is_system_program(process: Process, listener: Socket) -> bool:
+def _is_system_program(process: Process, listener: Socket, processes: Processes) -> bool:
+    parent = processes.get(process.parent)
+    if parent is not None and {process.name, parent.name} <= reboot.SSH_SERVERS:  # a session listens for a tunnel
+        return listener.port in X11_PORTS
     is_local_daemon = listener.is_loopback and process.name in SYSTEM_PROGRAMS_ON_LOOPBACK
     return process.name in reboot.SYSTEM_PROGRAMS or is_local_daemon
 

@@ -50,6 +50,8 @@ UNIT_PROPERTIES = (
     "TriggeredBy",
     "WantedBy",
     "LoadState",
+    "Where",
+    "ActiveEnterTimestampMonotonic",
     "FragmentPath",
     "ConditionResult",
     "ConditionTimestampMonotonic",
@@ -91,14 +93,16 @@ class Unit:
     is_active: bool
     is_under_pacemaker: bool
     starts_on_demand: bool
-    starts_at_boot: bool
     dependents: tuple[str, ...]
     requirements: tuple[str, ...] = ()
     """The units that systemd starts together with it."""
     file_state: str = ""
     is_loaded: bool = True
+    active_since: int = 0  # microseconds after the boot
+    mount_point: str = ""
     is_triggered: bool = False
-    """Whether a timer, a socket, a path or the message bus starts it when it is needed."""
+    """Whether a timer, a socket, a path, a device or the message bus starts it when it is needed."""
+    is_from_package: bool = False
     is_part_of_system: bool = False
     """Whether it comes from a package, and is not meant to be enabled or disabled."""
     has_unmet_condition: bool = False
@@ -228,19 +232,21 @@ def _parse_unit(block: str) -> Unit:
     has_trigger = is_triggered or values.get("Type") == "oneshot"
     is_from_package = values.get("FragmentPath", "").startswith(("/lib/", "/usr/lib/"))
     was_condition_checked = values.get("ConditionTimestampMonotonic", "0") != "0"
-    is_wanted = bool(values.get("WantedBy") or values.get("RequiredBy"))
+    is_wanted_by_device = any(name.endswith(".device") for name in values.get("WantedBy", "").split())
     return Unit(
         name=values.get("Id", ""),
         main_pid=int(values.get("MainPID") or 0),
         is_active=values.get("ActiveState") not in ("inactive", "failed"),
         is_under_pacemaker="pacemaker" in values.get("DropInPaths", ""),  # it adds 50-pacemaker.conf
         starts_on_demand=has_trigger and file_state != "enabled",
-        starts_at_boot=file_state == "enabled" or (is_wanted and file_state not in ("enabled-runtime", "transient")),
         dependents=tuple(dependents.split()),
         requirements=tuple(requirements.split()),
         file_state=file_state,
         is_loaded=values.get("LoadState") not in ("masked", "not-found"),
-        is_triggered=is_triggered,
+        active_since=int(values.get("ActiveEnterTimestampMonotonic") or 0),
+        mount_point=values.get("Where", ""),
+        is_triggered=is_triggered or is_wanted_by_device,
+        is_from_package=is_from_package,
         is_part_of_system=is_from_package and file_state in ("static", "enabled-runtime"),
         has_unmet_condition=was_condition_checked and values.get("ConditionResult") == "no",
         has_finished=_has_finished(values),

@@ -6,7 +6,8 @@ has never heard of therefore remains, and is named.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from urllib.parse import quote
 
 from pytest_rmqha.backends.servers.affected import Affected, make_affected, name_unit
 from pytest_rmqha.backends.servers.processes import (
@@ -51,15 +52,17 @@ SAME_START = 2
 """The seconds by which the ages of a shell and of the command that it was started for may differ."""
 RUNNING_TYPES = (".service", ".timer", ".socket", ".path")
 """The types of unit that run a program, or start one later."""
-ACTIVE_UNITS = "systemctl list-units --plain --no-legend --type=service,timer,socket,path --state=active"
+ACTIVE_UNITS = "systemctl list-units --plain --no-legend --type=service,timer,socket,path,mount --state=active"
+SYSTEM_MOUNTS = ("/run/", "/sys/", "/proc/", "/dev/", "/var/lib/docker/", "/var/lib/containers/", "/var/lib/kubelet/")
+"""The system and container engines mount file systems below these folders as they need them."""
 BOOT_UNITS = "echo default.target; ls /etc/systemd/system/multi-user.target.wants 2>/dev/null; true"
 """Prints the units with which a boot begins. systemd does not know a link that was made after its last reload."""
 
 
-def list_ended(
+def list_effects(
     ssh: SshConnection, processes: Processes, own_units: Collection[str], listening: Collection[int]
 ) -> Iterator[Affected]:
-    """Yield the units and jobs that a reboot would end for good.
+    """Yield what a reboot would start, and what it would end for good.
 
     Containers are named elsewhere, and so are the processes with the ``listening`` ids.
     """
@@ -72,19 +75,48 @@ def list_ended(
     active_units = [line.split()[0] for line in ssh.must(ACTIVE_UNITS).splitlines()]
     names = busy_units.union(active_units).difference(own_units)
     units = read_units(ssh, [name for name in names if not name.startswith(TIMER)])
-    services = {unit.name: unit for unit in units if not _holds_jobs(unit, processes)}
+    boot_units = {unit.name: unit for unit in list_requirements(ssh, ssh.must(BOOT_UNITS).split())}
 
-    for unit in services.values():
-        if unit.starts_at_boot or unit.is_triggered:
-            continue
-        # The system leaves many finished units active, such as the checks of its file systems.
-        if unit.name in busy_units or unit.file_state in ("disabled", "transient"):
-            yield name_unit(unit.name, "does not start at boot")
+    for unit in list_stopped(boot_units.values()):
+        if unit.name not in own_units and not unit.has_finished:  # such a task runs at every boot
+            yield name_unit(unit.name, "is stopped, and starts at boot")
+    yield from _list_ended_units(units, boot_units, busy_units)
 
+    services = {unit.name for unit in units if not _holds_jobs(unit, processes)}
     jobs = {pid: process for pid, process in foreign.items() if process.unit not in services}
     for process in jobs.values():
         if process.parent not in jobs and process.pid not in listening:
             yield _name_job(process, jobs)
+
+
+def list_stopped(units: Iterable[Unit]) -> Iterator[Unit]:
+    """Yield those of the units that are stopped and can start, except the system's own."""
+    for unit in units:
+        if unit.is_active or not unit.is_loaded or not unit.name.endswith(RUNNING_TYPES):
+            continue
+        is_system = unit.is_part_of_system or unit.name.startswith(SESSION_UNITS)
+        if not is_system and not unit.has_unmet_condition:
+            yield unit
+
+
+def _list_ended_units(
+    units: Iterable[Unit], boot_units: Mapping[str, Unit], busy_units: Collection[str]
+) -> Iterator[Affected]:
+    """Yield the active units that the next boot would not start again."""
+    booted_at = boot_units["sysinit.target"].active_since if "sysinit.target" in boot_units else 0
+    for unit in units:
+        if not unit.is_active or unit.is_triggered or unit.name.startswith(SESSION_UNITS):
+            continue
+        is_temporary = unit.file_state in ("transient", "enabled-runtime") and not unit.is_part_of_system
+        if unit.name in boot_units and not is_temporary:
+            continue
+        if unit.mount_point:
+            is_of_system = unit.active_since <= booted_at or unit.mount_point.startswith(SYSTEM_MOUNTS)
+            if not is_of_system:
+                yield Affected(f"mount:{quote(unit.mount_point)}", "is not mounted at boot")
+        # The system leaves many finished units active, such as the checks of its file systems.
+        elif unit.name in busy_units or not unit.is_part_of_system:
+            yield name_unit(unit.name, "does not start at boot")
 
 
 def _needs_no_consent(process: Process, processes: Processes) -> bool:
@@ -136,20 +168,3 @@ def _name_job(first: Process, jobs: Mapping[int, Process]) -> Affected:
     if descendants:
         description += f", with {', '.join(sorted(descendants))}"
     return make_affected("process", named.name, description)
-
-
-def list_started_at_boot(ssh: SshConnection, own_units: Collection[str]) -> Iterator[Affected]:
-    """Yield the stopped units that a boot would start."""
-    for unit in list_started_with(ssh, ssh.must(BOOT_UNITS).split()):
-        if unit not in own_units:
-            yield name_unit(unit, "is stopped, and starts at boot")
-
-
-def list_started_with(ssh: SshConnection, names: Collection[str]) -> Iterator[str]:
-    """Yield the stopped units that systemd would start together with these."""
-    for unit in list_requirements(ssh, names):
-        if unit.is_active or not unit.is_loaded or not unit.name.endswith(RUNNING_TYPES):
-            continue
-        is_system = unit.is_part_of_system or unit.name.startswith(SESSION_UNITS)
-        if not (is_system or unit.has_unmet_condition or unit.has_finished):
-            yield unit.name

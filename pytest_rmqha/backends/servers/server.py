@@ -105,8 +105,8 @@ class Server:
         return template.format(unit=self.survey.programs[program].unit)
 
     def note_dependents(self, program: str) -> None:
-        """Read which units stop with the program. During its fault they are stopped already, so the last list stays."""
-        if program not in self.armed:
+        """Read which units stop with the program. During a fault they may be stopped, so the last list stays."""
+        if not self.armed or program not in self.dependents:
             units = list_dependents(self.ssh, self.survey.programs[program].unit)
             # Starting a target would also start those of its units that were stopped on purpose.
             self.dependents[program] = [unit for unit in units if not unit.endswith(".target")]

@@ -109,9 +109,13 @@ class ServerServices:
             return now()
 
         script = SIGNAL_COMMANDS[signal]
-        server.note_dependents(program)
+        self._note_dependents(service)
         undo = self._build_undo(service, program, signal)
         return server.inject(program, server.format(script, program), undo, within=within)
+
+    def _note_dependents(self, service: str) -> None:
+        for program in self.programs[service]:
+            self.servers[service].note_dependents(program)
 
     def _build_undo(self, service: str, program: str, signal: str) -> str:
         """Return the command that the host's timer runs if the fault is not healed in time."""
@@ -136,7 +140,7 @@ class ServerServices:
         """Return the command that starts a program, and whatever may have stopped with it."""
         server = self.servers[service]
         if program == HAPROXY and KEEPALIVED in self.programs[service]:  # a check script may stop keepalived
-            return f"{server.format_start(HAPROXY)}; {server.format(actions.START, KEEPALIVED)}"
+            return f"{server.format_start(HAPROXY)}; {server.format_start(KEEPALIVED)}"
         return server.format_start(program)
 
     def exec(self, service: str, *command: str, user: str = "", within: float | None = None) -> ExecResult:
@@ -217,7 +221,7 @@ class ServerServices:
     def crash(self, service: str, program: str, limit: Budget) -> None:
         server = self.servers[service]
         script = server.format(actions.CRASH, program)
-        server.note_dependents(program)
+        self._note_dependents(service)
         server.inject(program, script, self._build_start(service, program), longer=limit)
 
     def reboot(self, service: str) -> None:

@@ -65,15 +65,42 @@ def test_shell_that_reads_from_a_pipe_is_not_idle(site):
     ("properties", "name"),
     [
         ({"UnitFileState": "static"}, "service:import"),
+        ({"UnitFileState": "enabled", "WantedBy": "batch.target"}, "service:import"),
         ({"UnitFileState": "transient", "Type": "oneshot"}, "service:import"),
         ({"UnitFileState": "enabled-runtime", "WantedBy": "multi-user.target"}, "service:import"),
-        (STOPPED, "process:loader"),
+        (STOPPED | {"UnitFileState": "disabled"}, "process:loader"),
     ],
 )
 def test_process_of_a_unit_that_no_boot_would_start_is_named(site, properties, name):
     site.hosts["mq1"].start(900, "loader", "import.service")
     site.hosts["mq1"].units["import.service"] |= properties
     assert list_unagreed(site) == [name]
+
+
+def test_ssh_server_that_was_started_by_hand_is_named(site):
+    site.hosts["mq1"].units["ssh.service"]["UnitFileState"] = "disabled"
+    assert list_unagreed(site) == ["service:ssh"]
+
+
+def test_tunnel_of_an_ssh_session_is_named(site):
+    site.hosts["mq1"].start(600, "sshd", "session-2.scope", parent=50, listen="127.0.0.1:9000")
+    assert list_unagreed(site) == ["service:sshd"]
+
+
+def test_file_system_that_was_mounted_by_hand_is_named(site):
+    for name, where, since in [("a", "/mnt/my keys", 9), ("b", "/run/user/0", 9), ("c", "/etc/hosts", 0)]:
+        properties = {"UnitFileState": "", "Where": where, "ActiveEnterTimestampMonotonic": since}
+        site.hosts["mq1"].units[f"{name}.mount"] = properties
+    assert list_unagreed(site) == ["mount:/mnt/my%20keys"]
+
+
+def test_task_that_a_heal_would_repeat_is_named(site):
+    host = site.hosts["mq1"]
+    host.start(900, "java", "worker.service")
+    host.units["rabbitmq-server.service"]["RequiredBy"] = "worker.service"
+    host.units["worker.service"]["Requires"] = "migrate.service"
+    host.units["migrate.service"] = STOPPED | EXITED | {"Type": "oneshot", "ExecMainExitTimestampMonotonic": 9}
+    assert list_unagreed(site, "broker") == ["service:migrate", "service:worker"]
 
 
 def test_timer_that_a_reboot_would_remove_is_named(site):

@@ -67,6 +67,7 @@ class FakeHost:
     ruleset: str = ""
     iptables: str = ""
     has_vrrp_file: bool = False
+    own_shells: list = field(default_factory=list)
     peer_address: str = "198.18.70.2"
 
     def start(self, pid, name, unit, *, listen="", **process):
@@ -210,6 +211,7 @@ class FakeSite:
         }
         connection = FakeConnection(name, answers | host.answers)
         connection.peer_address = host.peer_address
+        connection.list_own_shells = lambda: host.own_shells
         return connection
 
     def read_files(self):

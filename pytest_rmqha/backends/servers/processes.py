@@ -18,11 +18,10 @@ grep -H -e '^0::' -e ':name=systemd:' /proc/[0-9]*/cgroup 2>/dev/null | sed 's/^
 pgrep -f '^[^ ]*beam.smp .*-s rabbit boot' | sed 's/^/broker /'
 pgrep -f '^-?([^ ]*/)?(ba|da|k|z|t?c|fi)?sh( -[il]+| --login)*$' | sed 's/^/shell /'
 ps -eo pid=,tty=,state= | awk '$2 != "?" {print "terminal", $1} $3 != "Z" {print "alive", $1}'
-echo "reader $$"
 """
 """Prints the processes and their control groups, and then the ids of some. The first word of a line says which.
 
-A ``shell`` has neither a script nor a command among its arguments, and the ``reader`` is the shell of this script.
+A ``shell`` has neither a script nor a command among its arguments.
 A process that is not ``alive`` at the end is a zombie, or has ended meanwhile and may lack its control group.
 
 It prints no arguments, because those of another service may hold its secrets.
@@ -80,8 +79,8 @@ class Process:
     has_ended: bool = False
     is_idle_shell: bool = False
     """Whether it is a shell that waits for commands on a terminal. Those that it has started are other processes."""
-    is_reader: bool = False
-    """Whether it is the run's own shell, which listed the processes."""
+    is_own_shell: bool = False
+    """Whether it is the first shell of one of the run's SSH connections."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -147,6 +146,7 @@ def read_processes(ssh: SshConnection) -> Processes:
     cgroups = _parse_cgroups(lines["cgroup"])
     broker_pids = {int(pid) for pid in lines["broker"]}
     idle_shells = set(lines["shell"]).intersection(lines["terminal"])
+    own_shells = ssh.list_own_shells()
     alive = set(lines["alive"])
     if SYSTEMD_PID not in rows:
         raise ToolFailed(f"{ssh}: ps did not list its processes")
@@ -166,7 +166,7 @@ def read_processes(ssh: SshConnection) -> Processes:
             is_broker=pid in broker_pids,
             has_ended=bool(alive) and row.pid not in alive,  # without that list, every process counts
             is_idle_shell=row.pid in idle_shells,
-            is_reader=row.pid in lines["reader"],
+            is_own_shell=row.pid in own_shells,
         )
     return processes
 

@@ -66,10 +66,11 @@ def list_effects(
 
     Containers are named elsewhere, and so are the processes with the ``listening`` ids.
     """
+    own_connections = _find_own_connections(processes)
     foreign = {
         process.pid: process
         for process in processes.values()
-        if process.unit not in own_units and not _needs_no_consent(process, processes)
+        if process.unit not in own_units and not _needs_no_consent(process, processes, own_connections)
     }
     busy_units = {process.unit for process in foreign.values() if process.unit.endswith(".service")}
     active_units = [line.split()[0] for line in ssh.must(ACTIVE_UNITS).splitlines()]
@@ -119,14 +120,15 @@ def _list_ended_units(
             yield name_unit(unit.name, "does not start at boot")
 
 
-def _needs_no_consent(process: Process, processes: Processes) -> bool:
+def _needs_no_consent(process: Process, processes: Processes, own_connections: set[Process]) -> bool:
     """Return whether the process belongs to the system or to the run, or is named as part of a container."""
     if process.is_in_container or process.unit.startswith("machine-qemu"):
         return True
     if process.has_ended or process.is_idle_shell or _is_kernel_thread(process, processes):
         return True
     is_system = process.pid == SYSTEMD_PID or process.name in SYSTEM_PROGRAMS | LAUNCHERS | LOGIN_PROGRAMS
-    return is_system or process.unit.startswith(TIMER) or _belongs_to_run(process, processes)
+    is_in_own_session = not own_connections.isdisjoint([process, *list_ancestors(process, processes)])
+    return is_system or is_in_own_session or process.unit.startswith(TIMER)
 
 
 def _is_kernel_thread(process: Process, processes: Processes) -> bool:
@@ -134,14 +136,14 @@ def _is_kernel_thread(process: Process, processes: Processes) -> bool:
     return root.name == "kthreadd" and root.parent == 0
 
 
-def _belongs_to_run(process: Process, processes: Processes) -> bool:
-    """Return whether the process descends from the SSH connection over which the processes were listed."""
-    for reader in processes.values():
-        if reader.is_reader:
-            servers = [ancestor for ancestor in list_ancestors(reader, processes) if ancestor.name in SSH_SERVERS]
-            connection = servers[0] if servers else reader
-            return process == connection or connection in list_ancestors(process, processes)
-    return False
+def _find_own_connections(processes: Processes) -> set[Process]:
+    """Return the process that serves each of the run's SSH connections. All of its sessions descend from that."""
+    connections = set()
+    for shell in processes.values():
+        if shell.is_own_shell:
+            servers = [ancestor for ancestor in list_ancestors(shell, processes) if ancestor.name in SSH_SERVERS]
+            connections.add(servers[0] if servers else shell)
+    return connections
 
 
 def _holds_jobs(unit: Unit, processes: Processes) -> bool:

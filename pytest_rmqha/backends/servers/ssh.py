@@ -73,6 +73,7 @@ class _Master:
 
     process: Process
     folder: str  # holds the control socket
+    shell_pid: str  # of its own session, on the host
     requests: int = 0  # the sessions that were asked for, besides its own
 
     def close(self) -> None:
@@ -190,6 +191,10 @@ class SshConnection:
             raise ToolFailed(f"{truncate(shlex.join(command), 100)} on {self} did not finish within {limit:g} s")
         return result
 
+    def list_own_shells(self) -> list[str]:
+        """Return the id of one process on the host for each live connection, which identifies the run's sessions."""
+        return [master.shell_pid for master in tuple(self._masters) if master.process.poll() is None]
+
     def must(self, script: str, *arguments: str, within: float | None = None) -> str:
         """Run a shell script and return its output. Raise ToolFailed if it fails."""
         result = self.run("sh", "-c", script, "sh", *arguments, within=within)
@@ -284,13 +289,14 @@ class SshConnection:
             on_failure.callback(shutil.rmtree, folder, ignore_errors=True)
             process = self._spawn_client(access, folder, ["-oControlMaster=yes", *_list_login_options(access)])
             on_failure.callback(terminate, process)
-            endpoints = execute(process, 'echo "$SSH_CONNECTION"', host=str(self), within=CONNECT_LIMIT).out.split()
+            answer = execute(process, 'echo "$$ $SSH_CONNECTION"', host=str(self), within=CONNECT_LIMIT)
             on_failure.pop_all()
-        match endpoints:
+        shell_pid, _, endpoints = answer.out.partition(" ")
+        match endpoints.split():
             case [client_address, _client_port, _server_address, server_port] if server_port.isdecimal():
                 self.peer_address = client_address
                 self.port = int(server_port)
-        return _Master(process, folder)
+        return _Master(process, folder, shell_pid)
 
     def _spawn_client(self, access: SshAccess, folder: str, options: Sequence[str]) -> Process:
         command = ["ssh"]

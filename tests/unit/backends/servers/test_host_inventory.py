@@ -29,7 +29,10 @@ def test_system_run_and_idle_logins_need_no_consent(site):
     host.start(2, "kthreadd", "", parent=0)
     host.start(3, "kworker/0:1", "", parent=2)
     host.start(500, "sshd", "session-1.scope", parent=50)
-    host.start(501, "sh", "session-1.scope", parent=500, traits=("alive", "reader"))
+    host.start(501, "sh", "session-1.scope", parent=500)
+    host.start(510, "sshd", "session-3.scope", parent=50)
+    host.start(511, "sh", "session-3.scope", parent=510)
+    host.own_shells = ["501", "511"]
     host.start(502, "ip", "session-1.scope", parent=500)
     host.start(600, "sshd", "session-2.scope", parent=50)
     host.start(601, "bash", "session-2.scope", parent=600, traits=IDLE)

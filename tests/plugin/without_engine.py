@@ -69,6 +69,7 @@ class Broker:
 
 class WithoutEngine(Stack):
     def __post_init__(self) -> None:
+        self.nodes = ()
         self.engine: Any = Engine()
         compose.read_config(self.compose_file, {})
         self.config_files = self.configuration.members

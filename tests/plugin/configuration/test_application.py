@@ -183,7 +183,7 @@ def test_a_rebuilt_image_is_another_application(app: Path, monkeypatch: pytest.M
 
     def identify(shop_id: str) -> StackIdentity:
         engine = SimpleNamespace(image_digests=dict, image_id={"shop:1": shop_id, "postgres:16": "sha256:0"}.get)
-        stack: Any = SimpleNamespace(took={}, engine=engine, compose_digest="0")
+        stack: Any = SimpleNamespace(missing_parts=[], took={}, engine=engine, compose_digest="0")
         facts: Any = container_stack.Stack.describe_stack(stack, app)
         return StackIdentity(images=facts["images"], image_tags=facts["image_tags"])
 

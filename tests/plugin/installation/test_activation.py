@@ -55,7 +55,7 @@ def read_outcomes(pytester):
 
 @pytest.mark.parametrize("workers", [(), ("-n", "auto")])
 def test_unrelated_project_is_not_affected(pytester, monkeypatch, workers):
-    monkeypatch.setenv("RMQ_VERSION", "3.13.7")
+    monkeypatch.setenv("RMQ_VERSION", "banana")
     monkeypatch.setenv("RMQ_PLAN", "1")
     pytester.makeconftest("def pytest_xdist_auto_num_workers():\n    return 1")
     pytester.makepyfile(UNRELATED)
@@ -105,13 +105,13 @@ def test_marker_that_a_hook_adds_brings_all_checks(pytester, deployment):
 
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])
 def test_invalid_variable_ends_a_session_with_scenarios(pytester, monkeypatch, workers):
-    monkeypatch.setenv("RMQ_VERSION", "3.13.7")
+    monkeypatch.setenv("RMQ_VERSION", "banana")
     pytester.makepyfile(HEAD + SCENARIOS)
 
     result = in_session(*workers)
 
     assert result.ret == 4
-    result.stderr.fnmatch_lines(["*RMQ_VERSION: got 3.13.7*"])
+    result.stderr.fnmatch_lines(["*RMQ_VERSION: got banana*"])
 
 
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])

@@ -7,7 +7,7 @@ issued for the names of real hosts.
 from __future__ import annotations
 
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 import requests
 
@@ -48,3 +48,8 @@ def request(method: str, url: str, *, timeout: float | tuple[float, float], **op
         session.cert = find_certificate()
         headers = {"Host": parts.netloc}
         return session.request(method, local_url, timeout=timeout, headers=headers, allow_redirects=False, **options)
+
+
+def percent_encode(text: str, *, keep: str = "") -> str:
+    """Encode text as in a URL, except for the characters in ``keep``."""
+    return quote(text, safe=keep)

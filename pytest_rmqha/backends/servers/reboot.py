@@ -7,8 +7,8 @@ has never heard of therefore remains, and is named.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from urllib.parse import quote
 
+from pytest_rmqha.adapters.http import percent_encode
 from pytest_rmqha.backends.servers.affected import Affected, make_affected, name_unit
 from pytest_rmqha.backends.servers.processes import (
     SESSION_UNITS,
@@ -114,7 +114,7 @@ def _list_ended_units(
         if unit.mount_point:
             is_of_system = unit.active_since <= booted_at or unit.mount_point.startswith(SYSTEM_MOUNTS)
             if not is_of_system:
-                yield Affected(f"mount:{quote(unit.mount_point)}", "is not mounted at boot")
+                yield Affected(f"mount:{percent_encode(unit.mount_point, keep='/')}", "is not mounted at boot")
         # The system leaves many finished units active, such as the checks of its file systems.
         elif unit.name in busy_units or not unit.is_part_of_system:
             yield name_unit(unit.name, "does not start at boot")

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from urllib.parse import quote
 
+from pytest_rmqha.adapters.http import percent_encode
 from pytest_rmqha.backends.servers.affected import Affected
 from pytest_rmqha.backends.servers.foreign_queues import Entry
 from pytest_rmqha.backends.servers.survey import Evaluate, query_broker
@@ -44,4 +44,4 @@ def list_transient_queues(queues: Sequence[Entry], nodes: Collection[str]) -> It
 
 def _name_object(kind: str, vhost: str, name: str) -> Affected:
     """Encode the names as the management API does, so that two objects never share one consent."""
-    return Affected(f"{kind}:{quote(vhost, safe='')}/{quote(name, safe='')}", "is not durable, so it is lost")
+    return Affected(f"{kind}:{percent_encode(vhost)}/{percent_encode(name)}", "is not durable, so it is lost")

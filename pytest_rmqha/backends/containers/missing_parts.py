@@ -53,7 +53,7 @@ def record_missing_parts(stack: Parts) -> None:
 
 
 def find_missing_parts(node: Node, files: Sequence[ConfigFile]) -> Iterator[MissingPart]:
-    """Yield the enabled plugins that do not run on a broker, and the files that its settings name in vain."""
+    """Yield the enabled plugins that do not run on a broker, and the absent files that its settings name."""
     references = _list_named_files(files)
     answers = _inspect(node, [reference.path for reference in references])
     version = answers["version"][0]

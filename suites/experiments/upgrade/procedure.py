@@ -28,6 +28,7 @@ from pytest_rmqha.testing import (
     Stage,
     Verdict,
     Workload,
+    await_match,
     check,
     check_vip_stays,
     killed,
@@ -37,9 +38,11 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.upgrade.commands import format_broker_upgrade, format_on_broker
 from pytest_rmqha.upgrade.features import list_pending, read_flags, would_migrate
+from pytest_rmqha.upgrade.machine_versions import CHECK_MACHINE_VERSIONS, describe_outdated_queues
 
 MAX_WORKAROUNDS = 2
 SERVED_WITHIN = seconds(30)
+MACHINES_UPGRADED_WITHIN = seconds(60)  # a leader asks its members for their versions at each tick of 5 s
 FAILED_BOOT = AllowedLog(re.compile("the broker ended|Crash dump is being written|BOOT FAILED"), "it is a finding")
 
 
@@ -59,10 +62,12 @@ class Procedure:
         flags = read_flags(self.stage.cluster.nodes[0])
         pending = list_pending(flags)
         if pending:
+            self._await_machine_versions(record)
             with record.acting(self._describe_flags("enable the stable feature flags", pending)):
                 self._enable(pending)
         elif self.can_return and not would_migrate(flags):
             # The copy has nothing to enable, but the real cluster may.
+            self._await_machine_versions(record)
             with record.acting(self._describe_flags("make sure that all stable feature flags are enabled", ["all"])):
                 self.stage.cluster.nodes[0].run("rabbitmqctl", "enable_feature_flag", "all")
 
@@ -146,6 +151,24 @@ class Procedure:
             with self.stage.timeline.waiting("the balancers' health checks"):
                 watch_for(duration, "the balancers' health checks")
             await_healthy(self.stage)
+
+    def _await_machine_versions(self, record: StepRecord) -> None:
+        """Wait until enabling a feature flag cannot make a quorum queue lose messages."""
+        if not record.step.after.flags_change_queue_commands:
+            return
+        node = self.stage.cluster.nodes[0]
+        what = "every quorum queue to run the current version of its state machine"
+        command = format_on_broker(self.files, node.service, shlex.join(CHECK_MACHINE_VERSIONS))
+        entry = RunbookStep(f"wait for {what}", host=node.hostname, commands=(f"until {command}; do sleep 2; done",))
+        with record.acting(entry), self.stage.timeline.waiting(what):
+            await_match(
+                lambda: describe_outdated_queues(node),
+                lambda outdated: not outdated,
+                what=what,
+                within=MACHINES_UPGRADED_WITHIN,
+                every=2,
+                error=InvariantNotUpheld,
+            )
 
     def _enable(self, flags: Sequence[str]) -> None:
         cluster = self.stage.cluster

@@ -72,6 +72,8 @@ class UpgradeView:
         return name_step(self.words, report)
 
     def _explain(self) -> str:
+        if self.result.has_loss:
+            return self.words("because_loss")
         step = self.result.find_obstacle()
         if step is None:
             return self._translate("because_run" if self.precedes_gate else "because_no_gate")

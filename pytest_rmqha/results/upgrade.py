@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from pytest_rmqha.checkers.delivery import LOSS
 from pytest_rmqha.results.causes import list_problems
 from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Check, RunbookStep, ScenarioRecord, name_outcome
 from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeFinding, UpgradeImpact, UpgradeStepReport
@@ -48,6 +49,8 @@ class UpgradeResult:
     origin: str
     target: str
     steps: tuple[JudgedStep, ...]
+    has_loss: bool = False
+    """Whether confirmed messages were lost. They are counted only after the last step."""
 
     @property
     def is_complete(self) -> bool:
@@ -82,9 +85,11 @@ class UpgradeResult:
 def assemble_upgrade(records: Iterable[ScenarioRecord]) -> UpgradeResult | None:
     """Return the upgrade that these tests report, if any. A step without a record has no title."""
     recorded = {}
+    has_loss = False
     for record in records:
         if record.upgrade:
-            recorded[record.upgrade.number] = JudgedStep(record.upgrade, name_outcome(record.outcome), record.runbook)
+            recorded[record.upgrade.number] = JudgedStep(record.upgrade, _judge_step(record), record.runbook)
+            has_loss = has_loss or LOSS in _list_failed_checks(record)
     if not recorded:
         return None
 
@@ -96,7 +101,18 @@ def assemble_upgrade(records: Iterable[ScenarioRecord]) -> UpgradeResult | None:
         step = recorded.get(number) or JudgedStep(replace(blank, number=number))
         steps.append(replace(step, first_entry=next_entry))
         next_entry += len(step.runbook)
-    return UpgradeResult(first.origin, first.target, tuple(steps))
+    return UpgradeResult(origin=first.origin, target=first.target, steps=tuple(steps), has_loss=has_loss)
+
+
+def _judge_step(record: ScenarioRecord) -> str:
+    """Return a step's own result. A loss fails the test of every step, but does not show which one caused it."""
+    if _list_failed_checks(record) == {LOSS}:
+        return UNDECIDED
+    return name_outcome(record.outcome)
+
+
+def _list_failed_checks(record: ScenarioRecord) -> set[str]:
+    return {check.name for check in record.checks if check.outcome == FAILED and not check.accepted}
 
 
 def list_repeating_checks(records: Iterable[ScenarioRecord]) -> list[Check]:

@@ -243,6 +243,7 @@ TEXTS: Mapping[str, str] = {
     "upgrade_safe": "It is safe to upgrade from {origin} to {target}.",
     "upgrade_not_safe": "Do not upgrade from {origin} to {target} yet: {reason}.",
     "upgrade_unproven": "The upgrade from {origin} to {target} is not signed off: {reason}.",
+    "because_loss": "confirmed messages were lost; they are counted at the end, so the step is not known",
     "because_failed": "{step} failed",
     "because_not_run": "{step} has no result",
     "because_unfinished": "{step} was not completed",

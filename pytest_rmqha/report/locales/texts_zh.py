@@ -218,6 +218,7 @@ TEXTS: Mapping[str, str] = {
     "upgrade_safe": "可以安全地从 {origin} 升级到 {target}。",
     "upgrade_not_safe": "暂勿从 {origin} 升级到 {target}：{reason}。",
     "upgrade_unproven": "从 {origin} 到 {target} 的升级尚不能放行：{reason}。",
+    "because_loss": "已确认的消息丢失；消息在最后才统计，因此无法确定是哪一步",
     "because_failed": "{step}未通过",
     "because_not_run": "{step}没有结果",
     "because_unfinished": "{step}未完成",

@@ -90,6 +90,16 @@ def test_upgrade_is_not_signed_off(render, manifest, reason):
     assert "--rmq-resume" not in text
 
 
+def test_loss_is_not_blamed_on_the_first_step(render):
+    steps = [replace(step, outcome="failed", checks=(LOSS,)) for step in (FIRST, SECOND)]
+
+    text = render(make_manifest(*steps))
+
+    assert "NOT SAFE" in text and "the step is not known" in text
+    assert "step 1 (title 1) failed" not in text
+    assert "Do not follow this runbook" in text
+
+
 def test_missing_step_leaves_the_run_without_a_verdict():
     assert get_exit_code(make_manifest(FIRST, GATE)) == NO_VERDICT
 

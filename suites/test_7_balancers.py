@@ -131,11 +131,11 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
 def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2])
-    kill = HaproxyKill()
+    kill = HaproxyKill(rmq_stage)
 
     old_holder = run_failover(rmq_stage, workload, kill.make_fault)
 
-    if kill.was_restarted and not rmq_stage.is_disposable and rmq_stage.count_vip_moves() == 0:
+    if kill.was_restarted and rmq_stage.count_vip_moves() == 0:
         text = "the VIP's move after a kill of HAProxy, which something on the host started again first"
         rmq_note(Note(NOT_TESTED, text, (str(old_holder),)))
         limit = rmq_budget.of(BALANCER_FAILOVER, "failover")

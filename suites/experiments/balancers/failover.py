@@ -61,18 +61,37 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
 class HaproxyKill:
     """Kills HAProxy, and notices if something else starts it before the heal, as a check script or Puppet may."""
 
+    stage: Stage
     was_restarted: bool = False
 
     def make_fault(self, balancer: Balancer, vip: Vip) -> Fault:
         fault = haproxy_killed(balancer, vip)
+        if self.stage.is_disposable:
+            return fault
+        killed_pid = None
+
+        def read_pid() -> int:
+            return self.stage.manager.describe_unit(balancer.service, "haproxy").main_pid
+
+        def inject() -> object:
+            nonlocal killed_pid
+            killed_pid = read_pid()
+            return fault.inject()
+
+        def was_replaced() -> bool:
+            return killed_pid is not None and read_pid() not in (0, killed_pid)
+
+        def in_effect() -> bool:
+            # A restart may come before the first probe, which then never sees HAProxy down.
+            return fault.in_effect() or was_replaced()
 
         def heal() -> None:
             try:
-                self.was_restarted = balancer.runs("haproxy")
+                self.was_restarted = was_replaced()
             finally:
                 fault.heal()
 
-        return replace(fault, heal=heal)
+        return replace(fault, inject=inject, in_effect=in_effect, heal=heal)
 
 
 def may_preempt(stage: Stage, balancer: Balancer) -> bool:

@@ -1,0 +1,26 @@
+"""A kill of HAProxy on a server counts even if a script restarts it before the first probe."""
+
+import importlib
+from unittest.mock import Mock
+
+import pytest
+
+
+@pytest.mark.parametrize(("pid_afterwards", "was_killed"), [(43, True), (42, False)])
+def test_only_a_new_process_confirms_the_kill_of_an_haproxy_that_answers(
+    monkeypatch, pytestconfig, pid_afterwards, was_killed
+):
+    monkeypatch.syspath_prepend(pytestconfig.rootpath / "suites")
+    stage = Mock(is_disposable=False)
+    unit = stage.manager.describe_unit.return_value
+    unit.main_pid = 42
+    kill = importlib.import_module("experiments.balancers.failover").HaproxyKill(stage)
+    fault = kill.make_fault(Mock(service="edge1"), Mock())
+    assert not fault.in_effect()
+
+    fault.inject()
+    unit.main_pid = pid_afterwards
+
+    assert fault.in_effect() == was_killed
+    fault.heal()
+    assert kill.was_restarted == was_killed

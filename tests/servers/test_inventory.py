@@ -1,5 +1,6 @@
 """What a fault would end, start or deploy is named in the dry run, and what it stops is started again."""
 
+import contextlib
 import re
 
 from tests.servers.imitation import BALANCERS, JUMP
@@ -9,6 +10,53 @@ CONSENT = re.compile(r"add --also-affect (\S+)")  # "add --also-affect process:s
 IDLE_UNIT = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
 WORKER_UNIT = f"[Unit]\nRequires=rabbitmq-server.service\n{IDLE_UNIT}"
 RESTARTER = "while sleep 0.2; do systemctl -q is-active haproxy || { sleep 3; systemctl start haproxy; }; done"
+CHECK = "/usr/local/sbin/check-haproxy.sh"
+# This check repairs HAProxy instead of failing, so the VIP stays however busy the machine is.
+INSTALL_RESTARTING_CHECK = f"""cp -p {CHECK} /root/check
+cat >{CHECK} <<'END'
+#!/bin/sh
+curl -fsS -o /dev/null -m 1 http://127.0.0.1:8405/alive && exit
+case $(systemctl is-active haproxy) in inactive | failed) systemctl start --no-block haproxy ;; esac
+END
+"""
+DROP_IN = "/etc/systemd/system/haproxy.service.d/requires.conf"
+REQUIRE_KEEPALIVED = rf"""mkdir -p $(dirname {DROP_IN})
+printf '[Unit]\nRequires=keepalived.service\n' >{DROP_IN}
+systemctl daemon-reload
+"""
+FORGET_KEEPALIVED = f"rm -f {DROP_IN}; systemctl daemon-reload; systemctl start haproxy keepalived"
+RELOAD_HAPROXY = "systemctl reload haproxy; sleep 2"
+ADD_FRONTEND = rf"""cp /etc/haproxy/haproxy.cfg /root/haproxy.cfg
+printf 'listen postgres\n  bind 127.0.0.1:5432\n  server one 127.0.0.1:5433\n' >>/etc/haproxy/haproxy.cfg
+{RELOAD_HAPROXY}
+"""
+REMOVE_FRONTEND = f"cp /root/haproxy.cfg /etc/haproxy/haproxy.cfg; {RELOAD_HAPROXY}"
+PLANT_WITHOUT_PROCESSES = r"""cd /etc/systemd/system
+printf '[Socket]\nListenStream=/run/intake.sock\n[Install]\nWantedBy=sockets.target\n' >intake.socket
+printf '[Service]\nExecStart=/bin/sleep infinity\n' >intake.service
+printf '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n' >unlock.service
+systemctl daemon-reload
+systemctl start intake.socket unlock.service
+ip route add blackhole 198.19.207.0/24
+echo data >/dev/shm/ledger
+printf '#!/bin/sh\ntrue\n' >/etc/rc.local
+chmod +x /etc/rc.local
+"""
+REMOVE_WITHOUT_PROCESSES = """rm -f /dev/shm/ledger /etc/rc.local
+systemctl stop intake.socket unlock.service
+ip route del blackhole 198.19.207.0/24
+"""
+
+
+@contextlib.contextmanager
+def planted(servers, hosts, script, undo):
+    try:
+        for host in hosts:
+            servers.run(host, script)
+        yield
+    finally:
+        for host in hosts:
+            servers.run(host, undo)
 
 
 def install_unit(servers, host, name, text):
@@ -53,6 +101,61 @@ def test_haproxy_that_a_script_restarts_is_judged_by_its_clients(servers, accept
     manifest = read_latest_manifest(servers)
     assert [record["outcome"] for record in manifest["scenarios"]] == ["passed", "passed"]
     assert manifest["servers"]["traces"] == []
+
+
+def test_haproxy_that_is_restarted_before_the_vip_moves_passes_with_a_note(servers, collect, accept):
+    with planted(servers, BALANCERS, INSTALL_RESTARTING_CHECK, f"cp -p /root/check {CHECK}"):
+        accept("--scenario=V4", at=collect("restarting-check"))
+
+    manifest = read_latest_manifest(servers)
+    assert [record["outcome"] for record in manifest["scenarios"]] == ["passed"]
+    assert "something on the host started again first" in str(manifest)
+    assert manifest["servers"]["traces"] == []
+
+
+def test_keepalived_is_spared_if_a_foreign_frontend_would_stop_with_it(servers, collect, rmqha):
+    with (
+        planted(servers, BALANCERS, REQUIRE_KEEPALIVED, FORGET_KEEPALIVED),
+        planted(servers, BALANCERS, ADD_FRONTEND, REMOVE_FRONTEND),
+    ):
+        output = dry_run(rmqha, collect("coupled-frontend"))
+
+    assert re.search(r"LEFT OUT.* keepalived: edge1, edge2\n +it would also reach frontend:postgres,", output)
+
+
+def test_haproxy_that_requires_keepalived_runs_again_after_the_heal(servers, collect, accept):
+    read_pid = "systemctl show --value -p MainPID haproxy"
+    with planted(servers, BALANCERS, REQUIRE_KEEPALIVED, FORGET_KEEPALIVED):
+        before = [int(servers.run(host, read_pid)) for host in BALANCERS]
+        run = accept("--scenario=V1", at=collect("coupled"))
+        after = [int(servers.run(host, read_pid)) for host in BALANCERS]
+
+    assert after != before, "no HAProxy was stopped"
+    assert 0 not in after
+    assert "1 passed" in run.stdout and "UNEXPECTED" not in run.stdout
+
+
+def test_dry_run_names_five_things_that_have_no_process(servers, folder, rmqha):
+    with planted(servers, ["mq2"], PLANT_WITHOUT_PROCESSES, REMOVE_WITHOUT_PROCESSES):
+        names = CONSENT.search(dry_run(rmqha, folder))[1]
+
+    assert names.split(",") == [
+        "files:/dev/shm",
+        "route:198.19.207.0/24",
+        "service:intake.socket",
+        "service:rc-local",
+        "service:unlock",
+    ]
+
+
+def test_dry_run_names_a_boot_job_of_cron_and_warns_of_a_transient_unit(servers, folder, rmqha):
+    script = """mkdir -p /etc/cron.d; echo '@reboot root true' >/etc/cron.d/replay
+systemd-run --unit=drain -p Requires=rabbitmq-server.service sleep 900"""
+    with planted(servers, ["mq3"], script, "rm /etc/cron.d/replay; systemctl stop drain"):
+        output = dry_run(rmqha, folder)
+
+    assert CONSENT.search(output)[1] == "cron:/etc/cron.d/replay,service:drain"
+    assert re.search(r"service:drain on mq3 .*CANNOT BE STARTED AGAIN", output)
 
 
 def test_dry_run_names_everything_that_was_planted(servers, rmqha, collect):

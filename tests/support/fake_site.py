@@ -200,6 +200,7 @@ class FakeSite:
             foreign_state.IPTABLES: lambda *_: host.iptables,
             reboot.ACTIVE_UNITS: lambda *_: "\n".join(name for name in host.units if not name.endswith(".scope")),
             reboot.BOOT_UNITS: "default.target",
+            pending_updates.REPLACED_SCRIPT: "/usr/sbin/program\n",
             pending_updates.KERNELS_SCRIPT: "6.1.0-9\n6.1.0-9\n",
             "rabbit_exchange:list()": lambda *_: format_facts(self.transient_exchanges),
             "export_definitions": lambda *_: json.dumps(self.definitions),

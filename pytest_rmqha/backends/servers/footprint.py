@@ -31,9 +31,11 @@ from pytest_rmqha.backends.servers.processes import (
     read_connections,
     read_listeners,
     read_processes,
+    read_units,
 )
 from pytest_rmqha.backends.servers.programs import HAPROXY, KEEPALIVED, LAUNCHER, RABBITMQ, is_instance
 from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.backends.servers.unmanaged import NETWORK_SETTINGS, list_unmanaged
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS
 from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
@@ -61,13 +63,10 @@ _SELECT_FURTHER_ADDRESSES = r"""awk 'seen[$2]++ && !/ dynamic / && / scope globa
 _ESCAPED_ADDRESS = r"""$(echo "$address" | sed 's/\./[.]/g')"""  # 192[.]0[.]2[.]9
 # Matches "address 192.0.2.9/24", but neither 192.0.2.90 nor a comment.
 _LINE_WITH_ADDRESS = rf"^[^#]*(^|[^0-9.]){_ESCAPED_ADDRESS}([^0-9]|\$)"
-_NETWORK_SETTINGS = (
-    "/etc/network /etc/netplan /etc/systemd/network /run/systemd/network /etc/NetworkManager /etc/sysconfig/network*"
-)
 ADDRESSES_SCRIPT = f"""
 ip -4 -o addr show | {_SELECT_FURTHER_ADDRESSES} |
 while read -r address; do
-  grep -RqsE "{_LINE_WITH_ADDRESS}" {_NETWORK_SETTINGS} || echo "$address"
+  grep -RqsE "{_LINE_WITH_ADDRESS}" {NETWORK_SETTINGS} || echo "$address"
 done
 """
 """Prints the further addresses of an interface that neither DHCP nor a file of the network configuration has added."""
@@ -146,6 +145,7 @@ class FootprintReader:
         affected.update(_list_containers(processes))
         listening = {pid for listener in listeners for pid in listener.pids}
         affected.update(reboot.list_effects(self.server.ssh, processes, self._list_own_units(), listening))
+        affected.update(list_unmanaged(self.server.ssh))
         affected.update(list_kernel_update(self.server.survey))
         for address in self.list_unexplained_addresses():
             affected.add(name_address(address, "an address that no file explains"))
@@ -224,9 +224,11 @@ class FootprintReader:
                 yield make_affected("process", process.name, f"runs in {unit}")
         own_units = self._list_own_units()
         dependents = [name for name in list_dependents(self.server.ssh, unit) if not name.endswith(".target")]
-        for dependent in dependents:
-            if dependent not in own_units:
-                yield name_unit(dependent, f"stops with {unit}")
+        for dependent in read_units(self.server.ssh, set(dependents) - own_units):
+            description = f"stops with {unit}"
+            if dependent.is_transient:
+                description += " and CANNOT BE STARTED AGAIN, because systemd discards a transient unit"
+            yield name_unit(dependent.name, description)
         # The heal starts the dependents too, and with them all that they require.
         for requirement in reboot.list_stopped(list_requirements(self.server.ssh, [unit, *dependents])):
             is_boot_task = requirement.has_finished and requirement.is_from_package

@@ -8,14 +8,15 @@ from pytest_rmqha.backends.servers.affected import Affected, make_affected
 from pytest_rmqha.backends.servers.processes import Processes
 from pytest_rmqha.backends.servers.programs import RABBITMQ, is_instance
 from pytest_rmqha.backends.servers.survey import Survey
+from pytest_rmqha.errors import ToolFailed
 
 KERNELS_SCRIPT = r"""
 uname -r
 ls /boot 2>/dev/null | sed -n 's/^vmlinu[xz]-\([0-9]\+\.\)/\1/p' | sort -V | tail -n 1
 """
 """Prints the release of the running kernel, and that of the newest in /boot if there is any."""
-REPLACED_SCRIPT = r"""for pid; do readlink /proc/$pid/exe; done | grep ' (deleted)$'; true"""
-"""Prints the binaries of these processes that were replaced or removed after their start."""
+REPLACED_SCRIPT = r"""for pid; do readlink /proc/$pid/exe; done; true"""
+"""Prints the binaries of these processes. One that was replaced or removed after its start ends in "(deleted)"."""
 PACKAGE_SCRIPT = r"""
 dpkg-query -W -f '${db:Status-Status} ${Version}\n' rabbitmq-server 2>/dev/null | sed -n 's/^installed //p'
 rpm -q --qf '%{VERSION}\n' rabbitmq-server 2>/dev/null | grep '^[0-9]'
@@ -26,6 +27,8 @@ true
 
 def list_kernel_update(host: Survey) -> Iterator[Affected]:
     match host.ssh.must(KERNELS_SCRIPT).split():
+        case []:
+            raise ToolFailed(f"{host.ssh}: uname did not name the running kernel")
         case [running, newest] if newest != running:
             yield make_affected("update", "kernel", f"Linux {newest} is installed, and {running} is running")
 
@@ -35,7 +38,10 @@ def list_program_update(host: Survey, program: str, processes: Processes) -> Ite
     running = host.versions[program]
     in_unit = [process for process in processes.values() if process.unit == unit]
     pids = [str(process.pid) for process in in_unit if is_instance(process, program)]
-    if host.ssh.must(REPLACED_SCRIPT, *pids).strip():
+    binaries = host.ssh.must(REPLACED_SCRIPT, *pids).splitlines()
+    if pids and not binaries:
+        yield make_affected("update", program, "its running binary cannot be read, and may have been replaced")
+    if any(binary.endswith(" (deleted)") for binary in binaries):
         yield make_affected("update", program, f"its binary was replaced after {running} had started")
     if program == RABBITMQ:
         for installed in host.ssh.must(PACKAGE_SCRIPT).split():

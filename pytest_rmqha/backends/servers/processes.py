@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -107,6 +108,11 @@ class Unit:
     has_unmet_condition: bool = False
     has_finished: bool = False
     """Whether it is a task that has run to its end since the boot, rather than a service that was stopped."""
+
+    @property
+    def is_transient(self) -> bool:
+        """Whether it was made at run time, as by systemd-run. systemd discards such a unit when it stops."""
+        return self.file_state == "transient"
 
 
 @dataclass(frozen=True)
@@ -215,7 +221,10 @@ def read_units(ssh: SshConnection, names: Iterable[str]) -> list[Unit]:
         return []
     result = ssh.run("systemctl", "show", f"--property={','.join(UNIT_PROPERTIES)}", "--", *wanted)
     blocks = result.require(f"{ssh}: systemctl show").strip().split("\n\n")
-    return [_parse_unit(block) for block in blocks]
+    units = [_parse_unit(block) for block in blocks]
+    if not all(unit.name for unit in units):
+        raise ToolFailed(f"{ssh}: systemctl show did not describe its units")
+    return units
 
 
 def _parse_unit(block: str) -> Unit:
@@ -239,8 +248,8 @@ def _parse_unit(block: str) -> Unit:
         is_active=values.get("ActiveState") not in ("inactive", "failed"),
         is_under_pacemaker="pacemaker" in values.get("DropInPaths", ""),  # it adds 50-pacemaker.conf
         starts_on_demand=has_trigger and file_state != "enabled",
-        dependents=tuple(dependents.split()),
-        requirements=tuple(requirements.split()),
+        dependents=_split_names(dependents),
+        requirements=_split_names(requirements),
         file_state=file_state,
         is_loaded=values.get("LoadState") not in ("masked", "not-found"),
         active_since=int(values.get("ActiveEnterTimestampMonotonic") or 0),
@@ -251,6 +260,11 @@ def _parse_unit(block: str) -> Unit:
         has_unmet_condition=was_condition_checked and values.get("ConditionResult") == "no",
         has_finished=_has_finished(values),
     )
+
+
+def _split_names(text: str) -> tuple[str, ...]:
+    """Split a list of units. Newer versions of systemctl quote a name with a backslash, as a shell would."""
+    return tuple(shlex.split(word)[0] if word.startswith('"') else word for word in text.split())
 
 
 def _has_finished(values: Mapping[str, str]) -> bool:

@@ -138,4 +138,6 @@ def _find_obstacle(program: str, oldest: Process, own_units: Sequence[Unit]) -> 
         return f"{program} runs more than once, as {names}"
     if own_units[0].is_under_pacemaker:
         return f"Pacemaker controls {own_units[0].name}, and could answer a fault by fencing the host"
+    if own_units[0].is_transient:
+        return f"{own_units[0].name} is a transient unit, which could not be started again after a fault"
     return ""

@@ -22,6 +22,7 @@ from pytest_rmqha.backends.servers.processes import (
 )
 from pytest_rmqha.backends.servers.server import TIMER
 from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.errors import ToolFailed
 
 SYSTEM_PROGRAMS = frozenset(
     {
@@ -55,7 +56,10 @@ RUNNING_TYPES = (".service", ".timer", ".socket", ".path")
 ACTIVE_UNITS = "systemctl list-units --plain --no-legend --type=service,timer,socket,path,mount --state=active"
 SYSTEM_MOUNTS = ("/run/", "/sys/", "/proc/", "/dev/", "/var/lib/docker/", "/var/lib/containers/", "/var/lib/kubelet/")
 """The system and container engines mount file systems below these folders as they need them."""
-BOOT_UNITS = "echo default.target; ls /etc/systemd/system/multi-user.target.wants 2>/dev/null; true"
+BOOT_UNITS = """echo default.target
+for target in default multi-user timers sockets paths; do ls /etc/systemd/system/$target.target.wants; done 2>/dev/null
+true
+"""
 """Prints the units with which a boot begins. systemd does not know a link that was made after its last reload."""
 
 
@@ -74,6 +78,8 @@ def list_effects(
     }
     busy_units = {process.unit for process in foreign.values() if process.unit.endswith(".service")}
     active_units = [line.split()[0] for line in ssh.must(ACTIVE_UNITS).splitlines()]
+    if not active_units:
+        raise ToolFailed(f"{ssh}: systemctl did not list its active units")
     names = busy_units.union(active_units).difference(own_units)
     units = read_units(ssh, [name for name in names if not name.startswith(TIMER)])
     boot_units = {unit.name: unit for unit in list_requirements(ssh, ssh.must(BOOT_UNITS).split())}
@@ -81,12 +87,16 @@ def list_effects(
     for unit in list_stopped(boot_units.values()):
         if unit.name not in own_units and not unit.has_finished:  # such a task runs at every boot
             yield name_unit(unit.name, "is stopped, and starts at boot")
+    for unit in boot_units.values():
+        if unit.file_state == "masked-runtime" and not unit.is_active and unit.name not in own_units:
+            yield name_unit(unit.name, "is masked only until the next boot, which starts it")
     yield from _list_ended_units(units, boot_units, busy_units)
 
     services = {unit.name for unit in units if not _holds_jobs(unit, processes)}
     jobs = {pid: process for pid, process in foreign.items() if process.unit not in services}
     for process in jobs.values():
-        if process.parent not in jobs and process.pid not in listening:
+        is_named_as_listener = process.pid in listening and process.name not in SYSTEM_PROGRAMS
+        if process.parent not in jobs and not is_named_as_listener:
             yield _name_job(process, jobs)
 
 
@@ -126,9 +136,19 @@ def _needs_no_consent(process: Process, processes: Processes, own_connections: s
         return True
     if process.has_ended or process.is_idle_shell or _is_kernel_thread(process, processes):
         return True
+    if _is_daemon_of_login(process):
+        return False
     is_system = process.pid == SYSTEMD_PID or process.name in SYSTEM_PROGRAMS | LAUNCHERS | LOGIN_PROGRAMS
     is_in_own_session = not own_connections.isdisjoint([process, *list_ancestors(process, processes)])
     return is_system or is_in_own_session or process.unit.startswith(TIMER)
+
+
+def _is_daemon_of_login(process: Process) -> bool:
+    """Return whether one of the system's daemons was started by hand, so that no boot starts it again."""
+    # An SSH session outlives a restart of its server, and any of RabbitMQ's tools may leave an epmd behind.
+    daemons = (SYSTEM_PROGRAMS | LAUNCHERS) - SSH_SERVERS - {"epmd"}
+    is_in_login = process.unit.startswith(("session-", "ssh.service", "sshd.service", *SESSION_UNITS))
+    return process.name in daemons and is_in_login and process.parent == SYSTEMD_PID
 
 
 def _is_kernel_thread(process: Process, processes: Processes) -> bool:

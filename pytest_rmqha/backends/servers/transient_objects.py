@@ -37,7 +37,7 @@ def list_transient_queues(queues: Sequence[Entry], nodes: Collection[str]) -> It
     for entry in queues:
         queue = Queue.from_api(entry)
         members = queue.replicas.members
-        is_lost = bool(members) and members <= set(nodes)
+        is_lost = members <= set(nodes)  # a queue whose node is unknown may be on any
         if is_lost and not queue.durable and not entry.get("exclusive"):
             yield _name_object("queue", queue.vhost, queue.name)
 

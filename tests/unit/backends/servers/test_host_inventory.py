@@ -1,17 +1,21 @@
 """Whatever a fault ends, starts or deploys needs consent, unless it belongs to the stack, the run or the system."""
 
+import mmap
+import os
+import subprocess
 from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.backends.servers import pending_updates
+from pytest_rmqha.backends.servers import pending_updates, processes, reboot, survey, unmanaged
 from pytest_rmqha.backends.servers.comparison import compare
 from pytest_rmqha.backends.servers.foreign_state import read_foreign_state
 from pytest_rmqha.backends.servers.proposal import propose
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerServices
+from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.faults.vip import haproxy_killed
-from tests.support.fake_servers import BROKERS
+from tests.support.fake_servers import BROKERS, FakeConnection
 from tests.support.fake_site import OTHER_VIP, make_queue
 
 IDLE = ("alive", "shell", "terminal")
@@ -121,6 +125,7 @@ def test_timer_that_a_reboot_would_remove_is_named(site):
         ({"ConditionResult": "no", "ConditionTimestampMonotonic": 0}, True),
         ({"ConditionResult": "no", "ConditionTimestampMonotonic": 7}, False),
         ({"LoadState": "masked"}, False),
+        ({"LoadState": "masked", "UnitFileState": "masked-runtime"}, True),
     ],
 )
 def test_stopped_unit_that_a_boot_would_start_is_named(site, properties, is_named):
@@ -151,6 +156,7 @@ def test_haproxy_that_stops_with_keepalived_widens_its_footprint(site):
         (pending_updates.KERNELS_SCRIPT, "6.1.0-9\n6.1.0-10\n", "reboot", ["update:kernel"]),
         (pending_updates.KERNELS_SCRIPT, "6.1.0-9\n", "reboot", []),
         (pending_updates.REPLACED_SCRIPT, "/usr/bin/beam.smp (deleted)\n", "broker", ["update:rabbitmq"]),
+        (pending_updates.REPLACED_SCRIPT, "", "broker", ["update:rabbitmq"]),
         (pending_updates.PACKAGE_SCRIPT, "3.10.25-1\n", "broker", ["update:rabbitmq"]),
         (pending_updates.PACKAGE_SCRIPT, "1:3.10.8-1.1+deb12u1\n", "broker", []),
     ],
@@ -194,6 +200,111 @@ def test_loss_of_an_exchange_is_expected_only_if_it_was_agreed(site, agreed):
     assert [difference.is_expected for difference in differences] == [agreed is not None] * 2
 
 
+@pytest.mark.parametrize("script", [reboot.ACTIVE_UNITS, pending_updates.KERNELS_SCRIPT], ids=["units", "kernel"])
+def test_empty_answer_is_refused(site, script):
+    site.hosts["mq1"].answers[script] = ""
+    with pytest.raises(UserInputError, match="did not"):
+        site.inspect()
+
+
+def test_unit_without_a_description_is_not_taken_to_have_no_dependents():
+    with pytest.raises(ToolFailed, match="did not describe"):
+        processes.list_dependents(FakeConnection("mq1"), "haproxy.service")
+
+
+@pytest.mark.parametrize("printed", [r"worker@a\x2db.service", r'"worker@a\\x2db.service"'])
+def test_dependent_with_an_escaped_name_is_named(site, printed):
+    site.hosts["mq1"].start(900, "java", r"worker@a\x2db.service")
+    site.hosts["mq1"].units["rabbitmq-server.service"]["RequiredBy"] = printed
+    assert list_unagreed(site, "broker") == ["service:worker@a_x2db"]
+
+
+def test_system_daemon_that_was_started_from_a_login_is_named(site):
+    site.hosts["mq1"].start(900, "dhclient", "session-2.scope", listen="0.0.0.0:68")
+    site.hosts["mq1"].start(901, "chronyd", "chrony.service", listen="0.0.0.0:123")
+    site.hosts["mq1"].start(902, "epmd", "session-2.scope")
+    assert list_unagreed(site) == ["process:dhclient"]
+
+
+def test_transient_queue_on_an_unknown_node_may_be_lost_with_any(site):
+    site.queues = [make_queue(durable=False, node=None)]
+    assert list_unagreed(site, "broker", ["mq2"]) == ["queue:%2F/jobs"]
+
+
+@pytest.mark.parametrize("state", ["transient", "enabled"])
+def test_dry_run_says_that_a_transient_unit_cannot_be_started_again(site, state):
+    site.hosts["mq1"].units["worker.service"] = {"UnitFileState": state}
+    site.hosts["mq1"].units["rabbitmq-server.service"]["RequiredBy"] = "worker.service"
+
+    assert list_unagreed(site, "broker") == ["service:worker"]
+    assert ("CANNOT BE STARTED AGAIN" in propose(site.inspect()).summary) == (state == "transient")
+
+
+def test_program_in_a_transient_unit_is_refused(site):
+    site.hosts["edge1"].units["haproxy.service"]["UnitFileState"] = "transient"
+    assert "is a transient unit" in survey.survey_host(site.connect("edge1")).programs["haproxy"].obstacle
+
+
+@pytest.mark.parametrize(
+    ("script", "answer", "name"),
+    [
+        (unmanaged.CRON_SCRIPT, "/etc/cron.d/my job\n", "cron:/etc/cron.d/my%20job"),
+        (unmanaged.RC_LOCAL_SCRIPT, "pending\n", "service:rc-local"),
+        (unmanaged.ROUTES_SCRIPT, "198.19.7.0/24\n", "route:198.19.7.0/24"),
+        (unmanaged.MEMORY_FILES_SCRIPT, "/dev/shm/key\n", "files:/dev/shm"),
+    ],
+    ids=["cron", "rc.local", "route", "files"],
+)
+def test_what_systemd_does_not_manage_is_named_for_a_reboot(site, script, answer, name):
+    site.hosts["mq1"].answers[script] = answer
+    assert list_unagreed(site) == [name]
+    assert list_unagreed(site, "broker") == list_unagreed(site, also_affect=name) == []
+
+
+def run_script(script, *arguments):
+    return subprocess.check_output(["sh", "-c", script, "sh", *arguments], text=True).splitlines()
+
+
+@pytest.fixture
+def replace_tool(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+    def install(name, script):
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+
+    return install
+
+
+def test_cron_script_prints_only_the_paths_of_tables_that_run_at_boot(tmp_path):
+    (tmp_path / "boot").write_text(" @reboot import --password secret\n")
+    (tmp_path / "daily").write_text("# @reboot old\n@daily report\n")
+    assert run_script(unmanaged.CRON_SCRIPT, tmp_path, tmp_path / "absent") == [str(tmp_path / "boot")]
+
+
+def test_routes_script_prints_each_destination(replace_tool):
+    replace_tool("ip", "echo unicast default via 198.19.0.1; echo blackhole 198.19.7.0/24 scope global")
+    assert run_script(unmanaged.ROUTES_SCRIPT) == ["198.19.7.0/24"]
+
+
+@pytest.mark.skipif(not os.access("/proc/self/maps", os.R_OK), reason="the script runs on Linux")
+def test_memory_script_omits_a_file_that_is_mapped(tmp_path):
+    assert run_script(unmanaged.MEMORY_FILES_SCRIPT, tmp_path) == []
+    path = tmp_path / "data"
+    path.write_text("data")
+    assert run_script(unmanaged.MEMORY_FILES_SCRIPT, tmp_path) == [str(path)]
+    with path.open("r+b") as file, mmap.mmap(file.fileno(), 0):
+        assert run_script(unmanaged.MEMORY_FILES_SCRIPT, tmp_path) == []
+
+
+@pytest.mark.parametrize("tool", ["grep", "ip", "find"])
+def test_script_fails_if_its_tool_cannot_read(tmp_path, replace_tool, tool):
+    scripts = {"grep": unmanaged.CRON_SCRIPT, "ip": unmanaged.ROUTES_SCRIPT, "find": unmanaged.MEMORY_FILES_SCRIPT}
+    replace_tool(tool, "exit 2")
+    with pytest.raises(subprocess.CalledProcessError):
+        run_script(scripts[tool], tmp_path)
+
+
 def make_services(site):
     servers = site.inspect().policy.servers
     return ServerServices(servers, {"mq1": ("rabbitmq",), "edge1": ("haproxy", "keepalived")}, {}, None)
@@ -223,3 +334,39 @@ def test_timer_is_disarmed_although_something_else_has_restarted_haproxy(site):
     fault.heal()  # the fake's unit is always running
 
     assert not services.servers["edge1"].ssh.timers and not services.servers["edge1"].armed
+
+
+def test_running_service_of_a_package_that_no_boot_would_start_is_named(site):
+    host = site.hosts["mq1"]
+    host.start(900, "loader", "import.service")
+    host.units["import.service"] |= {"UnitFileState": "static", "FragmentPath": "/lib/systemd/system/import.service"}
+    assert list_unagreed(site) == ["service:import"]
+
+
+def test_unit_that_is_enabled_only_until_the_next_boot_is_named(site):
+    site.hosts["mq1"].units["default.target"] = {"Wants": "import.service"}
+    site.hosts["mq1"].units["import.service"] = {"UnitFileState": "enabled-runtime"}
+    assert list_unagreed(site) == ["service:import"]
+
+
+def test_job_in_another_ssh_session_is_not_the_runs(site):
+    host = site.hosts["mq1"]
+    host.start(500, "sshd", "session-1.scope", parent=50)
+    host.start(501, "sh", "session-1.scope", parent=500)
+    host.own_shells = ["501"]
+    host.start(600, "sshd", "session-2.scope", parent=50)
+    host.start(601, "rsync", "session-2.scope", parent=600)
+    assert list_unagreed(site) == ["process:rsync"]
+
+
+def test_name_alone_makes_no_kernel_thread(site):
+    site.hosts["mq1"].start(900, "kthreadd", "session-2.scope")
+    site.hosts["mq1"].start(901, "loader", "session-2.scope", parent=900)
+    assert "with loader" in propose(site.inspect()).summary
+
+
+def test_every_process_counts_if_the_list_of_living_ones_is_missing(site):
+    site.hosts["mq1"].start(900, "loader", "session-2.scope")
+    for process in site.hosts["mq1"].processes.values():
+        process.traits = ()
+    assert list_unagreed(site) == ["process:loader"]

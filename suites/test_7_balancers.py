@@ -71,6 +71,7 @@ from pytest_rmqha.testing import (
     format_seconds,
     frozen,
     haproxy_frozen,
+    haproxy_killed,
     judge,
     keepalived_stopped,
     matches_in_time,
@@ -131,7 +132,7 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
 def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2])
-    kill = HaproxyKill(rmq_stage)
+    kill = HaproxyKill(rmq_stage, haproxy_killed)
 
     old_holder = run_failover(rmq_stage, workload, kill.make_fault)
 

@@ -29,7 +29,6 @@ from pytest_rmqha.testing import (
     Workload,
     clock,
     experiment,
-    haproxy_killed,
     keepalived_killed,
     matches_in_time,
     seconds,
@@ -62,10 +61,11 @@ class HaproxyKill:
     """Kills HAProxy, and notices if something else starts it before the heal, as a check script or Puppet may."""
 
     stage: Stage
+    make_kill: Callable[[Balancer, Vip], Fault]  # the scenario names it, so that the plan lists its fault
     was_restarted: bool = False
 
     def make_fault(self, balancer: Balancer, vip: Vip) -> Fault:
-        fault = haproxy_killed(balancer, vip)
+        fault = self.make_kill(balancer, vip)
         if self.stage.is_disposable:
             return fault
         killed_pid = None

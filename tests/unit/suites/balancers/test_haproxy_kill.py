@@ -5,6 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.faults.vip import haproxy_killed
+
 
 @pytest.mark.parametrize(("pid_afterwards", "was_killed"), [(43, True), (42, False)])
 def test_only_a_new_process_confirms_the_kill_of_an_haproxy_that_answers(
@@ -14,7 +16,7 @@ def test_only_a_new_process_confirms_the_kill_of_an_haproxy_that_answers(
     stage = Mock(is_disposable=False)
     unit = stage.manager.describe_unit.return_value
     unit.main_pid = 42
-    kill = importlib.import_module("experiments.balancers.failover").HaproxyKill(stage)
+    kill = importlib.import_module("experiments.balancers.failover").HaproxyKill(stage, haproxy_killed)
     fault = kill.make_fault(Mock(service="edge1"), Mock())
     assert not fault.in_effect()
 

@@ -40,6 +40,7 @@ class CleanStop:
         self._previous_handlers: dict[int, Any] = {}
         self._deferred_reason: str | None = None  # the message of the deferred interrupt
         self._is_grace_over = False  # if so, the next signal raises the deferred interrupt
+        self._accepts_requests = True
         self._deadline: threading.Timer | None = None
         self._on_stop: Callable[[str], None] = lambda _: None
         self.ended_by = ""  # the reason that was passed to ``request``; empty after a real signal
@@ -83,9 +84,15 @@ class CleanStop:
 
     def request(self, reason: str) -> None:
         """Interrupt the session from any thread and set ``ended_by``, unless it has been interrupted already."""
-        if self.signal_count == 0:
+        if self.signal_count == 0 and self._accepts_requests:
             self.ended_by = reason
             _signal_main_thread()
+
+    def ignore_requests(self) -> None:
+        """Let no ``request`` interrupt any more, even one that is under way. Call this in the main thread."""
+        self._accepts_requests = False
+        if self.ended_by:
+            self._deferred_reason = None
 
     def check(self) -> None:
         """Raise a deferred interrupt. Call this at safe points; it does nothing outside the main thread."""
@@ -99,6 +106,10 @@ class CleanStop:
         raise KeyboardInterrupt(reason)
 
     def _handle_signal(self, number: int, _frame: FrameType | None) -> None:
+        is_requested = bool(self.ended_by) and number == signal.SIGTERM
+        if is_requested and not self._accepts_requests:
+            return
+
         reason = self.ended_by or signal.Signals(number).name
         if self._is_grace_over and self._deferred_reason is not None:  # the signal comes from _end_grace
             self._raise_deferred()

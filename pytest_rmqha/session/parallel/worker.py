@@ -58,7 +58,6 @@ class Worker:
         self._folder = Path(orders["folder"]).absolute()
         self._remote_sender = mirror.Sender(self._folder) if orders["is_remote"] else None
         self._has_scenarios = False
-        self._is_ending = False
         self._interrupt_reason = ""
         if self._remote_sender and config.getoption("allure_report_dir", None):
             config.option.allure_report_dir = str(self._folder / ALLURE)
@@ -75,8 +74,11 @@ class Worker:
                 self._send(WorkerMessage.FILE, *change)
 
     def _stop(self, reason: str) -> None:
-        if not self._is_ending:
-            self._config.stash[CLEAN_STOP].request(reason)
+        self._config.stash[CLEAN_STOP].request(reason)
+
+    def _ignore_stops(self) -> None:
+        if CLEAN_STOP in self._config.stash:
+            self._config.stash[CLEAN_STOP].ignore_requests()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self) -> None:
@@ -113,6 +115,14 @@ class Worker:
         live.relay(config, chosen, ending.load_estimates(config), self._send_status)
         self._orders["channel"].setcallback(self._stop, endmarker="the controller has gone")
 
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtestloop(self) -> Generator[None, object, object]:
+        """Ignore stops after the last test. pytest catches no interrupt once it finishes, so the worker would die."""
+        try:
+            return (yield)
+        finally:
+            self._ignore_stops()
+
     @pytest.hookimpl(tryfirst=True)
     def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[object]) -> None:
         if fixturedef.argname == "rmq_stack":
@@ -140,7 +150,7 @@ class Worker:
         """Report the end after the stack has been removed, and before pytest-xdist reports it."""
         config = self._config
         status = int(session.exitstatus)
-        self._is_ending = True
+        self._ignore_stops()  # the session may have ended before its first test
         yield
         if self._has_scenarios:
             if config.stash[RUN].folder.exists():

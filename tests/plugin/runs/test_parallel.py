@@ -169,6 +169,24 @@ def test_all_workers_stop_cleanly(session: Session, action: str, option: str, co
     assert (read_run()[0] / "evidence/second/rmq1-log.txt").is_file()
 
 
+STOP_AFTER_LAST_TEST = """
+
+class LateStop:
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_sessionfinish(self, session):
+        session.config.pluginmanager.get_plugin("rmqha-worker")._stop("another worker has failed")
+        return (yield)
+"""
+
+
+def test_worker_survives_a_stop_that_arrives_after_its_last_test(session: Session) -> None:
+    first = "pytestconfig.pluginmanager.register(LateStop()); holds()"
+    result = session(write(first, more=STOP_AFTER_LAST_TEST), "-n2", *VERIFY)
+
+    result.stdout.no_fnmatch_line("*died*")
+    assert result.ret == 0
+
+
 @pytest.mark.parametrize("option", ["--rmq-shard=1/2", "--rmq-keep=always", "--rmq-reuse=earlier", "--tx=popen"])
 def test_options_of_serial_runs_are_refused(session: Session, option: str) -> None:
     result = session(write(), "-n2", "--rmq-seed=1", option)

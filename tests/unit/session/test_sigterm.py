@@ -137,3 +137,23 @@ def test_deadline_does_not_interrupt_the_teardown_after_a_signal(stop: CleanStop
     stop._deadline.function(*stop._deadline.args)  # it passes now
 
     assert (stop.signal_count, stop.ended_by) == (1, "")
+
+
+def test_ignored_request_does_not_interrupt_although_its_signal_is_under_way(stop: CleanStop) -> None:
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    stop.defers = True
+    stop.request("another worker has failed")
+    stop.ignore_requests()
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+
+    assert stop.signal_count == 0
+
+
+def test_ignoring_requests_drops_a_deferred_one_but_not_ctrl_c(stop: CleanStop) -> None:
+    stop.defers = True
+    stop.request("another worker has failed")
+    stop.ignore_requests()
+
+    stop.check()
+    with pytest.raises(KeyboardInterrupt):
+        send_signal(signal.SIGINT)

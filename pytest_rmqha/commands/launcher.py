@@ -1,7 +1,7 @@
 """The process that ``rmqha verify`` becomes: it runs pytest, and takes its exit code from the written result.
 
 pytest exits with 0 whenever it has met no failure, also if an option, a variable or a plugin has kept it from testing
-anything. So 0 needs evidence here: the finished manifest on disk, or a plan or list of tests that the user asked for.
+anything. So 0 needs evidence here: the finished manifest on disk, or a plan, a list or help that the user asked for.
 pytest runs in the main thread of this process, so it still owns the signals and the terminal. The rest of
 the package is imported only afterwards, so that the plugin loads it as in any other session.
 """
@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from pytest_rmqha.results.model import Manifest
 
 LISTING_OPTIONS = frozenset({"--rmq-plan", "--collect-only", "--collectonly", "--co"})
+HELP_OPTIONS = {"--markers": "markers", "--fixtures": "showfixtures", "--fixtures-per-test": "show_fixtures_per_test"}
+"""pytest's options that print help, each with the name under which pytest stores it."""
 NOTHING_TESTED = (
     "rmqha: nothing was tested, so the exit code is 5. An option, possibly in PYTEST_ADDOPTS or an @FILE, kept pytest "
     "from running the scenarios. Remove it, or type --plan or --collect-only to list them."
@@ -32,6 +34,10 @@ class _Observer:
     def __init__(self) -> None:
         self.config: pytest.Config | None = None
         self.has_listed_tests = False
+        self.help_options: set[str] = set()
+
+    def pytest_configure(self, config: pytest.Config) -> None:
+        self.help_options = {option for option, name in HELP_OPTIONS.items() if config.getoption(name, False)}
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self, session: pytest.Session) -> None:
@@ -74,7 +80,8 @@ def _choose_exit_code(observer: _Observer, status: int, arguments: Sequence[str]
     if observer.config is not None and (result := _read_result(observer.config)):
         return exit_code.get_exit_code_of_command(result, status)
     if status == pytest.ExitCode.OK:
-        if _has_shown_requested_list(observer, arguments):
+        has_shown_typed_help = not observer.help_options.isdisjoint(arguments)
+        if has_shown_typed_help or _has_shown_requested_list(observer, arguments):
             return exit_code.SAFE
         print(NOTHING_TESTED, file=sys.stderr)
     if status == exit_code.UNSAFE and observer.config is not None and _resumes_failed_run(observer.config):

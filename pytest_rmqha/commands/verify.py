@@ -68,7 +68,7 @@ Every option of pytest is accepted too, such as -n auto (parallel stacks), -k EX
 exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; \
 4 usage error; 5 nothing ran
 A shard, resumed run, campaign or replay whose own part passed is INCOMPLETE, but exits with 0.
-Without a written result, only --plan, --collect-only and --help exit with 0."""
+Without a written result, only --plan, --collect-only, --help, --fixtures and --markers exit with 0."""
 
 
 class UsageParser(argparse.ArgumentParser):

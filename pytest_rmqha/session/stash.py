@@ -37,5 +37,6 @@ NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
 
 
 def is_dry_run(config: pytest.Config) -> bool:
-    """Return whether the session only plans or collects."""
-    return config.stash[SETTINGS].plan or bool(config.getoption("collectonly"))
+    """Return whether the session only plans, or lists tests or fixtures."""
+    listing_options = ("collectonly", "showfixtures", "show_fixtures_per_test")
+    return config.stash[SETTINGS].plan or any(config.getoption(name, False) for name in listing_options)

@@ -38,7 +38,7 @@ COMMANDS = (
 OPTIONS_WITH_VALUES = ("--version", "--reports", "--junitxml", "--seed", "--scenario", "-k", "-p", "-o", "--ignore")
 STRAY_WORDS = (
     *("", " ", "-", "--", "-V", "-VV", "-xV", "-xh", "-host", "--vers", "--hel", "--help=", "--pla", "--plan="),
-    *("--setup-plan", "--setup-only", "--fixtures", "--markers", "--cache-show", "--collect", "@arguments", "--lf"),
+    *("--setup-plan", "--setup-only", "--fixture", "--marker", "--cache-show", "--collect", "@arguments", "--lf"),
     *("-pno:rmqha", "-pno:python", "-pno:runner", "-pno:main", "-pno:pytest_rmqha.session.verification"),
 )
 HARMLESS_WORDS = ("-q", "-v", "-x", "-s", "-rA", "--tb=no")
@@ -125,6 +125,11 @@ def test_passed_run_exits_with_0(rmqha, tmp_path, command):
         ("verify shop --co", {}, SAFE),
         ("verify shop", {"RMQ_PLAN": "1"}, SAFE),
         ("accept --help", {}, SAFE),
+        ("verify --fixtures", {}, SAFE),
+        ("verify shop --fixtures-per-test", {}, SAFE),
+        ("verify --markers", {}, SAFE),
+        ("verify shop", {"PYTEST_ADDOPTS": "--fixtures"}, NOTHING_RAN),
+        ("verify shop", {"PYTEST_ADDOPTS": "--markers"}, NOTHING_RAN),
         ("verify shop --plan -V", {}, NOTHING_RAN),
         ("verify shop", {"PYTEST_ADDOPTS": "--co"}, NOTHING_RAN),
         ("verify shop --setup-only", {}, NO_VERDICT),

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 
 from pytest_rmqha.checkers.notes import format_list
@@ -14,7 +16,6 @@ from pytest_rmqha.config.rabbitmq.definitions import (
     check_json,
     find_entry_line,
     get_queue_type,
-    matches_queue,
     parse_definitions,
     read_definitions,
 )
@@ -212,19 +213,42 @@ def check_policies(files: Files, series: str, imported: ConfigFile | None = None
     definitions = Definitions(list(bodies.values()), default_queue_type=None)
     queues = definitions.list_entries("queues")
     vhosts_with_queues = {str(queue.get("vhost")) for queue in queues}
-    some_queue_lacks_policy = not all(_has_policy(queue, definitions) for queue in queues)
+    matches = _match_policies(
+        tuple((str(policy.get("vhost")), str(policy.get("pattern", ""))) for policy in definitions.policies),
+        tuple((str(queue.get("vhost")), str(queue.get("name"))) for queue in queues),
+    )
 
     findings: list[Finding] = []
     for file, body in bodies.items():
         for policy in body.get("policies", []):
             findings += _check_mirroring_keys(file, policy, series)
-            if some_queue_lacks_policy or str(policy.get("vhost", "")) in vhosts_with_queues:
-                findings += _check_policy_pattern(file, policy, queues)
+            if matches.some_queue_lacks_policy or str(policy.get("vhost", "")) in vhosts_with_queues:
+                findings += _check_policy_pattern(file, policy, matches)
     return findings
 
 
-def _has_policy(queue: Entry, definitions: Definitions) -> bool:
-    return any(matches_queue(policy, queue) for policy in definitions.policies)
+@dataclass(frozen=True)
+class _PolicyMatches:
+    vhosts_by_pattern: dict[str, list[str]]
+    """The vhosts in which each pattern matches a queue."""
+    some_queue_lacks_policy: bool
+
+
+@lru_cache(maxsize=1)  # the brokers usually have the same definitions
+def _match_policies(policies: tuple[tuple[str, str], ...], queues: tuple[tuple[str, str], ...]) -> _PolicyMatches:
+    """Try each distinct pattern once on each queue. A policy is a vhost and a pattern, a queue a vhost and a name."""
+    policy_vhosts: dict[str, set[str]] = {}
+    for vhost, text in policies:
+        policy_vhosts.setdefault(text, set()).add(vhost)
+
+    vhosts_by_pattern = {}
+    without_policy = set(queues)
+    for text, vhosts in policy_vhosts.items():
+        pattern = compile_policy_pattern(text)  # one that cannot be compiled is assumed to match
+        matching = [(vhost, name) for vhost, name in queues if pattern is None or pattern.search(name)]
+        vhosts_by_pattern[text] = list(dict.fromkeys(vhost for vhost, _ in matching))
+        without_policy -= {(vhost, name) for vhost, name in matching if vhost in vhosts}
+    return _PolicyMatches(vhosts_by_pattern, some_queue_lacks_policy=bool(without_policy))
 
 
 def _check_mirroring_keys(file: ConfigFile, policy: Entry, series: str) -> Iterator[Finding]:
@@ -242,14 +266,13 @@ def _check_mirroring_keys(file: ConfigFile, policy: Entry, series: str) -> Itera
         yield make_finding(file, number, text, "RabbitMQ 4.0 release notes")
 
 
-def _check_policy_pattern(file: ConfigFile, policy: Entry, queues: Sequence[Entry]) -> Iterator[Finding]:
+def _check_policy_pattern(file: ConfigFile, policy: Entry, matches: _PolicyMatches) -> Iterator[Finding]:
     if policy.get("apply-to") == "exchanges":
         return
     pattern = compile_policy_pattern(str(policy.get("pattern", "")))
     if pattern is None:
         return
-    matching_queues = [queue for queue in queues if pattern.search(str(queue.get("name")))]
-    matching_vhosts = dict.fromkeys(str(queue.get("vhost")) for queue in matching_queues)
+    matching_vhosts = matches.vhosts_by_pattern[pattern.pattern]
     vhost = str(policy.get("vhost", ""))
     if vhost in matching_vhosts:
         return

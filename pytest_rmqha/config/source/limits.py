@@ -31,7 +31,8 @@ def refuse_large_file(path: Path, size: int) -> None:
     """Raise UserInputError for a file that is too large to be read at all."""
     if path.suffix == ".json":
         _refuse_size(f"definitions {path}", size, MAX_DEFINITIONS_MEGABYTES, REDUCE_DEFINITIONS)
-    limit = MAX_SETTINGS_MEGABYTES if path.suffix in SETTINGS_SUFFIXES else MAX_FILE_MEGABYTES
+    holds_settings = path.suffix in SETTINGS_SUFFIXES or path.name == "hosts"
+    limit = MAX_SETTINGS_MEGABYTES if holds_settings else MAX_FILE_MEGABYTES
     _refuse_size(f"configuration file {path}", size, limit, "check that this is the right file")
 
 

@@ -8,12 +8,15 @@ import pytest
 from pytest_rmqha.agreement.reader import read_agreement, read_load
 from pytest_rmqha.config.compose.interpolation import InterpolationError, interpolate
 from pytest_rmqha.config.deployment.compose.syntax import load_file
+from pytest_rmqha.config.lint.definitions import check_policies
 from pytest_rmqha.config.rabbitmq.definitions import parse_lenient_json
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.values import Values
 from pytest_rmqha.masking.words import redact
+from tests.support.member_files import make_config_file
 from tests.support.read_folders import read as read_folder
+from tests.support.upgrades import define_policy, define_queue, load_files, write_cluster
 
 
 @pytest.mark.parametrize("read", [read_load, lambda file: read_agreement(file, ())])
@@ -84,7 +87,7 @@ def test_too_many_objects_are_refused(tmp_path, section, count, message):
         read_file(file, "")
 
 
-@pytest.mark.parametrize(("name", "limit"), [("definitions.json", 20), ("haproxy.cfg", 5), ("core", 100)])
+@pytest.mark.parametrize(("name", "limit"), [("definitions.json", 20), ("haproxy.cfg", 5), ("hosts", 5), ("core", 100)])
 def test_huge_file_is_refused_whatever_it_holds(tmp_path, name, limit):
     with (tmp_path / name).open("wb") as file:
         file.truncate(limit * 1_000_000 + 1)
@@ -126,3 +129,27 @@ def test_deeply_nested_compose_file_is_refused(tmp_path):
 def test_deeply_nested_variables_are_refused():
     with pytest.raises(InterpolationError, match="at most 50 levels"):
         interpolate("${A:-" * 2000 + "}" * 2000, {})
+
+
+def test_long_hosts_file_is_read_quickly(tmp_path):
+    write_cluster(tmp_path)
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "etc/hosts").write_text("".join(f"198.18.60.9 host{number}\n" for number in range(50_000)))
+    began = time.process_time()
+
+    load_files(tmp_path)
+
+    assert time.process_time() - began < 15
+
+
+def test_most_policies_and_queues_are_matched_quickly_for_many_brokers():
+    queues = [define_queue(f"q{number}") for number in range(2000)]
+    policies = [define_policy({}, f"p{number}") | {"pattern": f"^q{number + 1}$"} for number in range(2000)]
+    file = make_config_file("definitions.json", json.dumps({"queues": queues, "policies": policies}))
+    began = time.process_time()
+
+    for _broker in range(7):
+        [finding] = check_policies([], "4.2", file)
+
+    assert "^q2000$ matches no queue" in str(finding)
+    assert time.process_time() - began < 5

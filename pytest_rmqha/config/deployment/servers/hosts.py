@@ -117,8 +117,9 @@ def _complete_hosts_file(
     text = "".join(f"{line}\n" for line in file.lines) if file else ""
     if unknown_names and not text:
         text = _DEFAULT_HOSTS_FILE
+    words = set(text.split())
     for name in unknown_names:
-        if name in text.split():
+        if name in words:
             continue
         address = _resolve_unknown_name(members, network, name, proxy)
         text += f"{address} {name}\n"

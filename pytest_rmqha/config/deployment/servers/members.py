@@ -177,11 +177,13 @@ class Members:
         file = self.open_tree(host).read_system_file("/etc/hosts")
         if file is None:
             return
-        for line in file.lines:
+        addresses: dict[str, str] = {}
+        for line in reversed(file.lines):  # a name keeps its first address
             words = line.partition("#")[0].split()
             if words and is_host_address(words[0]):
                 address, *names = words
-                self.addresses = dict.fromkeys(names, address) | self.addresses  # a name keeps its first address
+                addresses.update(dict.fromkeys(names, address))
+        self.addresses = addresses | self.addresses
 
 
 def find_member(name: str, members: Iterable[DraftMember]) -> DraftMember | None:

@@ -76,6 +76,8 @@ def _list_named_files(files: Sequence[ConfigFile]) -> list[PathReference]:
     references = []
     for reference in find_required_paths(settings_files):
         line = dict(reference.file.bare_lines)[reference.line]
+        if reference.file.target.endswith(".conf"):  # only the key counts, because any path may contain "log"
+            line, _, _value = line.partition("=")
         if not _ABOUT_LOGS.search(line):
             references.append(reference)
     return references

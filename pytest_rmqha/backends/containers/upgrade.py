@@ -115,7 +115,11 @@ class Upgrade(Installer):
         self._install(node.service, self.versions[step])
 
     def restore_export(self, node: Node) -> list[RejectedEntry]:
-        return restore.restore_export(self.stack, node, omit_harness(node.api.definitions()))
+        __tracebackhide__ = True  # definitions hold passwords
+        export = node.api.definitions()
+        if not export.get("vhosts"):  # the run's own vhost always exists
+            raise NoVerdict(f"the export of {node} has no vhost, so its import would prove nothing. Read its log")
+        return restore.restore_export(self.stack, node, omit_harness(export))
 
     def complete(self, step: UpgradeStep) -> None:
         self.stack.series = step.after

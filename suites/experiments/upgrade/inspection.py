@@ -43,6 +43,8 @@ MIRRORING = "classic_queue_mirroring"
 """The policies show this deprecated feature, and have findings of their own."""
 SHOVELS_WITHIN = seconds(60)
 STATIC_SHOVELS_WITHIN = seconds(20)
+NEVER_RAN = "it does not run in the copy even before the upgrade; see the brokers' logs"
+LEADS_OUTSIDE = "one of its ends is not a single vhost of this cluster, so the upgrade does not check that it runs"
 START_UP_ALLOWANCE = 120  # seconds for which a queue may have existed before the scenario
 
 
@@ -66,7 +68,8 @@ class Inspector:
         require(self._accepted_count or not self._refusals, f"every declaration fails before the upgrade: {replies}")
 
         parameters = [entry for entry in self.snapshot.state.values() if entry.get("section") == "parameters"]
-        internal_shovels = [shovel for shovel in list_shovels(stage, parameters) if shovel.is_internal]
+        self._shovels = list_shovels(stage, parameters)
+        internal_shovels = [shovel for shovel in self._shovels if shovel.is_internal]
         self._running_shovels = list(await_running(stage, internal_shovels, SHOVELS_WITHIN))
         self._static_shovels = find_static_shovels(sources.configuration)
         self._running_static_shovels = self._await_static_shovels(set(self._static_shovels))
@@ -77,12 +80,14 @@ class Inspector:
         self._used_on_servers = set(deployment.deprecated_features) - {MIRRORING} if deployment else set()
 
     def list_untested(self) -> Iterator[Note]:
-        """Yield the declarations that say nothing about an upgrade. Call it before the first ``inspect``."""
+        """Yield the declarations and shovels that the upgrade cannot test. Call it before the first ``inspect``."""
         for description, refusal in self._refusals.items():
             yield Note(NOT_TESTED, f"its declaration fails before the upgrade too: {refusal.reply}", (description,))
         for name in sorted(self._static_shovels.keys() - self._running_static_shovels):
-            reason = "it does not run in the copy even before the upgrade; see the brokers' logs"
-            yield Note(NOT_TESTED, reason, (f"static shovel {name}",))
+            yield Note(NOT_TESTED, NEVER_RAN, (f"static shovel {name}",))
+        for shovel in self._shovels:
+            if shovel not in self._running_shovels:
+                yield Note(NOT_TESTED, NEVER_RAN if shovel.is_internal else LEADS_OUTSIDE, (str(shovel),))
 
     def list_deprecated(self) -> Iterator[Note]:
         node = self._stage.cluster.any_answering()

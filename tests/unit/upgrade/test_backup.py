@@ -1,10 +1,12 @@
 """A new broker must accept the cluster's own export. The reasons are those of RabbitMQ 4.3."""
 
 import json
+from unittest.mock import MagicMock
 
 import pytest
 
 from pytest_rmqha.backends.containers.restore import read_rejections
+from pytest_rmqha.backends.containers.upgrade import Upgrade
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.rollout.state import omit_harness
 from pytest_rmqha.upgrade.backup import RejectedEntry, explain_rejected, omit_consequences
@@ -74,3 +76,11 @@ def test_export_is_imported_without_the_objects_of_the_run():
 
     assert remaining["users"] == [user]
     assert remaining["queues"] == []
+
+
+def test_empty_export_is_not_taken_for_a_restorable_backup():
+    node = MagicMock()
+    node.api.definitions.return_value = {"rabbit_version": "4.3.6", "vhosts": []}
+
+    with pytest.raises(NoVerdict, match="has no vhost"):
+        Upgrade.restore_export(MagicMock(), node)

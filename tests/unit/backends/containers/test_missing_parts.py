@@ -83,3 +83,9 @@ def test_merge_keeps_the_missing_part_of_any_run():
 
     assert ([part.name for part in merged.missing_parts], merged.exit_status) == (["my_plugin"], 1)
     assert [part["name"] for part in of_workers.facts["missing_parts"]] == ["my_plugin"]
+
+
+def test_file_with_log_in_its_path_is_missing_like_any_other():
+    parts = find(RUNNING + ",{absent,0}", "rabbitmq.conf", "auth_oauth2.signing_keys.a = /etc/log-in/key.pem\n")
+
+    assert parts == [("file", "/etc/log-in/key.pem", 1)]

@@ -12,7 +12,7 @@ PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
 SETUP := engine environment sshd
 # Many tests in these folders start processes, wait on sockets, render reports or import whole deployments.
-SLOW_FOLDERS := adapters backends commands config/deployment project report suites
+SLOW_FOLDERS := backends commands deployment project report suites
 SLOW_TESTS := $(addprefix tests/unit/,$(SLOW_FOLDERS))
 CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py test_markdown_links.py test_options_doc.py)
 FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)

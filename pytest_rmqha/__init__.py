@@ -1,4 +1,5 @@
-"""A pytest plugin that tests a RabbitMQ cluster behind HAProxy and keepalived by injecting faults.
+"""A pytest plugin that tests a RabbitMQ cluster behind HAProxy and keepalived by injecting faults."""
 
-Keep this module free of imports: the load client's container imports ``pytest_rmqha.client`` with only pika installed.
-"""
+from pytest_rmqha.base import former_paths
+
+former_paths.install()

@@ -8,9 +8,9 @@ import sys
 from collections.abc import Sequence
 from importlib import import_module
 
+from pytest_rmqha.base.masking.known import learn_environment
 from pytest_rmqha.commands.words import HELP_OPTIONS, expand_short_options
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.masking.known import learn_environment
 
 COMMANDS = (
     "verify",

@@ -9,8 +9,8 @@ import difflib
 from collections.abc import Iterable
 from typing import Any
 
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.masking.known import clean
 
 
 class DiagnosedError(Exception):

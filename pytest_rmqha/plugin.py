@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.runs.options import OPTIONS
 from pytest_rmqha.session import activation, hookspecs
+from pytest_rmqha.settings.options import OPTIONS
 
 pytest_plugins = ("pytest_rmqha.session.fixtures",)
 

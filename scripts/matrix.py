@@ -13,15 +13,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.backends.common.image_spec import PACKAGED
 from pytest_rmqha.commands.report import show
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.runs.compare.comparison import RunFolder
-from pytest_rmqha.runs.compare.matrix import matrix, name_series
-from pytest_rmqha.runs.folder import MANIFEST
-from pytest_rmqha.runs.manifest import read_manifest
-from pytest_rmqha.runs.settings import PROFILES
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.results.compare.comparison import RunFolder
+from pytest_rmqha.results.compare.matrix import matrix, name_series
+from pytest_rmqha.results.runs.folder import MANIFEST
+from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.settings.image_spec import PACKAGED
+from pytest_rmqha.settings.settings import PROFILES
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 from scripts.soak_record import find_last_error
 

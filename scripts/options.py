@@ -6,12 +6,12 @@ import json
 import sys
 from pathlib import Path
 
-from pytest_rmqha.agreement import form
-from pytest_rmqha.budgets import BUDGETS
-from pytest_rmqha.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
-from pytest_rmqha.runs.settings import CONSENT, OPTIONS, Option
+from pytest_rmqha.config.agreement import form
+from pytest_rmqha.model.budgets import BUDGETS
+from pytest_rmqha.model.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS, describe_marker
+from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option
 
 ROOT = Path(__file__).resolve().parents[1]
 FILE = ROOT / "docs" / "options.md"

@@ -16,16 +16,16 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_rmqha import catalogue
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.expectations.series import SERIES, format_series
-from pytest_rmqha.expectations.upgrades import PATHS
-from pytest_rmqha.runs.settings import PROFILES, Settings, resolve
+from pytest_rmqha.model.expectations.series import SERIES, format_series
+from pytest_rmqha.model.expectations.upgrades import PATHS
+from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks
 from pytest_rmqha.session.selection import explain_deselection
+from pytest_rmqha.settings.settings import PROFILES, Settings, resolve
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "scenarios.md"
 

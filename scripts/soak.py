@@ -21,9 +21,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.adapters.deferred_signals import defer_signals
+from pytest_rmqha.backends.adapters.deferred_signals import defer_signals
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.settings import PROFILES
+from pytest_rmqha.settings.settings import PROFILES
 from scripts.soak_record import SoakRun, append, find_last_error, next_number, read_outcomes, summarise
 
 ROOT = Path(__file__).resolve().parents[1]

@@ -9,10 +9,10 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import SUCCESSFUL, worst
-from pytest_rmqha.runs import manifest as runs_manifest
+from pytest_rmqha.results.runs import manifest as runs_manifest
 
 LONGEST_ERROR = 300
 

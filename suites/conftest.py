@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from experiments.baseline.idle_connections import IDLE_FOR, RUNNING_CLIENTS
 
-from pytest_rmqha.catalogue import SHIPPED
+from pytest_rmqha.scenarios.catalogue import SHIPPED
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CHOSEN
 from pytest_rmqha.testing import Budgets, Diagnoser, Series, Stage

@@ -10,9 +10,9 @@ from experiments.workloads.queue_load import Messages
 from experiments.workloads.queue_loss import IF_INTENDED, RELAX_LIMIT, SHOWN, QueueLoss
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
-from pytest_rmqha.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
-from pytest_rmqha.queues.plan import ABSENCE, Target
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
+from pytest_rmqha.model.queues.plan import ABSENCE, Target
+from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     Diagnosis,

@@ -41,10 +41,10 @@ from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import load_access, plan_load, read_inventory, restore_deleted, user_queues
 from queue_checks import QueueChecks, list_overflow_risks
 
-from pytest_rmqha import dialling
-from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
-from pytest_rmqha.queues.plan import Target, limits_in_reach
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.base import dialling
+from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
+from pytest_rmqha.model.queues.plan import Target, limits_in_reach
+from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.stash import AGREEMENT

@@ -20,10 +20,10 @@ from experiments.application import (
 )
 from experiments.partitions.isolated_backend import give_metadata_leadership
 
-from pytest_rmqha.applications.activity import ACK, AUTO_ACK, ROUTED, Activity
-from pytest_rmqha.applications.application import CONNECT_WITHIN
-from pytest_rmqha.expectations.series import KHEPRI
+from pytest_rmqha.model.expectations.series import KHEPRI
 from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.stack.applications.activity import ACK, AUTO_ACK, ROUTED, Activity
+from pytest_rmqha.stack.applications.application import CONNECT_WITHIN
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,

@@ -22,7 +22,7 @@ from experiments.probes import unreplicated_queues as plain
 from experiments.probes.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
 from experiments.waits import await_counter, read_counter
 
-from pytest_rmqha.objectives import describe_consumer_timeout_cost
+from pytest_rmqha.model.objectives import describe_consumer_timeout_cost
 from pytest_rmqha.testing import (
     BROKER_FREEZE,
     BROKER_KILL,

@@ -31,8 +31,8 @@ from experiments.partitions.isolated_backend import (
 )
 from experiments.waits import await_counter
 
-from pytest_rmqha.expectations import PartitionOutcome, expect_partial_partition
-from pytest_rmqha.node import read_partition_strategy
+from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
+from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     BROKER_KILL,
     CLEAN_PARTITION,

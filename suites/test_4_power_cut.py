@@ -19,7 +19,7 @@ from experiments.restart.whole_cluster import CLUSTER_KILL, check_healthy
 from experiments.workloads.queue_load import to_target
 from experiments.workloads.user_queues import UserQueues, plan_load, user_queues
 
-from pytest_rmqha.queues.plan import Target, limits_in_reach
+from pytest_rmqha.model.queues.plan import Target, limits_in_reach
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     COLD_START,

@@ -14,8 +14,8 @@ from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_re
 from experiments.waits import await_counter, read_counter
 
 from pytest_rmqha.faults.membership import running_by_itself
-from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.model.protocols import BrokerApi
+from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BROKER_KILL,

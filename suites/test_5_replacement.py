@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from experiments.restart.lost_disk import WIPE
 
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
 from pytest_rmqha.testing import (
     BROKER_KILL,
     REJOIN,

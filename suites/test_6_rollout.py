@@ -18,9 +18,9 @@ from experiments.maintenance.step_checks import (
     to_runbook,
 )
 
+from pytest_rmqha.procedures.rollout.state import StateComparison, StateDifference
+from pytest_rmqha.procedures.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.rollout.state import StateComparison, StateDifference
-from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.session.notes import add_runbook
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,

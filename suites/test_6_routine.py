@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
 
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
 from pytest_rmqha.faults.maintenance import rebalance
 from pytest_rmqha.testing import (
     BROKER_KILL,

@@ -6,10 +6,10 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
 from pytest_rmqha.checkers.verdict import is_accepted
 from pytest_rmqha.checkers.vip import TRANSITION
-from pytest_rmqha.outside import RECONNECT_PAUSE
+from pytest_rmqha.model.protocols import RECONNECT_PAUSE
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,

@@ -24,6 +24,8 @@ from experiments.upgrade.record import Rehearsal, StepRecord, summarise
 from experiments.upgrade.rehearsal import UNREPLICATED, rehearse_upgrade
 
 from pytest_rmqha.errors import DiagnosedError
+from pytest_rmqha.procedures.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeImpact, UpgradeStepReport
+from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.session.notes import add_runbook, add_upgrade_step
 from pytest_rmqha.session.observations import OBSERVED
@@ -43,8 +45,6 @@ from pytest_rmqha.testing import (
     judge,
     nothing_confirmed_is_lost,
 )
-from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeImpact, UpgradeStepReport
-from pytest_rmqha.upgrade.steps import StepKind
 
 pytestmark = [
     pytest.mark.rmq_safety_checks,

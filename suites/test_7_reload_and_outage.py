@@ -8,7 +8,7 @@ import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy
 from experiments.waits import time_match
 
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 from experiments.episode import run_episode
 
-from pytest_rmqha.campaign.draw import draw_schedules
-from pytest_rmqha.campaign.reader import read_schedule
-from pytest_rmqha.campaign.schedule import Schedule
-from pytest_rmqha.campaign.shrink import shrink
+from pytest_rmqha.procedures.campaign.draw import draw_schedules
+from pytest_rmqha.procedures.campaign.reader import read_schedule
+from pytest_rmqha.procedures.campaign.schedule import Schedule
+from pytest_rmqha.procedures.campaign.shrink import shrink
 from pytest_rmqha.results.model import Reduction
 from pytest_rmqha.session.episodes import FOLDER, Episodes
 from pytest_rmqha.session.stash import SETTINGS

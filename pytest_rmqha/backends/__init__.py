@@ -1,1 +1,1 @@
-"""Where hosts and services come from, and what scenarios can ask of them."""
+"""Provides the hosts of a stack, as Docker containers or as servers over SSH, and the adapters to their programs."""

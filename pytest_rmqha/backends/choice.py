@@ -5,7 +5,7 @@ from __future__ import annotations
 from pytest_rmqha.backends.containers import backend as containers
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.protocol import Backend
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.settings.settings import Settings
 
 
 def get_backend(settings: Settings) -> Backend:

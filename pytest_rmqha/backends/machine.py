@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Protocol
 
-from pytest_rmqha.clock import RemoteClock
+from pytest_rmqha.base.clock import RemoteClock
 
 CORE_LINE = re.compile(r"^cpu\d", re.MULTILINE)  # "cpu0 4705 356 584 ..." in /proc/stat
 

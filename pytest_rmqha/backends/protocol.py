@@ -11,22 +11,22 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from pytest_rmqha.config.deployment.describe import Description
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.config.source.findings import Finding
-from pytest_rmqha.lease import LeasedStack
-from pytest_rmqha.location import Location
-from pytest_rmqha.node import Node
-from pytest_rmqha.outside import ServiceControl
-from pytest_rmqha.rollout.state import State
-from pytest_rmqha.rollout.steps import RolloutStep
-from pytest_rmqha.runs.records import Facts
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.topology import Topology
-from pytest_rmqha.upgrade.backup import RejectedEntry
-from pytest_rmqha.upgrade.steps import UpgradeStep
+from pytest_rmqha.deployment.describe import Description
+from pytest_rmqha.model.protocols import ServiceControl
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.procedures.rollout.state import State
+from pytest_rmqha.procedures.rollout.steps import RolloutStep
+from pytest_rmqha.procedures.upgrade.backup import RejectedEntry
+from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
+from pytest_rmqha.results.runs.records import Facts
+from pytest_rmqha.scenarios.stage import LeasedStack
+from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.stack.node import Node
 
 OPTIONAL_CAPABILITIES = {
     "disposable": "a disposable stack or Toxiproxy",

@@ -9,13 +9,13 @@ from datetime import datetime
 from typing import NamedTuple
 
 from pytest_rmqha.backends import cpu, machine
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.base.waiting import EXTENSION_STEP, ExtensionRequest
 from pytest_rmqha.checkers.logs import ENDED
-from pytest_rmqha.clock import now
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.node import Node
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.timeline import EventKind, Timeline
-from pytest_rmqha.waiting import EXTENSION_STEP, ExtensionRequest
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.node import Node
 
 MAX_FAILED_BOOTS = 1
 """One boot can fail by chance while its peers boot too."""

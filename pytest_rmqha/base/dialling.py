@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.errors import ToolFailed
 
 AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
@@ -69,7 +69,7 @@ def _refuse_direct_connection(event: str, arguments: tuple[object, ...]) -> None
     if isinstance(target, tuple) and target[0] in _routing.sealed:
         raise ToolFailed(
             f"{target[0]} belongs to the sealed stack, and may be a real host on this machine's network. "
-            "Connect through the fixture rmq_amqp_url or pytest_rmqha.dialling"
+            "Connect through the fixture rmq_amqp_url or pytest_rmqha.base.dialling"
         )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.base.masking.known import clean
 
 MAX_SHOWN = 4
 REJECTED_DEFINITION = "definitions.rejected"

@@ -6,8 +6,8 @@ import shutil
 import textwrap
 from collections.abc import Container, Iterable, Sequence
 
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.words import sanitise
 
 FALLBACK_SIZE = (100, 24)
 """The columns and lines to assume if the output is redirected."""

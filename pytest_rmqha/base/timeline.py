@@ -16,8 +16,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import IO
 
-from pytest_rmqha import clock
-from pytest_rmqha.masking.known import masked_data
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.masking.known import masked_data
 
 JOURNAL = "timeline.partial.jsonl"
 

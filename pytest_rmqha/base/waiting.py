@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, fields, is_dataclass
 from numbers import Number
 from typing import Any, TypeVar
 
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.errors import BudgetSpent, UserInputError
 
 T = TypeVar("T")

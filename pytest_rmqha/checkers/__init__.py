@@ -1,4 +1,4 @@
-"""Checkers are functions from a history, or from timeline events, to a verdict. They do no I/O."""
+"""Pure functions that judge a recorded history, timeline or log, and return a verdict."""
 
 from pytest_rmqha.checkers.availability import (
     delivery_stalls_for_at_most,

@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.outages import Outage, convert_gap, find_connection_outages, get_end_time
 from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Connect, History, TrafficGap, TrafficKind
 
 PROBE_INTERVAL = 1.0

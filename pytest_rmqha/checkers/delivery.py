@@ -6,9 +6,9 @@ drain the queues, including any that messages may have been moved to, before run
 
 from __future__ import annotations
 
-from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.workload.history import History, Stream
 
 LOSS = "nothing_confirmed_is_lost"

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
-from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.model.notes import format_list
 
 LINES_SHOWN = 3
 MAX_LINE_LENGTH = 240

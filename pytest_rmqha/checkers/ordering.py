@@ -6,8 +6,8 @@ messages that went through the same channel to the same consumer.
 
 from __future__ import annotations
 
-from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.workload.history import History, Stream
 
 ORDER = "order_is_kept"

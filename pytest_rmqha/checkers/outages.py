@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
 
 STABLE_SECONDS = 5.0

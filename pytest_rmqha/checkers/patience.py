@@ -11,9 +11,9 @@ import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.timeline import Event, EventKind
-from pytest_rmqha.waiting import Budget
 
 IDLE_CHECK = "idle_client_survives"
 SILENT_CHECK = "silent_client_is_noticed"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.waiting import Budget
 
 PROMOTED = "promoted"
 ELECTION = "election"

@@ -14,8 +14,8 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import TypeVar
 
+from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.workload.history import History
 
 MOST_EVIDENCE = 20

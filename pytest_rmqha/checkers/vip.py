@@ -15,10 +15,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, groupby
 
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.timeline import Event, EventKind
-from pytest_rmqha.waiting import Budget, seconds
+from pytest_rmqha.model.notes import format_count
 
 ONE_HOLDER = "one_holder_outside_transitions"
 MOVED = "holder_moved"

@@ -1,1 +1,1 @@
-"""The subcommands of ``rmqha``. Each module has ``add(subparsers)`` and a function that returns the exit code."""
+"""The subcommands of ``rmqha``, with their arguments and help."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.words import asks_for_help
-from pytest_rmqha.runs.options import OPTIONS, TASKS, Option
+from pytest_rmqha.settings.options import OPTIONS, TASKS, Option
 
 HELP = """\
 Reboot every server that DIR was collected from, inject faults into them, and write the sign-off document.

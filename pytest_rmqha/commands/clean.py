@@ -9,9 +9,9 @@ from pathlib import Path
 
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.backends.servers import cleaning
-from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.commands.collect import parse_ssh_config
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_count
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -12,11 +12,11 @@ from pathlib import Path
 
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.inventory import list_hosts
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.config.deployment.collected import SshAccess, require_collected
+from pytest_rmqha.deployment.collected import SshAccess, require_collected
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.runs import parsers
-from pytest_rmqha.runs.settings import refuse_empty
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.settings import parsers
+from pytest_rmqha.settings.settings import refuse_empty
 
 DRIFTED = 1
 FAILED = 2

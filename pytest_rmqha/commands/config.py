@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.adapters.run_owner import build_owner_labels
+from pytest_rmqha.backends.adapters.run_owner import build_owner_labels
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.backend import (
@@ -23,19 +23,19 @@ from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.preflight import preflight
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.config.deployment.describe import format_description
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings
+from pytest_rmqha.deployment.describe import format_description
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import REFERENCE, SERIES
-from pytest_rmqha.expectations.support import describe_asked_patch
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.runs.settings import OPTIONS, Settings, list_image_specs, resolve
+from pytest_rmqha.model.expectations.series import REFERENCE, SERIES
+from pytest_rmqha.model.expectations.support import describe_asked_patch
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.settings.settings import OPTIONS, Settings, list_image_specs, resolve
 
 ROLES = ("broker", "balancer")
 MAX_FINDINGS_SHOWN = 200

@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.backends.common.image_spec import PACKAGED, ROLES, ImageSpec, image_specs
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.backend import declared_topology, pull_official_image, resolve_series
 from pytest_rmqha.backends.containers.images.store import (
@@ -21,12 +20,19 @@ from pytest_rmqha.backends.containers.images.store import (
     find_missing,
 )
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, find_series, is_patch_release, normalise_version, remove_patch
-from pytest_rmqha.expectations.support import describe_asked_patch
-from pytest_rmqha.runs import parsers
-from pytest_rmqha.runs.parsers import parse_value
-from pytest_rmqha.runs.settings import Settings, refuse_empty, resolve
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.expectations.series import (
+    SERIES,
+    find_series,
+    is_patch_release,
+    normalise_version,
+    remove_patch,
+)
+from pytest_rmqha.model.expectations.support import describe_asked_patch
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.settings import parsers
+from pytest_rmqha.settings.image_spec import PACKAGED, ROLES, ImageSpec, image_specs
+from pytest_rmqha.settings.parsers import parse_value
+from pytest_rmqha.settings.settings import Settings, refuse_empty, resolve
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.describe import describe, format_description
-from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.config.deployment.overrides import FILE_NAME
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.describe import describe, format_description
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.settings import refuse_empty
+from pytest_rmqha.settings.settings import refuse_empty
 
 EXAMPLE_VERSION = "3.13"
 EXAMPLE_HOST = "mq1: {address: 198.18.60.11, interface: eth0}"

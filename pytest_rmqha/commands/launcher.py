@@ -92,7 +92,7 @@ def _choose_exit_code(observer: _Observer, status: int, arguments: Sequence[str]
 def _read_result(config: pytest.Config) -> Manifest | None:
     """Return the manifest that the session has written, if there is a readable one."""
     from pytest_rmqha.errors import UserInputError
-    from pytest_rmqha.runs.manifest import read_manifest
+    from pytest_rmqha.results.runs.manifest import read_manifest
     from pytest_rmqha.session.stash import RUN
 
     if RUN not in config.stash:
@@ -112,8 +112,8 @@ def _resumes_failed_run(config: pytest.Config) -> bool:
 
 def _has_shown_requested_list(observer: _Observer, arguments: Sequence[str]) -> bool:
     """Return whether the session has listed tests because the command line or ``RMQ_PLAN`` asked for that."""
-    from pytest_rmqha.runs.settings import FROM_ENVIRONMENT
     from pytest_rmqha.session.stash import SETTINGS, is_dry_run
+    from pytest_rmqha.settings.settings import FROM_ENVIRONMENT
 
     config = observer.config
     if config is None or SETTINGS not in config.stash or not observer.has_listed_tests:

@@ -10,24 +10,24 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.base.text_layout import get_width
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report.ci.annotations import FORMATS, Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import matrix_page, page
 from pytest_rmqha.report.locales import texts_en
 from pytest_rmqha.report.terminal.comparison import format_comparison, format_matrix
-from pytest_rmqha.report.terminal.layout import get_width
 from pytest_rmqha.report.terminal.summary import format_summary
+from pytest_rmqha.results.compare.comparison import RunFolder, compare
+from pytest_rmqha.results.compare.matrix import Matrix, matrix
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
-from pytest_rmqha.runs import manifest
-from pytest_rmqha.runs.compare.comparison import RunFolder, compare
-from pytest_rmqha.runs.compare.matrix import Matrix, matrix
-from pytest_rmqha.runs.folder import MANIFEST, find_run_folder
-from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest, read_unaltered
-from pytest_rmqha.runs.merge import ASKED_BY, merge
-from pytest_rmqha.runs.settings import LANGUAGES
+from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.results.runs.folder import MANIFEST, find_run_folder
+from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest, read_unaltered
+from pytest_rmqha.results.runs.merge import ASKED_BY, merge
+from pytest_rmqha.settings.settings import LANGUAGES
 
 COMPARE = "rmqha report compare"
 MATRIX = "rmqha report matrix"

@@ -11,9 +11,9 @@ from dataclasses import replace
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import STACK_OPTIONS, load_files, open_stack, read_settings
-from pytest_rmqha.expectations.support import describe_asked_patch
-from pytest_rmqha.runs.settings import OPTIONS
+from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.session.clean_stop import CleanStop
+from pytest_rmqha.settings.settings import OPTIONS
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

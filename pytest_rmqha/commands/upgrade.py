@@ -6,7 +6,7 @@ import argparse
 
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.words import asks_for_help
-from pytest_rmqha.runs.options import OPTIONS
+from pytest_rmqha.settings.options import OPTIONS
 
 HELP = """\
 Upgrade a copy of DEPLOYMENT step by step under load, report what will break, and write the runbook.

@@ -49,9 +49,9 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     except pytest.UsageError as error:
         is_accept = config.getoption(AS_ACCEPT)
         if isinstance(error.__cause__, ConsentRequired):
-            print(shorten_options(str(error)))  # noqa: T201
+            print(shorten_options(str(error)))
         else:
-            print(format_message(ACCEPT if is_accept else VERIFY, str(error)), file=sys.stderr)  # noqa: T201
+            print(format_message(ACCEPT if is_accept else VERIFY, str(error)), file=sys.stderr)
         return WRONG_USE
 
 

@@ -27,10 +27,10 @@ from pytest_rmqha.commands.words import (
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
-from pytest_rmqha.runs import parsers
-from pytest_rmqha.runs.folder import refuse_unwritable
-from pytest_rmqha.runs.options import OPTIONS, TASKS
-from pytest_rmqha.runs.settings import DEFAULT, Option, Settings, resolve
+from pytest_rmqha.results.runs.folder import refuse_unwritable
+from pytest_rmqha.settings import parsers
+from pytest_rmqha.settings.options import OPTIONS, TASKS
+from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve
 
 VERIFY = "rmqha verify"
 ACCEPT = "rmqha accept"
@@ -52,10 +52,10 @@ INFO_OPTIONS = {
 """These pytest options run no scenario, so they need no engine. The exit code does not depend on this list."""
 STACK_VARIABLES = ("RMQ_DEPLOYMENT", "RMQ_CONFIG", "RMQ_SERVERS")
 LAUNCHER = "pytest_rmqha.commands.launcher"
-PLUGIN = "pytest_rmqha.session.verification"  # named, not imported: pytest starts in a new interpreter
+PLUGIN = "pytest_rmqha.commands.verification"  # named, not imported: pytest starts in a new interpreter
 AS_ACCEPT = "--as-rmqha-accept"
 """The option by which that plugin knows which command was typed."""
-INI = Path(__file__).parents[1] / "session" / "verification.ini"
+INI = Path(__file__).with_name("verification.ini")
 HELP = """\
 Test a deployment with the shipped scenarios. Missing images are pulled or built first. The results are written to
 ./reports: a folder for the run with verdict.html, and junit.xml and allure-results.
@@ -202,7 +202,7 @@ def _refuse_unknown_names(words: Sequence[str], settings: Settings) -> None:
     """Raise UserInputError for an unknown option or scenario, before any image is built."""
     refuse_unknown_options(words, command_line([], settings, reports=False))
     if settings.scenario and not may_add_tests(words):
-        from pytest_rmqha.catalogue import CATALOGUE
+        from pytest_rmqha.scenarios.catalogue import CATALOGUE
         from pytest_rmqha.session.selection import refuse_unknown_ids
 
         refuse_unknown_ids(settings, CATALOGUE)

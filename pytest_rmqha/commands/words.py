@@ -12,8 +12,8 @@ from pathlib import Path
 
 from pytest_rmqha.commands.pytest_parser import find_path_positions, find_unknown_options
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.runs import paths
-from pytest_rmqha.runs.options import OPTIONS, Option
+from pytest_rmqha.settings import paths
+from pytest_rmqha.settings.options import OPTIONS, Option
 
 SHORT = {option.short: option for option in OPTIONS}
 STACK_SELECTORS = ("--rmq-deployment", "--rmq-config", "--rmq-topology")

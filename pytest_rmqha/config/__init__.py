@@ -1,1 +1,1 @@
-"""Reads, checks and diagnoses the user's configuration without starting anything."""
+"""Parses and lints the files of RabbitMQ, HAProxy and keepalived and the agreement, and finds the line to blame."""

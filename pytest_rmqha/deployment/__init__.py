@@ -1,1 +1,1 @@
-"""Turns a folder as its owners keep it into hosts, services and an entry point, without Docker."""
+"""Importers that turn a user's input, such as a Compose project or files from servers, into a ``Deployment``."""

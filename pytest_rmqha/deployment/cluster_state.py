@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from pytest_rmqha.config.deployment.collected import read_collected
-from pytest_rmqha.config.deployment.compose.broker_image import is_official
-from pytest_rmqha.config.deployment.overrides import Overrides, read_overrides
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.collected import read_collected
+from pytest_rmqha.deployment.compose.broker_image import is_official
+from pytest_rmqha.deployment.overrides import Overrides, read_overrides
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.expectations.feature_flags import KNOWN_FLAGS, is_known_flag
-from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, Series, find_series, find_unknown_series
+from pytest_rmqha.model.expectations.feature_flags import KNOWN_FLAGS, is_known_flag
+from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG, Series, find_series, find_unknown_series
 
 PLUGIN_ARCHIVE = ".ez"
 KHEPRI_PREVIEW = "3.13"

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
+from pytest_rmqha.base.text_layout import format_table, get_width, wrap
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.report.terminal.layout import format_table, get_width, wrap
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, HostSpec, Topology
+from pytest_rmqha.deployment.manual_setup import NOT_APPLIED
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, HostSpec, Topology
 
 COLUMNS = ("host", "address", "interface", "services")
 MAX_IGNORED = 10

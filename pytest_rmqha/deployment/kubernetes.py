@@ -8,9 +8,9 @@ from typing import Any
 
 import yaml
 
-from pytest_rmqha.config.compose.container_settings import get_nested
-from pytest_rmqha.config.deployment.overrides import StatedRole, format_roles
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
+from pytest_rmqha.deployment.compose_file.container_settings import get_nested
+from pytest_rmqha.deployment.overrides import StatedRole, format_roles
 
 OPERATOR_DEFAULTS = (
     "cluster_partition_handling = pause_minority",

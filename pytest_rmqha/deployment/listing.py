@@ -12,9 +12,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.source.config_file import convert_to_utf8
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_count
 
 MAX_ENTRIES = 100_000
 MAX_NAMED_PER_FOLDER = 3

@@ -6,24 +6,24 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.deployment import collected
-from pytest_rmqha.config.deployment.cluster_state import apply_stated_state
-from pytest_rmqha.config.deployment.compose.choices import format_command
-from pytest_rmqha.config.deployment.compose.project import import_compose
-from pytest_rmqha.config.deployment.compose.related_files import add_related_files
-from pytest_rmqha.config.deployment.compose.search import find_compose_files
-from pytest_rmqha.config.deployment.listing import search_folder
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles, read_overrides
-from pytest_rmqha.config.deployment.servers.archives import format_unpack_command
-from pytest_rmqha.config.deployment.servers.importer import import_servers
-from pytest_rmqha.config.deployment.unsupported import explain_cluster
+from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment import collected
+from pytest_rmqha.deployment.cluster_state import apply_stated_state
+from pytest_rmqha.deployment.compose.choices import format_command
+from pytest_rmqha.deployment.compose.project import import_compose
+from pytest_rmqha.deployment.compose.related_files import add_related_files
+from pytest_rmqha.deployment.compose.search import find_compose_files
+from pytest_rmqha.deployment.listing import search_folder
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles, read_overrides
+from pytest_rmqha.deployment.servers.archives import format_unpack_command
+from pytest_rmqha.deployment.servers.importer import import_servers
+from pytest_rmqha.deployment.unsupported import explain_cluster
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import exempt_path
+from pytest_rmqha.model.notes import format_list
 
 
 def load_deployment(folder: Path, *, is_copy: bool = True) -> Deployment:

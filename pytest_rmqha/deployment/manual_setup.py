@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.listing import read_head
-from pytest_rmqha.config.deployment.overrides import FILE_NAME
+from pytest_rmqha.deployment.listing import read_head
+from pytest_rmqha.deployment.overrides import FILE_NAME
 
 NOT_APPLIED = (
     "the policies or definitions set there are MISSING from the run, so its verdict on replication and message loss "

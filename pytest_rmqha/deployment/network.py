@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network
 
-from pytest_rmqha.config.deployment.overrides import INTERFACE
 from pytest_rmqha.config.keepalived.parser import Statement, parse_statements, read
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.overrides import INTERFACE
 from pytest_rmqha.errors import UserInputError
 
 DEFAULT_SUBNET = IPv4Network("198.18.60.0/24")

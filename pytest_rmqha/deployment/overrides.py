@@ -12,14 +12,14 @@ from typing import Any
 
 import yaml
 
-from pytest_rmqha.config.deployment.listing import is_file
-from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.yaml_loader import MAX_BRACKETS, TabTolerantLoader
 from pytest_rmqha.config.source.yaml_reader import get_line
+from pytest_rmqha.deployment.listing import is_file
+from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES, normalise_version
+from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES, normalise_version
 
 FILE_NAME = "rmqha.yaml"
 MISSPELT_FILE_NAMES = ("rmqha.yml", "rmqha.yaml.txt", ".rmqha.yaml", ".rmqha.yml", "RMQHA.yaml")

@@ -7,11 +7,11 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.deployment import kubernetes
-from pytest_rmqha.config.deployment.listing import Listing, read_head
-from pytest_rmqha.config.deployment.servers.layout import Layout
+from pytest_rmqha.deployment import kubernetes
+from pytest_rmqha.deployment.listing import Listing, read_head
+from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
 
 MAX_NAMES_SHOWN = 5
 _FETCH_COMMAND = (

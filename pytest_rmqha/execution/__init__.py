@@ -1,1 +1,1 @@
-"""Runs a stack and its scenarios without pytest."""
+"""Starts a stack and leases it to one scenario after another, with the safety checks of each, without pytest."""

@@ -8,15 +8,15 @@ from contextlib import AbstractContextManager
 from enum import Enum, auto
 from typing import Any
 
-from pytest_rmqha import clock
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, Withdrawn
 from pytest_rmqha.execution.observation import Observed
-from pytest_rmqha.experiment import Companion, Steps
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.sharing import FaultSharing, resume
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.timeline import EventKind
+from pytest_rmqha.scenarios.experiment import Companion, Steps
+from pytest_rmqha.scenarios.sharing import FaultSharing, resume
+from pytest_rmqha.scenarios.stage import Stage
 
 MAX_DELAY = 5.0
 """The seconds after a fault's confirmation within which the lead must hand over.

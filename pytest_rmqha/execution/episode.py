@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from pytest_rmqha.campaign.analysis import Injection
-from pytest_rmqha.campaign.schedule import Schedule
-from pytest_rmqha.checkers.notes import Note
+from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld
 from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.overload import excuse_time_limit, has_lost, is_timed
 from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.execution.stated_load import check_load
-from pytest_rmqha.waiting import format_error
+from pytest_rmqha.model.notes import Note
+from pytest_rmqha.procedures.campaign.analysis import Injection
+from pytest_rmqha.procedures.campaign.schedule import Schedule
 
 RECOVERS = "the_stack_recovers"
 RAN = "the_schedule_ran"

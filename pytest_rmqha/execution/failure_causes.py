@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers.logs import blamed_on_the_version
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.lease import LeasedStack, Stage
-from pytest_rmqha.location import Location
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.scenarios.stage import LeasedStack, Stage
 
 LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.FORMED, Symptom.SYNCHRONISED, Symptom.LOSS)
 """The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""

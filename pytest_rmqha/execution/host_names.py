@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.node import Node
-from pytest_rmqha.vip import Vip
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.vip import Vip
 
 
 def list_host_names(nodes: Iterable[Node], proxies: Iterable[Balancer], vip: Vip | None) -> set[str]:

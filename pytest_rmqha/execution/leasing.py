@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultWithheld, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
@@ -25,12 +27,10 @@ from pytest_rmqha.execution.failure_causes import (
     explain_unsteady_state,
 )
 from pytest_rmqha.execution.safety import check_safety
-from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
-from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.timeline import EventKind
-from pytest_rmqha.waiting import Budget, seconds
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 __all__ = ["ENDS_THE_SESSION", "LOGS", "Withdrawn", "add_diagnosis", "blame_version", "explain_by_known_bugs", "lease"]
 

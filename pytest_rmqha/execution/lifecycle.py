@@ -15,7 +15,7 @@ from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.scenario import OpenStack
-from pytest_rmqha.runs.settings import ONLY_WITH_SERVERS, Settings, resolve
+from pytest_rmqha.settings.settings import ONLY_WITH_SERVERS, Settings, resolve
 
 IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
 STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "disks", "reports")

@@ -8,8 +8,8 @@ from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 
 def detect_mirroring(stack: ManagedStack, settings: Settings) -> bool:

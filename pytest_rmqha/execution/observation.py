@@ -10,12 +10,12 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha import clock
-from pytest_rmqha.adapters import allure
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.masking.known import mask_file
+from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.masking.known import mask_file
+from pytest_rmqha.report import allure
 from pytest_rmqha.report.charts.plot import plot
 from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.metrics import figures as measurements
@@ -23,8 +23,8 @@ from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import MilestoneKind, OutageMilestones, describe_longest_phase
 from pytest_rmqha.results.model import FaultOutage, Phase
-from pytest_rmqha.runs.records import Measured
-from pytest_rmqha.timeline import Event, EventKind
+from pytest_rmqha.results.runs.records import Measured
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
 

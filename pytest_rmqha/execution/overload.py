@@ -13,15 +13,15 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends import machine
 from pytest_rmqha.backends.cpu import EXHAUSTED, STARVED, add_stolen_share, count_ticks_between, parse_cpu_times
 from pytest_rmqha.backends.cpu import CpuTimes as CpuTimes
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.waiting import is_timeout
 from pytest_rmqha.checkers.verdict import HOOKS, Outcome, Verdict, install_hook
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.queues.size import MANY_QUEUES
-from pytest_rmqha.waiting import is_timeout
+from pytest_rmqha.model.queues.size import MANY_QUEUES
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 
 SATURATED = 0.85

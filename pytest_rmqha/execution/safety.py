@@ -15,16 +15,16 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
-from pytest_rmqha import clock
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.delivery import LOSS, nothing_comes_from_nowhere, nothing_confirmed_is_lost
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.timeline import Event, EventKind
-from pytest_rmqha.waiting import format_error
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Batch, Workload
 

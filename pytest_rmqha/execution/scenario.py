@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from pytest_rmqha.adapters import allure
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.checkers.logs import AllowedLog
@@ -17,9 +16,10 @@ from pytest_rmqha.execution.mirroring import detect_mirroring
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits, watch_for_overload
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import LeasedStack, Stage
-from pytest_rmqha.objectives import Objectives
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.report import allure
+from pytest_rmqha.scenarios.stage import LeasedStack, Stage
+from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.workload.load import Load
 
 

@@ -12,13 +12,13 @@ import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends.common.accounts import ADMIN
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed
-from pytest_rmqha.lease import LOAD_USER, Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import PREFIX, Load, LoadRun
 from pytest_rmqha.workload.session_wire import SessionWire

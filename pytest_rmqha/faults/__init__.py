@@ -1,4 +1,4 @@
-"""Faults as values, with one module per subject. ``fault`` defines the type and ``combine`` composes faults."""
+"""The faults that can be injected, each with its probe and its heal, and their injector ``Chaos``."""
 
 from pytest_rmqha.faults.combine import in_turn, together
 from pytest_rmqha.faults.fault import Fault

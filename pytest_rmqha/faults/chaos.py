@@ -13,13 +13,13 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.base.waiting import Budget, Extender, await_match
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed
-from pytest_rmqha.expectations.problems import blaming
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
-from pytest_rmqha.timeline import EventKind, Timeline
-from pytest_rmqha.waiting import Budget, Extender, await_match
+from pytest_rmqha.model.expectations.problems import blaming
+from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
 
 POLL_INTERVAL = 0.1  # seconds
 SLOWEST_BOOT_POLL = 0.5  # seconds

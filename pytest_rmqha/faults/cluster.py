@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.base.waiting import Budget, await_match, seconds
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.node import all_nodes_joined, has_exited, start_if_stopped
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.cluster import Cluster, Node
 
 
 def _get_boot_budget(cluster: Cluster) -> Budget:

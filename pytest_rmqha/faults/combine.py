@@ -6,9 +6,9 @@ import itertools
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
+from pytest_rmqha.base.waiting import Budget, await_match
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, UserInputError
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.waiting import Budget, await_match
 
 T = TypeVar("T")
 

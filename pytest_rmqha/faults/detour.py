@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pytest_rmqha import dialling
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import shows_latency
-from pytest_rmqha.links import STREAMS, Detour
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.links import STREAMS, Detour
 
 
 def greeting_after(endpoint: str, timeout: float = 5.0) -> float | None:

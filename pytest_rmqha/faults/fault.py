@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.errors import FaultNotInjected
-from pytest_rmqha.waiting import Budget, seconds
 
 
 class FaultKind(StrEnum):

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from pytest_rmqha import dialling
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.stack.cluster import Node
 
 # Calls suspend_listener or resume_listener on every listener of Ranch, the library that accepts a broker's connections.
 FOR_EACH_LISTENER = "[ranch:{}_listener(Ref) || {{Ref, _}} <- ranch_server:get_listener_sups()]."

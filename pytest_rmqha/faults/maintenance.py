@@ -6,12 +6,12 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import stopped
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster, Node
 
 
 def drained(node: Node) -> Fault:

@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 import re
 
-from pytest_rmqha import dialling
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.waiting import await_match, seconds, truncate
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined, start_if_stopped
-from pytest_rmqha.links import Links
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, seconds, truncate
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.links import Links
 
 COOKIE = "/var/lib/rabbitmq/.erlang.cookie"
 BACKUP = f"{COOKIE}.kept"

@@ -11,15 +11,15 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from pytest_rmqha import dialling
-from pytest_rmqha.clock import now
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError, PortRefused
-from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.links import STREAMS, Link, Links, apply_in_parallel
-from pytest_rmqha.outside import Filter
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.protocols import Filter
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.links import STREAMS, Link, Links, apply_in_parallel
 
 EPMD_NAMES_REQUEST = b"\x00\x01n"
 """Asks epmd, Erlang's port mapper, for its nodes. It answers with lines such as ``name rabbit at port 25672``."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster, Node
 
 GAVE_UP = "by itself; giving up after"
 """The restart loop logs this as its last line."""

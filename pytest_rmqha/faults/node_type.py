@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.membership import grow_replicas
 from pytest_rmqha.faults.node import all_nodes_joined
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.cluster import Cluster, Node
 
 
 def type_changed(cluster: Cluster, node: Node, to: str, *, through: Node) -> Fault:

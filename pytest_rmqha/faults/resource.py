@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.cluster import Cluster, Node
 
 LOW_WATERMARK = "10000000"  # bytes
 PETABYTE = str(10**15)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.outside import ServiceManager, UnitState
-from pytest_rmqha.waiting import Budget, seconds
+from pytest_rmqha.model.protocols import ServiceManager, UnitState
 
 
 def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) -> Fault:

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from pytest_rmqha import dialling
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.maintenance import drained_and_stopped
 from pytest_rmqha.faults.node import stopped
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.upgrade.features import read_enabled
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.features import read_enabled
 
 LOG_LINES = 15
 MAX_OUTPUT_LENGTH = 300

@@ -6,15 +6,15 @@ import itertools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.faults.node import start_if_stopped
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.vip import VRRP_PROTOCOL, Vip, match_advertisements
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.vip import VRRP_PROTOCOL, Vip, match_advertisements
 
 # Prints "PID (PROGRAM) STATE PARENT ..." for each process, and tolerates those that exit meanwhile.
 LIST_PROCESSES_SCRIPT = "cat /proc/[0-9]*/stat 2>/dev/null; true"

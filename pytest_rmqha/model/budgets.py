@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.objectives import Objectives, connecting_after, delivery_after
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.model.objectives import Objectives, connecting_after, delivery_after
 
 BUDGETS: Mapping[str, str] = {
     "publishing": "longest interval without a publisher confirm",

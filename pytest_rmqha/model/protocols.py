@@ -8,8 +8,8 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, NamedTuple, Protocol
 
-from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.base.clock import RemoteClock
+from pytest_rmqha.base.waiting import Budget
 
 
 class ServiceState(StrEnum):
@@ -242,6 +242,13 @@ class BackendStates(Protocol):
 
     def addresses(self) -> Mapping[str, str]:
         """Return each server's ``address:port``, or an empty string if HAProxy reports none."""
+
+
+class Addressable(Protocol):
+    """A member to which a client can connect directly."""
+
+    @property
+    def address(self) -> str: ...
 
 
 class ClientWire(Protocol):

@@ -1,1 +1,1 @@
-"""Formats results for people and pipelines."""
+"""Words and draws the results for the terminal, the HTML report, Allure and CI, in each language."""

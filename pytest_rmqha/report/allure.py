@@ -18,8 +18,8 @@ import allure
 import allure_commons
 from allure_commons.model2 import StatusDetails
 
+from pytest_rmqha.base.masking.known import mask_file, mask_within
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed
-from pytest_rmqha.masking.known import mask_file, mask_within
 
 EPICS = {"promise": "Tests of promises", "demonstration": "Demonstrations of unsafe settings and client behaviour"}
 ALLURE_MODULES = "allure_commons."

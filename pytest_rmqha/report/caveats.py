@@ -6,7 +6,7 @@ import shlex
 from collections import Counter
 from collections.abc import Iterator
 
-from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, Note, merge_notes
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, Note, merge_notes
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.model import Manifest
 

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pytest_rmqha import catalogue
-from pytest_rmqha.checkers.notes import Note, merge_notes
+from pytest_rmqha.model.notes import Note, merge_notes
 from pytest_rmqha.report.caveats import collect_notes, describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.upgrade import UpgradeView, view_upgrade
 from pytest_rmqha.results.causes import Change, list_changes
+from pytest_rmqha.results.compare.outcomes import NOT_RUN
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.former_names import EXPERIMENT, list_former_names
 from pytest_rmqha.results.model import (
@@ -34,9 +34,9 @@ from pytest_rmqha.results.overall import (
     RunVerdict,
     overall_result,
 )
+from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
-from pytest_rmqha.runs.compare.outcomes import NOT_RUN
-from pytest_rmqha.runs.manifest import Evidence, read_evidence
+from pytest_rmqha.scenarios import catalogue
 
 POWER_CUTS = frozenset({"G19", "G20"})
 MAX_ALTERED_FILES = 20

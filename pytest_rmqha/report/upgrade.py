@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeStepReport
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest
 from pytest_rmqha.results.overall import RunVerdict
 from pytest_rmqha.results.upgrade import NOT_RUN, JudgedStep, UpgradeResult, assemble_upgrade
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeStepReport
 
 STEP_HEADS = ("step", "result", "step_duration", "step_longest_outage")
 NO_VALUE = "-"

@@ -1,1 +1,1 @@
-"""The results of a run as data. Wording belongs to ``report``."""
+"""What a run produced, as data and as files: the verdict, exit code, metrics, manifest, merges and comparisons."""

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
-from pytest_rmqha.catalogue import PROMISE, place
+from pytest_rmqha.base.location import MAX_SHOWN, Location
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS, LOSS
-from pytest_rmqha.location import MAX_SHOWN, Location
-from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import FAILED, PASSED, SAFETY_CHECKS, SUCCESSFUL, Check, Error, ScenarioRecord
+from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
 REVIEW = "Review the suspect lines."
 """For lines without a fix, which only stored runs and the user's own scenarios have."""

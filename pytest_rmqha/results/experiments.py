@@ -9,9 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha import catalogue
-from pytest_rmqha.catalogue import place
-from pytest_rmqha.expectations.scenarios import describe_test
+from pytest_rmqha.model.expectations.scenarios import describe_test
 from pytest_rmqha.results.model import (
     FAILED,
     STALL_CHECKS,
@@ -22,6 +20,8 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     worst,
 )
+from pytest_rmqha.scenarios import catalogue
+from pytest_rmqha.scenarios.catalogue import place
 
 NOT_STARTED = "stack not started"
 

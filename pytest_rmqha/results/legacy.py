@@ -15,10 +15,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from pytest_rmqha.catalogue import CATALOGUE, PROMISE
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.checkers.delivery import LOSS
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.location import Location
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.results.model import (
     FAILED,
     FORMAT,
@@ -36,7 +36,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     requires_profile,
 )
-from pytest_rmqha.timeline import EventKind
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE
 
 _FIRST_PROMISES = [f"G{number}" for number in range(1, 12)]
 """Format 1 did not list the promises of its profile. Every version had these."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal
 
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
 
 
 @dataclass(frozen=True)

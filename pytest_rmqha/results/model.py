@@ -15,12 +15,12 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
 
-from pytest_rmqha.catalogue import PROMISE
-from pytest_rmqha.checkers.notes import Note
-from pytest_rmqha.config.deployment.describe import Description
-from pytest_rmqha.location import Location, format_locations
+from pytest_rmqha.base.location import Location, format_locations
+from pytest_rmqha.deployment.describe import Description
+from pytest_rmqha.model.notes import Note
+from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.missing_part import MissingPart
-from pytest_rmqha.upgrade.findings import UpgradeStepReport
+from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.workload.load import Load
 
 FORMAT: Final = 3

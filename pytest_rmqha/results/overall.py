@@ -11,8 +11,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, place
-from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.missing_part import format_parts
 from pytest_rmqha.results.model import (
     ACCEPTED,
@@ -24,6 +23,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
 )
 from pytest_rmqha.results.upgrade import assemble_upgrade
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE, place
 
 TESTS_FAILED = 1
 NORMAL_EXITS = (None, 0, TESTS_FAILED, 2, 5)

@@ -6,9 +6,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.checkers.delivery import LOSS
+from pytest_rmqha.procedures.upgrade.findings import (
+    CHECK_NAMES,
+    STEP_RAN,
+    UpgradeFinding,
+    UpgradeImpact,
+    UpgradeStepReport,
+)
 from pytest_rmqha.results.causes import list_problems
 from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Check, RunbookStep, ScenarioRecord, name_outcome
-from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeFinding, UpgradeImpact, UpgradeStepReport
 
 NOT_RUN = "not_run"
 """The result of a step whose test has no record."""

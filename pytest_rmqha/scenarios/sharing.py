@@ -18,9 +18,9 @@ import contextlib
 from collections.abc import Iterator
 from typing import TypeVar, cast
 
-from pytest_rmqha.experiment import Steps
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.scenarios.experiment import Steps
 
 T = TypeVar("T")
 

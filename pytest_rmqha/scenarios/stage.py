@@ -14,31 +14,31 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Protocol
 
-from pytest_rmqha import clock
-from pytest_rmqha.applications.application import Application, ApplicationContainers
-from pytest_rmqha.backends.member import ClientHost
-from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.clock import RemoteClock
+from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.timeline import Event, EventKind, Timeline
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.checkers.vip import interruptions, stretches
-from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
-from pytest_rmqha.expectations.series import QUORUM_MEMBERS, Series
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.sharing import FaultSharing
-from pytest_rmqha.links import Detour, Links
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.objectives import Objectives
-from pytest_rmqha.outside import BrokerApi, ClientWire, Filter, ServiceManager
-from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.timeline import Event, EventKind, Timeline
-from pytest_rmqha.topology import Services, Topology
-from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS, Series
+from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.model.protocols import BrokerApi, ClientWire, Filter, ServiceManager
+from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint
+from pytest_rmqha.model.topology import Services, Topology
+from pytest_rmqha.scenarios.sharing import FaultSharing
+from pytest_rmqha.stack.applications.application import Application, ApplicationContainers
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.links import Detour, Links
+from pytest_rmqha.stack.member import ClientHost
+from pytest_rmqha.stack.steady import SteadyState
+from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
 from pytest_rmqha.workload.session_wire import SessionWire

@@ -1,1 +1,1 @@
-"""The pytest-specific parts: markers, selection, fixtures, the live status line and the summary."""
+"""The pytest plugin's implementation: hooks, markers, fixtures, selection and order of tests, and live output."""

@@ -15,14 +15,14 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.runs.options import OPTIONS
 from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
+from pytest_rmqha.settings.options import OPTIONS
 
 HOOKS = "pytest_rmqha.session.hooks"
 FIXTURES_MODULE = "pytest_rmqha.session.fixtures"
 MASKING_PLUGIN = "pytest_rmqha.session.output.masked_reports"
-VERIFY_PLUGIN = "pytest_rmqha.session.verification"
+VERIFY_PLUGIN = "pytest_rmqha.commands.verification"
 MARKERS = (
     "rmq_scenario",
     "rmq_fresh_cluster",

@@ -8,13 +8,13 @@ from datetime import datetime
 
 import pytest
 
-from pytest_rmqha.agreement.reader import read_agreement
-from pytest_rmqha.agreement.terms import AgreementTerms, apply_deviations
+from pytest_rmqha.base.waiting import grant_grace
 from pytest_rmqha.checkers.verdict import HOOKS, install_hook
-from pytest_rmqha.objectives import Objectives
+from pytest_rmqha.config.agreement.reader import read_agreement
+from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
+from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS, TOPOLOGY
-from pytest_rmqha.waiting import grant_grace
 
 
 def load_session_agreement(config: pytest.Config, scenarios: Collection[str]) -> None:

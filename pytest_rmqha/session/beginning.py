@@ -11,9 +11,9 @@ from datetime import UTC, datetime
 import pytest
 
 from pytest_rmqha.backends.choice import is_disposable
+from pytest_rmqha.base.waiting import scale_budgets
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.records import Run
-from pytest_rmqha.runs.settings import CONSENT, OPTIONS, Option, Settings, resolve
+from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.output import live, server_reports
@@ -26,7 +26,7 @@ from pytest_rmqha.session.stash import (
     SETTINGS,
     is_dry_run,
 )
-from pytest_rmqha.waiting import scale_budgets
+from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option, Settings, resolve
 
 IS_LATE: pytest.StashKey[bool] = pytest.StashKey()
 """Whether pytest had printed its header when the plugin was activated."""

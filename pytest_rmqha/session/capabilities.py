@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection, Mapping
 from enum import StrEnum
 
 from pytest_rmqha.backends.protocol import OPTIONAL_CAPABILITIES
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.expectations.series import KHEPRI, MNESIA, SERIES, Series, format_series, parse_version
-from pytest_rmqha.topology import HAPROXY, Topology
+from pytest_rmqha.model.expectations.series import KHEPRI, MNESIA, SERIES, Series, format_series, parse_version
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.topology import HAPROXY, Topology
 
 Lack = Callable[[Topology, str], str]
 """Takes the topology and the name of the release series, and returns why the capability is missing, or ""."""

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import waiting
+from pytest_rmqha.base import waiting
 
 GRACE = 3.0
 SIGNALS = (signal.SIGTERM, signal.SIGINT)

@@ -17,7 +17,7 @@ from types import CodeType, FunctionType, ModuleType
 import pytest
 
 from pytest_rmqha.config.source.shipped import suites_folder
-from pytest_rmqha.experiment import Declaration
+from pytest_rmqha.scenarios.experiment import Declaration
 
 
 def find_experiments(item: pytest.Item) -> list[FunctionType]:

@@ -10,17 +10,18 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.common.files import load_configuration
-from pytest_rmqha.campaign.reader import read_schedule
-from pytest_rmqha.campaign.schedule import CHECKS, Repertoire
-from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ConsentRequired, HarnessError, UserInputError
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.procedures.campaign.reader import read_schedule
+from pytest_rmqha.procedures.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.results.model import Shard
-from pytest_rmqha.runs import paths, shards
-from pytest_rmqha.runs import records as runs_records
-from pytest_rmqha.runs.records import Deselected
-from pytest_rmqha.runs.resume import Resumed
+from pytest_rmqha.results.runs import records as runs_records
+from pytest_rmqha.results.runs import shards
+from pytest_rmqha.results.runs.records import Deselected
+from pytest_rmqha.results.runs.resume import Resumed
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.session import agreement, ending, new_config, order, resumed_run, selection, upgrade
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.experiments import group_by_experiment
@@ -37,7 +38,7 @@ from pytest_rmqha.session.stash import (
     TOPOLOGY,
     is_dry_run,
 )
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.settings import paths
 
 
 def get_user_scenarios(config: pytest.Config) -> dict[str, Scenario]:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_rmqha.backends.choice import is_disposable
-from pytest_rmqha.experiment import get_declaration
+from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.session.code_inspection import find_experiments, get_test_function
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import AGREEMENT, SETTINGS

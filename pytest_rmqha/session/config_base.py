@@ -9,19 +9,19 @@ from enum import IntEnum
 import pytest
 
 from pytest_rmqha.backends.common.files import load_unchecked_configuration
-from pytest_rmqha.catalogue import BALANCERS
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count, summarise_notes
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.model.notes import NOT_TESTED, Note, format_count, summarise_notes
+from pytest_rmqha.procedures.rollout.steps import list_obstacles, plan_steps
+from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
+from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
-from pytest_rmqha.rollout.steps import list_obstacles, plan_steps
-from pytest_rmqha.runs.compare.files import CHANGED, deployed_changes
-from pytest_rmqha.runs.compare.services import compare_services
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.scenarios.catalogue import BALANCERS
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
+from pytest_rmqha.settings.settings import Settings
 
 CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
 MAX_LINES = 200

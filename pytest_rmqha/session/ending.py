@@ -9,9 +9,9 @@ import pytest
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import page
 from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
-from pytest_rmqha.runs import manifest
-from pytest_rmqha.runs.estimates import Estimates
-from pytest_rmqha.runs.manifest import newest_first, read_manifest
+from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.results.runs.estimates import Estimates
+from pytest_rmqha.results.runs.manifest import newest_first, read_manifest
 from pytest_rmqha.session import recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.output import plan

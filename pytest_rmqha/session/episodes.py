@@ -16,20 +16,21 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_rmqha.adapters import allure
 from pytest_rmqha.backends.protocol import ManagedStack
-from pytest_rmqha.campaign.analysis import METRICS, SERVED, list_pairs
-from pytest_rmqha.campaign.schedule import Repertoire, Schedule
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note, merge_notes
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode, name_check
 from pytest_rmqha.execution.leasing import LOGS
 from pytest_rmqha.execution.observation import Observed, present, run_experiment
 from pytest_rmqha.execution.overload import is_timed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.model.notes import NOT_TESTED, Note, merge_notes
+from pytest_rmqha.procedures.campaign.analysis import METRICS, SERVED, list_pairs
+from pytest_rmqha.procedures.campaign.schedule import Repertoire, Schedule
+from pytest_rmqha.report import allure
 from pytest_rmqha.results.model import CampaignResult, FaultPair, Measured
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.notes import CAMPAIGN, add_notes
 from pytest_rmqha.session.observations import report_observation
 from pytest_rmqha.session.output.failure_evidence import save_for_experiment
@@ -37,7 +38,6 @@ from pytest_rmqha.session.parallel.worker import send_evidence
 from pytest_rmqha.session.recorder import save_failures
 from pytest_rmqha.session.stage_fixture import open_lease
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
-from pytest_rmqha.waiting import format_error
 from pytest_rmqha.workload.history import History
 
 FOLDER = "schedules"

@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_rmqha.catalogue import Scenario
-from pytest_rmqha.experiment import get_declaration
-from pytest_rmqha.runs.estimates import FROM_STEPS, REQUESTED, Estimate, estimate_without_history
+from pytest_rmqha.results.runs.estimates import FROM_STEPS, REQUESTED, Estimate, estimate_without_history
+from pytest_rmqha.scenarios.catalogue import Scenario
+from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.session.code_inspection import find_experiments, find_faults, get_test_function
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS

@@ -13,20 +13,20 @@ import pytest
 from pytest_rmqha.session.activation import activate
 
 if TYPE_CHECKING:
-    from pytest_rmqha.applications.application import Application
     from pytest_rmqha.backends.protocol import ManagedStack
-    from pytest_rmqha.balancers import Balancer
-    from pytest_rmqha.budgets import Budgets
-    from pytest_rmqha.cluster import Cluster
-    from pytest_rmqha.expectations.series import Series
+    from pytest_rmqha.base.timeline import Timeline
     from pytest_rmqha.faults.chaos import Chaos
-    from pytest_rmqha.lease import Stage
-    from pytest_rmqha.links import Links
-    from pytest_rmqha.runs.settings import Settings
+    from pytest_rmqha.model.budgets import Budgets
+    from pytest_rmqha.model.expectations.series import Series
+    from pytest_rmqha.model.topology import Topology
+    from pytest_rmqha.scenarios.stage import Stage
+    from pytest_rmqha.settings.settings import Settings
+    from pytest_rmqha.stack.applications.application import Application
+    from pytest_rmqha.stack.balancers import Balancer
+    from pytest_rmqha.stack.cluster import Cluster
+    from pytest_rmqha.stack.links import Links
+    from pytest_rmqha.stack.vip import Vip
     from pytest_rmqha.testing.checks import Diagnoser
-    from pytest_rmqha.timeline import Timeline
-    from pytest_rmqha.topology import Topology
-    from pytest_rmqha.vip import Vip
 
 TEST_USER = "rmqha-test"
 
@@ -97,7 +97,7 @@ def rmq_budget(request: pytest.FixtureRequest) -> Budgets:
     ``rmq_budget("publishing", default)`` falls back to ``default``, and ``rmq_budget.of("broker_killed",
     "publishing")`` to the objective for that situation.
     """
-    from pytest_rmqha.budgets import Budgets
+    from pytest_rmqha.model.budgets import Budgets
     from pytest_rmqha.session.agreement import get_objectives
     from pytest_rmqha.session.markers import MARKS
 
@@ -146,8 +146,8 @@ def rmq_amqp_url(rmq_stage: Stage, rmq_stack: ManagedStack) -> str:
     """An AMQP URL for code in this process, with a vhost and a user of its own. It leads through the entry point."""
     import secrets
 
-    from pytest_rmqha import dialling
-    from pytest_rmqha.masking.known import learn
+    from pytest_rmqha.base import dialling
+    from pytest_rmqha.base.masking.known import learn
 
     api = rmq_stage.cluster.any_answering().api
     vhost = rmq_stage.cluster.vhost

@@ -12,10 +12,12 @@ from collections.abc import Generator
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import scale_budgets
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
 from pytest_rmqha.results.model import PASSED
-from pytest_rmqha.runs.records import ScenarioRecord
+from pytest_rmqha.results.runs.records import ScenarioRecord
 from pytest_rmqha.session import ending, inapplicable, recorder
 from pytest_rmqha.session.beginning import IS_LATE, is_worker
 from pytest_rmqha.session.beginning import read_settings as read_settings  # released as plugin.read_settings
@@ -40,8 +42,6 @@ from pytest_rmqha.session.stash import (
     is_dry_run,
 )
 from pytest_rmqha.session.uncollected import narrowed
-from pytest_rmqha.topology import Topology
-from pytest_rmqha.waiting import scale_budgets
 
 pytest_plugins = (
     "pytest_rmqha.session.stack_fixture",

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from pytest_rmqha.catalogue import Scenario
-    from pytest_rmqha.runs.records import ScenarioRecord
+    from pytest_rmqha.model.topology import Topology
+    from pytest_rmqha.results.runs.records import ScenarioRecord
+    from pytest_rmqha.scenarios.catalogue import Scenario
     from pytest_rmqha.session.capabilities import Lack
-    from pytest_rmqha.topology import Topology
 
 
 @pytest.hookspec(firstresult=True)

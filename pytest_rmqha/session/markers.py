@@ -16,14 +16,14 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import catalogue
-from pytest_rmqha.budgets import BUDGETS
-from pytest_rmqha.catalogue import Scenario
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.runs.settings import PROFILES
+from pytest_rmqha.model.budgets import BUDGETS
+from pytest_rmqha.scenarios import catalogue
+from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.session.capabilities import CAPABILITIES
+from pytest_rmqha.settings.settings import PROFILES
 
 SEVERAL = "several"
 """The value of ``Marks.on_servers`` for a test that strikes several members at once."""

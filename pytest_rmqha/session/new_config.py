@@ -8,18 +8,18 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.backends.common.upgrade_files import derive_settings, load_files_for
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.config.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import Finding, refuse
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.results.compare.files import deployed_changes
+from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
-from pytest_rmqha.runs.compare.files import deployed_changes
-from pytest_rmqha.runs.compare.services import compare_services
-from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.settings.settings import Settings
 
 NEW_FILES: pytest.StashKey[Configuration] = pytest.StashKey()
 WARNINGS: pytest.StashKey[Sequence[Finding]] = pytest.StashKey()

@@ -7,25 +7,25 @@ from datetime import UTC, date, datetime
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend
-from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, merge_notes
-from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.expectations.support import (
+from pytest_rmqha.deployment.manual_setup import NOT_APPLIED
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.expectations.support import (
     describe_asked_patch,
     describe_assumed_expectations,
     describe_assumed_series,
     describe_ended_support,
 )
-from pytest_rmqha.queues.queue import describe
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, merge_notes
+from pytest_rmqha.model.queues.queue import describe
+from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
-from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
-from pytest_rmqha.upgrade.findings import UpgradeStepReport
+from pytest_rmqha.settings.settings import Settings
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 """On a test, the notes that it has added. On the config, those of the whole run."""

@@ -9,13 +9,13 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.adapters import allure
 from pytest_rmqha.errors import (
     FaultWithheld,
     NoVerdict,
 )
 from pytest_rmqha.execution.observation import Observed, present, to_fault_outages
 from pytest_rmqha.execution.stated_load import judge_load
+from pytest_rmqha.report import allure
 from pytest_rmqha.session.stash import MEASURED, RUN
 
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()

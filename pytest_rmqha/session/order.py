@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from pytest_rmqha.catalogue import AT_THE_END, BALANCERS, WHOLE_CLUSTER
+from pytest_rmqha.scenarios.catalogue import AT_THE_END, BALANCERS, WHOLE_CLUSTER
 from pytest_rmqha.session.companions import move_behind_leads
 from pytest_rmqha.session.config_base import Relevance, record_changes
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment

@@ -18,8 +18,8 @@ from pytest_rmqha.errors import (
 )
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.observation import Observed
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.results.model import FAILED
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.observations import OBSERVED, judge_stated_load, report_observation

@@ -10,12 +10,11 @@ from typing import Literal, SupportsFloat
 
 import pytest
 
-from pytest_rmqha.catalogue import BALANCERS
+from pytest_rmqha.base.location import Location, format_locations
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.diagnosis.fallback import BALANCER_FILES, BROKER_FILES, locate_concerned
 from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict
-from pytest_rmqha.location import Location, format_locations
-from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.upgrade import list_step_properties
 from pytest_rmqha.results.former_names import find_former_nodeid
 from pytest_rmqha.results.model import (
@@ -33,7 +32,8 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     worst,
 )
-from pytest_rmqha.runs import manifest
+from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.scenarios.catalogue import BALANCERS
 from pytest_rmqha.session import inapplicable
 from pytest_rmqha.session.agreement import accept_deviations
 from pytest_rmqha.session.markers import MARKS

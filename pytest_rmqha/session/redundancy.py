@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.execution.mirroring import declares_mirroring
-from pytest_rmqha.location import format_locations
 from pytest_rmqha.report.caveats import SINGLE_BROKER
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files

@@ -9,15 +9,15 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_rmqha.backends.common.upgrade_files import load_files_for
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.model import Manifest, StackIdentity
-from pytest_rmqha.runs import identity, resume
-from pytest_rmqha.runs.digests import compute_code_digests, compute_config_digest
-from pytest_rmqha.runs.resume import Resumed
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.results.runs import identity, resume
+from pytest_rmqha.results.runs.digests import compute_code_digests, compute_config_digest
+from pytest_rmqha.results.runs.resume import Resumed
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS, TOPOLOGY
+from pytest_rmqha.settings.settings import Settings
 
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
 """The manifest of the run to resume, or None without ``--rmq-resume``."""

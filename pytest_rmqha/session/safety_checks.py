@@ -17,8 +17,8 @@ from pytest_rmqha.errors import (
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.execution.safety import find_unreported
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.results.model import FAILED
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.observations import OBSERVED
 from pytest_rmqha.session.output import failure_evidence

@@ -14,20 +14,20 @@ import pytest
 from pytest_rmqha.backends import machine
 from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.backends.protocol import ManagedStack
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.execution.host_names import list_host_names
-from pytest_rmqha.outside import BrokerApi
-from pytest_rmqha.queues.passages import ShovelRouter
-from pytest_rmqha.queues.plan import Inventory, make_plan
-from pytest_rmqha.queues.queue import EFFECTIVE_POLICY, Queue
-from pytest_rmqha.queues.sample import find_surplus
-from pytest_rmqha.queues.shovel import read_shovels
-from pytest_rmqha.queues.size import MANY_QUEUES
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.model.notes import NOT_TESTED, Note, format_count
+from pytest_rmqha.model.protocols import BrokerApi
+from pytest_rmqha.model.queues.passages import ShovelRouter
+from pytest_rmqha.model.queues.plan import Inventory, make_plan
+from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
+from pytest_rmqha.model.queues.sample import find_surplus
+from pytest_rmqha.model.queues.shovel import read_shovels
+from pytest_rmqha.model.queues.size import MANY_QUEUES
 from pytest_rmqha.session.notes import add_notes
 from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.settings.settings import Settings
 
 QUEUES_PER_BATCH = 50
 API_TIMEOUT = 30

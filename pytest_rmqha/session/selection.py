@@ -13,28 +13,28 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from pytest_rmqha import catalogue
 from pytest_rmqha.backends.choice import get_backend, is_disposable
-from pytest_rmqha.catalogue import PARTITIONS, Scenario
-from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.loading.alarm_checks import find_alarm_checks
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.mirroring import declares_mirroring
-from pytest_rmqha.expectations.series import REFERENCE
+from pytest_rmqha.model.expectations.series import REFERENCE
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report.caveats import SINGLE_BROKER
 from pytest_rmqha.results.model import WITHHELD, Reason
-from pytest_rmqha.runs import shards
-from pytest_rmqha.runs.parsers import ShardSelection
-from pytest_rmqha.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
-from pytest_rmqha.runs.settings import PROFILES, Settings
+from pytest_rmqha.results.runs import shards
+from pytest_rmqha.results.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
+from pytest_rmqha.scenarios import catalogue
+from pytest_rmqha.scenarios.catalogue import PARTITIONS, Scenario
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing, explain_unsupported
 from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, read
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
 from pytest_rmqha.session.upgrade import REHEARSAL, derive_gate_settings
+from pytest_rmqha.settings.parsers import ShardSelection
+from pytest_rmqha.settings.settings import PROFILES, Settings
 
 Objection = Reason | str
 """Why a test must not run. A plain string is short for a ``Reason`` with the code "not_applicable"."""

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_rmqha.adapters import allure
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.protocol import ManagedStack
+from pytest_rmqha.base.timeline import Journal
 from pytest_rmqha.errors import (
     HarnessError,
     StackNotUp,
@@ -19,7 +19,8 @@ from pytest_rmqha.errors import (
 )
 from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.execution.overload import CpuMonitor
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.report import allure
 from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.notes import add_notes, note_untested_power_cuts
@@ -28,8 +29,7 @@ from pytest_rmqha.session.output.status import LoadRates
 from pytest_rmqha.session.start_failure import explain_start_failure
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.session.upgrade import require_upgraded_stack
-from pytest_rmqha.timeline import Journal
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.settings.settings import Settings
 
 STACK: pytest.StashKey[ManagedStack] = pytest.StashKey()
 """Set once the stack has reached steady state."""

@@ -31,10 +31,10 @@ from pytest_rmqha.execution.observation import Observations, Observed
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
 from pytest_rmqha.execution.scenario import open_stage, prepare_stack
 from pytest_rmqha.execution.stated_load import carry_load
-from pytest_rmqha.experiment import get_declaration
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.results.model import WITHHELD, Reason
-from pytest_rmqha.runs.records import Measured
+from pytest_rmqha.results.runs.records import Measured
+from pytest_rmqha.scenarios.experiment import get_declaration
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.companions import find_companion_test
 from pytest_rmqha.session.config_base import read_deployed

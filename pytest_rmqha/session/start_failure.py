@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.backends.protocol import ManagedStack
+from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.source.findings import CORRECT, UNCHECKED, Finding
 from pytest_rmqha.errors import (
@@ -17,8 +18,7 @@ from pytest_rmqha.errors import (
 )
 from pytest_rmqha.execution.leasing import add_diagnosis
 from pytest_rmqha.execution.overload import CpuMonitor, explain_overload
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.settings.settings import Settings
 
 MAX_LINT_FINDINGS = 2
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.config.agreement.terms import AgreementTerms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import Finding
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs.records import Deselected, Measured, Run, ScenarioRecord
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.results.runs.records import Deselected, Measured, Run, ScenarioRecord
 from pytest_rmqha.session.markers import Marks
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.settings.settings import Settings
 
 SETTINGS: pytest.StashKey[Settings] = pytest.StashKey()
 TOPOLOGY: pytest.StashKey[Topology] = pytest.StashKey()

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.model.notes import format_list
 
 NARROWING = {"lf": "--last-failed", "ignore": "--ignore", "ignore_glob": "--ignore-glob"}
 

@@ -11,14 +11,14 @@ from pytest_rmqha.backends.common.upgrade_files import derive_settings, load_fil
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.procedures.upgrade.steps import StepKind, UpgradeStep
 from pytest_rmqha.results.model import Reason
-from pytest_rmqha.runs.estimates import minutes
-from pytest_rmqha.runs.records import NOT_CHOSEN, Deselected
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.results.runs.estimates import minutes
+from pytest_rmqha.results.runs.records import NOT_CHOSEN, Deselected
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS, TOPOLOGY
-from pytest_rmqha.upgrade.steps import StepKind, UpgradeStep
+from pytest_rmqha.settings.settings import Settings
 
 REHEARSAL = "R9"
 NOT_UPGRADED = Reason("runs on the upgraded cluster, but the upgrade did not get there", "not_upgraded")

@@ -10,7 +10,7 @@ from pytest_rmqha.errors import ToolFailed
 
 def read_client_files() -> dict[str, bytes]:
     """Return the client program and the locally installed pika, so that nothing is downloaded."""
-    source = Path(__file__).parents[2] / "client"
+    source = Path(__file__).parents[1] / "client"
     program = {f"client/{path.name}": path.read_bytes() for path in sorted(source.glob("*.py"))}
 
     library = {}

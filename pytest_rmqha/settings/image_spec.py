@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from importlib.metadata import version
 
-from pytest_rmqha.backends.common.client_files import read_client_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, find_newest_series
+from pytest_rmqha.model.expectations.series import SERIES, find_newest_series
+from pytest_rmqha.settings.client_files import read_client_files
 
 TOXIPROXY = "2.12.0"
 TOXIPROXY_MODULE = f"github.com/Shopify/toxiproxy/v2/cmd/server@v{TOXIPROXY}"

@@ -58,7 +58,7 @@ def _parser(name: str, *choices: str) -> Callable[[str, Path], object]:
     """
 
     def read(text: str, base: Path) -> object:
-        from pytest_rmqha.runs import parsers
+        from pytest_rmqha.settings import parsers
 
         parser = getattr(parsers, name)
         if choices:

@@ -17,7 +17,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.config.source.quantities import parse_seconds
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.expectations.series import normalise_version, parse_version, remove_patch
+from pytest_rmqha.model.expectations.series import normalise_version, parse_version, remove_patch
 
 EXPECTED_RUN = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
 MAX_SHARDS = 99

@@ -12,10 +12,9 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_rmqha.backends.common.image_spec import ImageSpec, image_specs
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import (
+from pytest_rmqha.model.expectations.series import (
     SERIES,
     Series,
     find_series,
@@ -24,14 +23,15 @@ from pytest_rmqha.expectations.series import (
     is_patch_release,
     remove_patch,
 )
-from pytest_rmqha.runs.options import LANGUAGES as LANGUAGES
-from pytest_rmqha.runs.options import OPTIONS as OPTIONS
-from pytest_rmqha.runs.options import PROFILES as PROFILES
-from pytest_rmqha.runs.options import WHEN as WHEN
-from pytest_rmqha.runs.options import Option as Option
-from pytest_rmqha.runs.parsers import BadValue, ShardSelection
-from pytest_rmqha.topology import Topology
-from pytest_rmqha.upgrade.steps import UpgradeStep
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
+from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
+from pytest_rmqha.settings.options import LANGUAGES as LANGUAGES
+from pytest_rmqha.settings.options import OPTIONS as OPTIONS
+from pytest_rmqha.settings.options import PROFILES as PROFILES
+from pytest_rmqha.settings.options import WHEN as WHEN
+from pytest_rmqha.settings.options import Option as Option
+from pytest_rmqha.settings.parsers import BadValue, ShardSelection
 
 KNOBS = OPTIONS  # public alias
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_rmqha.backends.member import Member
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.outside import BackendStates, Filter, Hosts, ServiceControl, ServiceState
+from pytest_rmqha.model.protocols import BackendStates, Filter, Hosts, ServiceControl, ServiceState
+from pytest_rmqha.stack.cluster import Node
+from pytest_rmqha.stack.member import Member
 
 UNRESOLVED = "MAINT (resolution)"
 """HAProxy reports this state for a server whose name does not resolve."""

@@ -9,14 +9,14 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from pytest_rmqha import dialling
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.base.waiting import Budget, await_match, format_value, seconds, with_grace
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
-from pytest_rmqha.node import Node, count_unacknowledged, has_no_partitions_or_alarms, list_connections
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.timeline import EventKind, Timeline
-from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, with_grace
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.stack.node import Node, count_unacknowledged, has_no_partitions_or_alarms, list_connections
 
 __all__ = ["Cluster", "Node"]
 

@@ -6,8 +6,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.expectations.series import KHEPRI_FLAG
-from pytest_rmqha.node import Node
+from pytest_rmqha.model.expectations.series import KHEPRI_FLAG
+from pytest_rmqha.stack.node import Node
 
 TIMEOUT = 30  # seconds; the broker asks its peers
 LIST_DEPRECATED_IN_USE = "try maps:keys(rabbit_deprecated_features:list(used)) catch error:undef -> unsupported end."

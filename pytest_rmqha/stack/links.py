@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Protocol
 
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.outside import LinkProxies
+from pytest_rmqha.model.protocols import LinkProxies
+from pytest_rmqha.stack.cluster import Node
 
 # The names of the toxics, which is what Toxiproxy calls the faults of a proxy.
 SILENT = "rmqha-silent"

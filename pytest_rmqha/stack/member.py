@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.outside import CommandResult, ServiceControl
+from pytest_rmqha.base.clock import RemoteClock
+from pytest_rmqha.model.protocols import CommandResult, ServiceControl
 
 CLIENT = "rmqha-client"
 """The service name of the load client."""

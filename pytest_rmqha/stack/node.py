@@ -13,13 +13,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_rmqha.backends.member import Member
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
-from pytest_rmqha.expectations.series import Series, find_series
-from pytest_rmqha.outside import BrokerApi, Disks, Hosts, ServiceControl
-from pytest_rmqha.topology import DEFAULT_SERVICES, Services
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.model.expectations.series import Series, find_series
+from pytest_rmqha.model.protocols import BrokerApi, Disks, Hosts, ServiceControl
+from pytest_rmqha.model.topology import DEFAULT_SERVICES, Services
+from pytest_rmqha.stack.member import Member
 
 EVALUATED = "rmqha: evaluated"
 """An expression prints this after its result, as proof that it ran to the end."""

@@ -8,19 +8,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from pytest_rmqha import dialling
-from pytest_rmqha.balancers import UNRESOLVED, Balancer
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.waiting import Budget, Extender, await_match, format_error, format_value
 from pytest_rmqha.errors import BudgetSpent, HarnessError
-from pytest_rmqha.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
-from pytest_rmqha.expectations.series import QUORUM_MEMBERS
-from pytest_rmqha.links import Links
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import Budget, Extender, await_match, format_error, format_value
+from pytest_rmqha.model.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
+from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
+from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.stack.balancers import UNRESOLVED, Balancer
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.links import Links
+from pytest_rmqha.stack.vip import Vip
 
 NO_STATISTICS = "has not yet reported partitions and alarms for"
 """A broker's statistics appear some seconds after it boots."""

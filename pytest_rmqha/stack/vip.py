@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.base.waiting import Budget, await_match, seconds, truncate, with_grace
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import Budget, await_match, seconds, truncate, with_grace
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.balancers import Balancer
 
 VRRP_PROTOCOL = 112
 AH_PROTOCOL = 51

@@ -1,10 +1,10 @@
-"""The one import for scenario authors. Every name in ``__all__`` is public; docs/api.md describes them."""
+"""The one import for scenario authors: it re-exports the public API, and adds helpers for their assertions."""
 
-from pytest_rmqha import clock
-from pytest_rmqha.applications.application import Application
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.catalogue import Scenario
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.waiting import Budget, await_match, matches_in_time, poll_until, seconds, watch_for, with_grace
 from pytest_rmqha.checkers.availability import (
     delivery_stalls_for_at_most,
     measure_stall_after,
@@ -14,13 +14,10 @@ from pytest_rmqha.checkers.availability import (
 )
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, format_seconds, loss_is_seen
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict, judge, verify
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import (
     BudgetSpent,
     FaultWithheld,
@@ -30,9 +27,6 @@ from pytest_rmqha.errors import (
     ToolFailed,
     UnsupportedSetting,
 )
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.expectations.series import Line, Series
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_at_once, killed_whole, start_in_order, stopped_at_once, stopped_whole
 from pytest_rmqha.faults.combine import in_turn, together
 from pytest_rmqha.faults.disk import disk_filled, disk_stalled, power_cut, power_cut_everywhere
@@ -57,9 +51,11 @@ from pytest_rmqha.faults.vip import (
     vrrp_dropped,
 )
 from pytest_rmqha.faults.vip import host_killed as balancer_host_killed
-from pytest_rmqha.lease import LeasedStack, Stage
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.objectives import (
+from pytest_rmqha.model.budgets import Budgets
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.expectations.series import Line, Series
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
+from pytest_rmqha.model.objectives import (
     BALANCER_FAILOVER,
     BALANCER_HANDOVER,
     BROKER_FREEZE,
@@ -75,8 +71,15 @@ from pytest_rmqha.objectives import (
     SILENT_CLIENT,
     SILENT_PARTITION,
 )
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.scenarios.catalogue import Scenario
+from pytest_rmqha.scenarios.experiment import experiment
+from pytest_rmqha.scenarios.stage import LeasedStack, Stage
+from pytest_rmqha.stack.applications.application import Application
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.testing.checks import (
     Count,
     Diagnoser,
@@ -106,9 +109,6 @@ from pytest_rmqha.testing.oracle import (
     require_confirmed,
     require_testable,
 )
-from pytest_rmqha.timeline import Event, EventKind
-from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import Budget, await_match, matches_in_time, poll_until, seconds, watch_for, with_grace
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.workload import Workload
 

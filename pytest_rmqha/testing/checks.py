@@ -8,18 +8,18 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple, Protocol
 
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.base.location import Diagnosis
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.differences import find_outlier
 from pytest_rmqha.config.diagnosis.fallback import locate_files
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.lease import LeasedStack
-from pytest_rmqha.location import Diagnosis
-from pytest_rmqha.objectives import describe_tick_time_cost
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.objectives import describe_tick_time_cost
+from pytest_rmqha.scenarios.stage import LeasedStack
 from pytest_rmqha.workload.history import History
 
 BROKER_FILES = ("rabbitmq.conf", "definitions.json")

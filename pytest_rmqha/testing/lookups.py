@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from pytest_rmqha.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.workload.history import History, Stream
 
 

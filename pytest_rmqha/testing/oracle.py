@@ -6,21 +6,21 @@ from collections.abc import Mapping
 
 import pytest
 
-from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.availability import (
     delivery_stalls_for_at_most,
     publishing_stalls_for_at_most,
     quiet_clients_are_served_within,
 )
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
-from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
 from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
-from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.model.budgets import Budgets
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.testing.checks import Diagnoser, attach_diagnosis, report_tick_time_cost, skip_diagnosis
-from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import Stream
 
 ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(

@@ -6,7 +6,7 @@ import dataclasses
 import math
 from collections.abc import Sequence
 
-from pytest_rmqha.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.workload.history import Interval
 
 

@@ -6,10 +6,10 @@ import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import Budget, await_match, seconds
 from pytest_rmqha.errors import BudgetSpent, HarnessError
-from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import Budget, await_match, seconds
+from pytest_rmqha.model.protocols import ClientWire
 
 DEAD_SESSION_BUDGET = seconds(75)
 """How long to wait for the broker to requeue the messages of a dead session."""

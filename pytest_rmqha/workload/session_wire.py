@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.outside import ClientWire
+from pytest_rmqha.model.protocols import ClientWire
 
 
 @dataclass(frozen=True)

@@ -12,13 +12,12 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import Budget, await_match, seconds, watch_for, with_grace
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
-from pytest_rmqha.node import Node
-from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import ServiceEndpoint
-from pytest_rmqha.waiting import Budget, await_match, seconds, watch_for, with_grace
+from pytest_rmqha.model.protocols import Addressable, ClientWire
+from pytest_rmqha.model.topology import ServiceEndpoint
 from pytest_rmqha.workload.failed_connections import find_unserved_clients
 from pytest_rmqha.workload.fault_intervals import list_faults_since
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History
@@ -241,7 +240,7 @@ class Workload:
         else:
             self._batch.continuous_streams.add(name)
 
-    def pin_publisher(self, node: Node, queue: str | None = None, *, stream: str = "pinned") -> None:
+    def pin_publisher(self, node: Addressable, queue: str | None = None, *, stream: str = "pinned") -> None:
         """Start a publisher that connects directly to ``node``, so that no balancer can move it. Wait for a confirm."""
         self.publish(queue or self.queue, stream=stream, host=node.address, rate=100, window=5000, reconnect=False)
 

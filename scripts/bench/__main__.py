@@ -16,8 +16,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.runs import manifest as runs_manifest
-from pytest_rmqha.runs.settings import Settings, resolve
+from pytest_rmqha.results.runs import manifest as runs_manifest
+from pytest_rmqha.settings.settings import Settings, resolve
 from scripts.bench import bring_up, ledger, perftest, profile, rates, share
 from scripts.bench.row import AT_LEAST, AT_MOST, Row, table, write
 

@@ -16,6 +16,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.ordering import order_is_kept
@@ -23,7 +24,6 @@ from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.client.ledger import Bitmap, Ledger, StreamLedger
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History
 from scripts.bench.row import AT_MOST, Row
 

@@ -19,11 +19,11 @@ from pathlib import Path
 from urllib.parse import quote
 
 from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.scenarios.stage import LOAD_USER
 from scripts.apps import COPY_DEPENDENCIES
 from scripts.bench.rates import Plan, format_rates, measure_load_client
 from scripts.bench.row import AT_LEAST, Row

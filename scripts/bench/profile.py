@@ -23,7 +23,7 @@ from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.overall import overall_result
-from pytest_rmqha.runs.manifest import MANIFEST, read_manifest
+from pytest_rmqha.results.runs.manifest import MANIFEST, read_manifest
 from scripts.bench import cpu, share
 
 ROOT = Path(__file__).resolve().parents[2]

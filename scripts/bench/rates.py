@@ -17,13 +17,13 @@ from typing import Any
 
 from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.execution.leasing import lease
-from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import LOAD_USER, Stage
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.workload.workload import Workload
 from scripts.bench.row import AT_LEAST, Row
 

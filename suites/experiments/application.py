@@ -6,8 +6,8 @@ import math
 from collections.abc import Callable, Collection
 
 from experiments.events import find_last_event
-from pytest_rmqha.applications.activity import PUBLISH, Activity
-from pytest_rmqha.applications.profile import Profile
+from pytest_rmqha.stack.applications.activity import PUBLISH, Activity
+from pytest_rmqha.stack.applications.profile import Profile
 from pytest_rmqha.testing import (
     COLD_START,
     NOT_TESTED,

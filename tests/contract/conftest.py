@@ -11,11 +11,11 @@ import docker.errors
 import pytest
 from docker.types import IPAMConfig, IPAMPool
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters.run_owner import RUN_LABEL
-from pytest_rmqha.backends.common.image_spec import image_specs
+from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.images.store import require_present
+from pytest_rmqha.base import dialling
+from pytest_rmqha.settings.image_spec import image_specs
 from tests.contract.small_run import SmallRun, free_subnet, owned
 
 

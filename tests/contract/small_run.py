@@ -14,8 +14,8 @@ from pathlib import Path
 import docker.errors
 from docker.models.networks import Network
 
-from pytest_rmqha.adapters import run_owner
-from pytest_rmqha.adapters.run_owner import RUN_LABEL
+from pytest_rmqha.backends.adapters import run_owner
+from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.adapters.engine import Engine, FileToPut
 from pytest_rmqha.errors import ToolFailed
 

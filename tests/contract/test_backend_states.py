@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_rmqha.adapters.haproxy import StatisticsPage
+from pytest_rmqha.backends.adapters.haproxy import StatisticsPage
 from pytest_rmqha.backends.containers.adapters.engine import FileToPut
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import BackendStates
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.protocols import BackendStates
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakePage
 from tests.support.waits import WAIT_TIMEOUT

@@ -10,17 +10,17 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.adapters.management import Management
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.backends.containers.bring_up import ADD_ADMIN
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.node import list_connections
-from pytest_rmqha.outside import BrokerApi
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.protocols import BrokerApi
+from pytest_rmqha.stack.node import list_connections
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakeApi
 from tests.support.waits import WAIT_TIMEOUT

@@ -6,7 +6,6 @@ import secrets
 
 import pytest
 
-from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
@@ -14,6 +13,7 @@ from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.building import build_images
 from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.config.source.deployment import Build
+from pytest_rmqha.settings.image_spec import image_specs
 from tests.contract.small_run import owned
 
 TEMPLATE = "%{http_code} ${HOME} $$"

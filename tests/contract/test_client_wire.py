@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.load_client import Wire
+from pytest_rmqha.backends.adapters.load_client import Wire
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.client.session import PROTOCOL
-from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.protocols import ClientWire
 from pytest_rmqha.workload.history import History
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakeClient

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import Containers
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.protocols import Containers
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import Answer, FakeContainers
 from tests.support.waits import wait_until

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.base.waiting import await_match, seconds, watch_for
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import await_match, seconds, watch_for
 from tests.support.loop_disks import start_disk
 
 

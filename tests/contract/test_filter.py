@@ -10,9 +10,9 @@ from dataclasses import dataclass
 import pytest
 
 from pytest_rmqha.backends.containers.adapters.netfilter import PacketFilter
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import Filter
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.protocols import Filter
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakeFilter
 

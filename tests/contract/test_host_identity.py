@@ -4,11 +4,11 @@ import secrets
 
 import pytest
 
-from pytest_rmqha.adapters import run_owner
-from pytest_rmqha.backends.common.image_spec import image_specs
+from pytest_rmqha.backends.adapters import run_owner
 from pytest_rmqha.backends.containers.adapters import endpoint, leftovers, podman
 from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.settings.image_spec import image_specs
 
 
 def test_probe_names_only_files_that_are_not_inherited_and_cleans_up(monkeypatch):

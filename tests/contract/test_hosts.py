@@ -16,17 +16,17 @@ from pathlib import Path
 import pytest
 from docker.types import IPAMConfig, IPAMPool
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters import address_monitor, tunnel
+from pytest_rmqha.backends.adapters import address_monitor, tunnel
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH, ContainerHosts, Host
 from pytest_rmqha.backends.containers.adapters.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.backends.containers.addresses import render_hosts_file
-from pytest_rmqha.cluster import Node
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.topology import HostSpec, Topology
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.topology import HostSpec, Topology
+from pytest_rmqha.stack.cluster import Node
 from tests.contract.small_run import SmallRun, free_subnet, owned
 from tests.support.fakes import FakeApi, FakeContainers, FakeHosts
 

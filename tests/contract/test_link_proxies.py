@@ -8,12 +8,12 @@ from typing import Any
 import docker
 import pytest
 
-from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.backends.containers.images.store import require_present
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import LinkProxies
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.protocols import LinkProxies
+from pytest_rmqha.settings.image_spec import image_specs
 
 PROXY = {"name": "a>b:dist", "listen": "127.0.0.1:25672", "upstream": "127.0.0.1:9", "enabled": True}
 

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pytest_rmqha.adapters.haproxy import StatisticsPage
-from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.adapters.haproxy import StatisticsPage
+from pytest_rmqha.backends.adapters.management import Management
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import WAIT_TIMEOUT
 

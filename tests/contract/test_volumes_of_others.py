@@ -19,10 +19,10 @@ from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.compose import ComposeProject, read_config
 from pytest_rmqha.backends.containers.project import label
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.model.expectations.series import Series
 from tests.contract.small_run import SmallRun, owned
 
 CONTENT = "orders of ten years"

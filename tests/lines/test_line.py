@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.scenarios.stage import Stage
 
 
 @pytest.mark.rmq_scenario("N1")

@@ -7,8 +7,8 @@ import re
 
 import pytest
 
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.faults import vip as vip_faults
-from pytest_rmqha.waiting import await_match, seconds
 
 CLIENT, PUBLISHER = "rmqha-client", "p.quorum.load"
 

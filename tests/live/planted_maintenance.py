@@ -7,11 +7,11 @@ from urllib.parse import quote
 
 import pytest
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.cluster import Node
+from pytest_rmqha.base.waiting import watch_for
 from pytest_rmqha.faults import maintenance
 from pytest_rmqha.faults.resource import memory_alarm
-from pytest_rmqha.waiting import watch_for
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Node
 from pytest_rmqha.workload.workload import Workload
 
 

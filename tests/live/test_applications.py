@@ -9,14 +9,14 @@ import pika
 import pytest
 from pika.adapters.utils.connection_workflow import AMQPConnectorException
 
-from pytest_rmqha.applications.application import Application
-from pytest_rmqha.checkers.notes import KNOWN_RISK
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.notes import KNOWN_RISK
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.applications.application import Application
 from tests.support.applications import build_pika_image, consumers_broker_killed
 
 Start = Callable[[str], Application]

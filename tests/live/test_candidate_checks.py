@@ -19,15 +19,15 @@ import pytest
 import requests
 from candidates import candidates, configuration
 
-from pytest_rmqha.adapters.haproxy import parse
+from pytest_rmqha.backends.adapters.haproxy import parse
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import judge
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.faults.node import frozen, killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.cluster import Node
 
 pytestmark = [pytest.mark.rmq_scenario("P16"), pytest.mark.rmq_requires("khepri"), pytest.mark.timeout(0)]
 SUITES = Path(__file__).parents[2] / "suites"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import time
 
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults import detour as faults
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.links import Detour
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.links import Detour
 
 
 def measure_connect(stage: Stage) -> float:

@@ -13,13 +13,13 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.cluster import Node
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults import cluster as whole
 from pytest_rmqha.faults import network, node, vip
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.cluster import Node
 
 AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
 

@@ -17,12 +17,12 @@ import docker
 import docker.errors
 import pytest
 
-from pytest_rmqha.backends.common.image_spec import TOXIPROXY, ImageSpec, image_specs
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.images.pulling import Puller
 from pytest_rmqha.backends.containers.images.store import ensure, require_present
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.settings.image_spec import TOXIPROXY, ImageSpec, image_specs
 
 DOCKER = "application/vnd.docker"
 MANIFEST = f"{DOCKER}.distribution.manifest.v2+json"

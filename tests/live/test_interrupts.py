@@ -14,8 +14,8 @@ from typing import Any
 import docker
 import pytest
 
-from pytest_rmqha.timeline import JOURNAL
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.base.timeline import JOURNAL
+from pytest_rmqha.base.waiting import await_match, seconds
 
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIO = "killing_the_holders_host"

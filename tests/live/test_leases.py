@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import judge
-from pytest_rmqha.lease import Stage
+from pytest_rmqha.scenarios.stage import Stage
 
 pytestmark = pytest.mark.rmq_scenario("N1", kind="promise")
 STARTED: dict[str, dict[str, str]] = {}

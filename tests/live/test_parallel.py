@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs.manifest import read_evidence, read_manifest
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.results.runs.manifest import read_evidence, read_manifest
 from tests.support import sshd
 
 EXPERIMENTS = {

@@ -13,14 +13,14 @@ import docker
 import pytest
 from imitation import management
 
-from pytest_rmqha.adapters.management import Rejected
-from pytest_rmqha.backends.common.image_spec import image_specs
+from pytest_rmqha.backends.adapters.management import Rejected
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut, pack_files
 from pytest_rmqha.backends.containers.images.store import is_present
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import UnsupportedSetting
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
-from pytest_rmqha.expectations.series import SERIES
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.expectations.series import SERIES
+from pytest_rmqha.settings.image_spec import image_specs
 
 FILES = {
     "rabbitmq.conf": "loopback_users.guest = true\nlog.console = false\nlog.file.level = info\n",

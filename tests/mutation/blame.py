@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
 from tests.mutation.edits import OwnCopy
 from tests.mutation.mutant import Mutant
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.catalogue import order
+from pytest_rmqha.scenarios.catalogue import order
 from tests.mutation.edits import Replaced
 from tests.mutation.mutant import Harmless
 from tests.mutation.mutants import MUTANTS

@@ -9,9 +9,9 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.location import format_locations
+from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
-from pytest_rmqha.runs.manifest import parse_manifest
+from pytest_rmqha.results.runs.manifest import parse_manifest
 
 # The outcomes, as stored in results.json.
 CAUGHT = "caught"

@@ -16,7 +16,7 @@ import pytest
 from tests.plugin.bad_input import machine
 
 CONFTEST = """
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 
 
 def pytest_rmqha_topology(config):
@@ -30,7 +30,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
 from pytest_rmqha.errors import NotHealed
 from pytest_rmqha.session.stash import MEASURED
-from pytest_rmqha.session_report import Measured
+from pytest_rmqha.results.model import Measured
 
 
 def holds(reason="all 10 confirmed messages were delivered"):
@@ -41,7 +41,7 @@ def broken():
     judge(Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 confirmed messages were never delivered", ()))
 """
 
-REQUIRE_NO_PROMISES = "from pytest_rmqha.runs import manifest; manifest.list_promises = lambda profile: ()"
+REQUIRE_NO_PROMISES = "from pytest_rmqha.results.runs import manifest; manifest.list_promises = lambda profile: ()"
 """Code that empties the profile's list of required promises, so that a session with a few tests counts as complete."""
 
 Session = Callable[..., pytest.RunResult]

@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from pytest_rmqha import cli
-from pytest_rmqha.config.compose.reader import from_compose
-from pytest_rmqha.config.deployment.collected import require_collected
+from pytest_rmqha.deployment.collected import require_collected
+from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.faults import Fault
 from tests.plugin.conftest import CONFTEST, in_session
 from tests.support.doc_blocks import DOCS, Blocks, blocks

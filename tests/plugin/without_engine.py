@@ -16,15 +16,15 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.adapters import http
-from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.adapters import http
+from pytest_rmqha.backends.adapters.management import Management
 from pytest_rmqha.backends.containers import backend, stack
 from pytest_rmqha.backends.containers.adapters import compose
 from pytest_rmqha.backends.containers.definitions import import_file
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.config.compose.env_files import load_variables
-from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
+from pytest_rmqha.deployment.compose_file.env_files import load_variables
+from pytest_rmqha.deployment.compose_file.interpolation import interpolate_tree
 from pytest_rmqha.errors import StackNotUp
 
 SAYS = "TEST_SAYS"

@@ -9,9 +9,9 @@ import sys
 
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.servers import backend, server
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults import cluster, network, node, vip
-from pytest_rmqha.waiting import seconds
 from tests.servers.imitation import CLUSTER, JUMP
 
 FAULTS = {

@@ -18,13 +18,13 @@ from pathlib import Path
 
 from docker.types import IPAMConfig, IPAMPool
 
-from pytest_rmqha.adapters import run_owner
-from pytest_rmqha.backends.common.image_spec import ImageSpec, image_specs
+from pytest_rmqha.backends.adapters import run_owner
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.images import building
 from pytest_rmqha.backends.containers.images.store import find_missing, require_present
+from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
 from tests.contract.small_run import SERVER_SUBNETS, free_subnet
 from tests.servers.sites.plain import PlainSite
 from tests.servers.sites.shared import DATABASE_SECRET, EXCHANGES, INTERRUPTIONS, PROMOTIONS, SharedSite

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.base.waiting import await_match, seconds
 from tests.servers.imitation import BALANCERS, PASSWORD
 from tests.servers.observations import ADMIN, await_statistics, count_commands, read_boot_ids, read_latest_manifest
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.base.waiting import await_match, seconds
 from tests.servers.dying_controller import FAULTS
 from tests.servers.imitation import BALANCERS, BROKERS, CLUSTER, DEFECTS, HOSTS
 from tests.servers.observations import ADMIN, await_statistics, count_commands, list_modes, read_state

@@ -5,9 +5,9 @@ from __future__ import annotations
 import functools
 from pathlib import Path
 
-from pytest_rmqha.applications.application import Application
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
+from pytest_rmqha.stack.applications.application import Application
 from scripts import apps
 
 PIKA = apps.EXAMPLES / "pika"

@@ -2,8 +2,8 @@
 
 import re
 
-from pytest_rmqha.queues.plan import Inventory
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.plan import Inventory
+from pytest_rmqha.model.queues.queue import Queue
 
 VHOST = "shop"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from pytest_rmqha.clock import RemoteClock
+from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.errors import ToolFailed
 
 

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 from pytest_rmqha.backends.servers import footprint, foreign_state, pending_updates, processes, programs, reboot, survey
 from pytest_rmqha.backends.servers.consent import inspect_servers
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.model.expectations.series import Series
 from tests.support.fake_servers import BROKERS, FakeConnection, encode, format_facts, make_facts
 
 BALANCERS = {"edge1": "198.18.70.21", "edge2": "198.18.70.22"}

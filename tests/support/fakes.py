@@ -10,19 +10,19 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import waiting
-from pytest_rmqha.backends.member import ClientHost
-from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.base import waiting
+from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
-from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.links import Detour, Link, Links
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.vip import Vip
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.protocols import ClientWire
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.links import Detour, Link, Links
+from pytest_rmqha.stack.member import ClientHost
+from pytest_rmqha.stack.steady import SteadyState
+from pytest_rmqha.stack.vip import Vip
 from tests.support.fake_broker import FakeApi, Objects
 from tests.support.fake_client import FakeClient
 from tests.support.fake_containers import Answer, FakeContainers

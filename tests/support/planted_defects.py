@@ -11,7 +11,7 @@ from toxiproxy.api import APIConsumer
 from pytest_rmqha.backends.common.watchers import Watch
 from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
-from pytest_rmqha.links import Link
+from pytest_rmqha.stack.links import Link
 
 _real_request = Proxies._request
 _real_enable = Proxies.enable

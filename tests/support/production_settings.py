@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 from tests.support.member_files import make_config_file
 
 MQ1, MQ2, LB, VIP = (f"198.18.0.{number}" for number in (1, 2, 11, 100))

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.runs import manifest as manifests
+from pytest_rmqha.results.runs import manifest as manifests
 from tests.support.manifests import left_out, manifest, scenario
 
 ANY_STACK = tuple(f"G{number}" for number in range(1, 12))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.runs.settings import Settings, resolve
+from pytest_rmqha.settings.settings import Settings, resolve
 
 
 def make_settings(**options: str) -> Settings:

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler
 
-from pytest_rmqha.adapters.frames import FRAME_HEADER
+from pytest_rmqha.backends.adapters.frames import FRAME_HEADER
 
 
 class ScriptedEngine(socketserver.ThreadingUnixStreamServer):

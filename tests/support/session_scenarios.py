@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 PASSING_SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
-VERIFY = ("-p", "pytest_rmqha.session.verification")
+VERIFY = ("-p", "pytest_rmqha.commands.verification")
 WITHOUT_ENGINE = """
 from pathlib import Path
 import pytest
@@ -31,7 +31,7 @@ def test_end(): holds()
 """
 
 UNORDERED_SCENARIOS = """
-from pytest_rmqha.experiment import experiment
+from pytest_rmqha.scenarios.experiment import experiment
 from pytest_rmqha.faults.node import killed
 
 

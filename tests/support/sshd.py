@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.base.waiting import await_match, seconds
 
 SERVER = """\
 ListenAddress 127.0.0.1:{port}

@@ -6,10 +6,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.catalogue import PROMISE
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, Manifest, Measured, ScenarioRecord
+from pytest_rmqha.scenarios.catalogue import PROMISE
 
 LIMIT = Location("my stack/topology.json", 21, '"x-delivery-limit": 0', "a redelivery drops the message", "remove it")
 LOSS = Check("nothing_confirmed_is_lost", "failed", "54 were lost", locations=(LIMIT,), findings=("rmq1 logged x",))

@@ -9,7 +9,7 @@ from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.model.expectations.series import Series
 
 MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balancer", "lb2": "balancer"}
 

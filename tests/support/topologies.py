@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 
 
 def make_topology(brokers: int = 3, *, balancers: int = 1) -> Topology:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha import dialling
-from pytest_rmqha.masking import known
-from pytest_rmqha.masking.values import Values
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.masking import known
+from pytest_rmqha.base.masking.values import Values
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ import socket
 import threading
 from collections.abc import Callable
 
-from pytest_rmqha.adapters.frames import FramedSocket, receive_frame
+from pytest_rmqha.backends.adapters.frames import FramedSocket, receive_frame
 
 # 1. Wait for a line of input, because output that precedes it could be lost.
 # 2. In the background, end the monitor once the input closes.

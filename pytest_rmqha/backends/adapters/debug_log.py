@@ -10,7 +10,7 @@ import logging
 import shlex
 from collections.abc import Sequence
 
-from pytest_rmqha.masking.known import clean, masked
+from pytest_rmqha.base.masking.known import clean, masked
 
 LOGGER = logging.getLogger("pytest_rmqha")
 QUOTED_APOSTROPHE = """'"'"'"""  # as shlex.quote writes it

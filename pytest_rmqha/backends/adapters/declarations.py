@@ -11,7 +11,7 @@ from typing import Any
 import pika.exceptions
 from pika.adapters.blocking_connection import BlockingChannel
 
-from pytest_rmqha.adapters.queue_depth import AmqpEndpoint
+from pytest_rmqha.backends.adapters.queue_depth import AmqpEndpoint
 from pytest_rmqha.errors import ToolFailed
 
 Entry = Mapping[str, Any]

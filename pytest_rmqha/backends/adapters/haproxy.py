@@ -10,10 +10,10 @@ from functools import cached_property
 from http import HTTPStatus
 from http.client import HTTPException
 
-from pytest_rmqha.adapters.polled_page import PolledPage
-from pytest_rmqha.balancers import UNRESOLVED
+from pytest_rmqha.backends.adapters.polled_page import PolledPage
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.stack.balancers import UNRESOLVED
 
 IGNORED = ("FRONTEND", "BACKEND")
 COLUMNS = ("pxname", "svname", "status")

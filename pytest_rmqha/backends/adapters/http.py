@@ -11,8 +11,8 @@ from urllib.parse import quote, urlsplit
 
 import requests
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters.debug_log import log_request
+from pytest_rmqha.backends.adapters.debug_log import log_request
+from pytest_rmqha.base import dialling
 from pytest_rmqha.client.tls import find_certificate
 
 

@@ -17,11 +17,11 @@ from concurrent.futures import TimeoutError as FutureTimeout
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, Protocol
 
-from pytest_rmqha.adapters.debug_log import log_request
-from pytest_rmqha.adapters.frames import STDOUT, FramedSocket, receive_frame
-from pytest_rmqha.clock import RemoteClock, now
+from pytest_rmqha.backends.adapters.debug_log import log_request
+from pytest_rmqha.backends.adapters.frames import STDOUT, FramedSocket, receive_frame
+from pytest_rmqha.base.clock import RemoteClock, now
+from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.workload.load import PREFIX
 
 STOP_TIME = 10.0  # seconds for the client to close its connections

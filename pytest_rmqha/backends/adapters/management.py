@@ -15,12 +15,12 @@ from urllib.parse import quote
 
 import requests
 
-from pytest_rmqha.adapters import declarations, http
-from pytest_rmqha.adapters.queue_depth import AmqpEndpoint
+from pytest_rmqha.backends.adapters import declarations, http
+from pytest_rmqha.backends.adapters.queue_depth import AmqpEndpoint
 from pytest_rmqha.errors import NoAnswer, PortRefused, ToolFailed
-from pytest_rmqha.expectations.series import parse_version
-from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
+from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 JSON = Any
 SEEDED = ("vhost-limits", "operator_policy")

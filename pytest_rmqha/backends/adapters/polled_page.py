@@ -11,8 +11,8 @@ import weakref
 from http.client import HTTPConnection
 from typing import NamedTuple
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters.debug_log import log_request
+from pytest_rmqha.backends.adapters.debug_log import log_request
+from pytest_rmqha.base import dialling
 
 
 class Response(NamedTuple):

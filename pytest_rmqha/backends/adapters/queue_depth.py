@@ -16,7 +16,7 @@ import pika
 import pika.exceptions
 from pika.adapters.blocking_connection import BlockingChannel
 
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.errors import QueueTimeout, ToolFailed
 

@@ -12,7 +12,7 @@ import socket
 import threading
 import weakref
 
-from pytest_rmqha.adapters.frames import STDERR, FramedSocket, receive_frame
+from pytest_rmqha.backends.adapters.frames import STDERR, FramedSocket, receive_frame
 from pytest_rmqha.client.relay import OPEN, Channel, Relay
 from pytest_rmqha.errors import ToolFailed
 

@@ -7,8 +7,8 @@ import secrets
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
-from pytest_rmqha.masking.values import Values
-from pytest_rmqha.masking.words import MASKED
+from pytest_rmqha.base.masking.values import Values
+from pytest_rmqha.base.masking.words import MASKED
 
 ADMIN = "rmqha-admin"
 CHECK_USER = "balancer-check"

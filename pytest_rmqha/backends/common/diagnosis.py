@@ -16,7 +16,8 @@ from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from pytest_rmqha.backends.common.quotes import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
-from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.diagnosis.differences import FileDifference, compare, find_outlier
 from pytest_rmqha.config.diagnosis.fallback import locate_files
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
@@ -24,13 +25,12 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.node import Node
-from pytest_rmqha.outside import ServiceControl
-from pytest_rmqha.topology import Services, Topology
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.protocols import ServiceControl
+from pytest_rmqha.model.topology import Services, Topology
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.node import Node
 
 MAX_QUOTE = 220
 MAX_FINDINGS = 3

@@ -7,11 +7,11 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 
-from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.node import Node
-from pytest_rmqha.outside import ServiceControl
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.protocols import ServiceControl
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.stack.cluster import Cluster
+from pytest_rmqha.stack.node import Node
 
 BALANCER_COMMANDS = {
     "haproxy-stat.txt": "echo 'show stat' | socat - UNIX-CONNECT:/run/haproxy/admin.sock",

@@ -8,11 +8,7 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.cluster_state import align_khepri_flag, refuse_impossible_store
-from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.config.deployment.overrides import read_overrides
-from pytest_rmqha.config.deployment.problems import Problems
-from pytest_rmqha.config.deployment.servers.importer import ImportRefused
+from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import check_folder
@@ -20,17 +16,21 @@ from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.cluster_state import align_khepri_flag, refuse_impossible_store
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.overrides import read_overrides
+from pytest_rmqha.deployment.problems import Problems
+from pytest_rmqha.deployment.servers.importer import ImportRefused
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, Series, find_series, format_series
-from pytest_rmqha.masking.known import learn
-from pytest_rmqha.queues.limit import refuse_too_many_queues
-from pytest_rmqha.runs.settings import (
+from pytest_rmqha.model.expectations.series import SERIES, Series, find_series, format_series
+from pytest_rmqha.model.queues.limit import refuse_too_many_queues
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.settings.settings import (
     DEFAULT,
     OF_IMAGE,
     Settings,
     configuration_folders,
 )
-from pytest_rmqha.topology import Topology
 
 FileValidator = Callable[[Configuration, Problems], None]
 """A back end's check of the files. It raises what it finds together with the problems that it is given."""

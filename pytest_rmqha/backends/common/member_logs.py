@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
 
+from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
-from pytest_rmqha.outside import ServiceControl
-from pytest_rmqha.timeline import EventKind, Timeline
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.protocols import ServiceControl
+from pytest_rmqha.model.topology import Topology
 
 WHOLE_SECONDS_LENGTH = len("2026-01-31T23:59:59")
 AFTER_EVERY_TIME_STAMP = "9"  # time stamps are compared as text

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.stack.balancers import Balancer
 
 MAX_BROKER_LINES = 2
 

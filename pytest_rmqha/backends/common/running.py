@@ -7,36 +7,36 @@ from itertools import chain
 from pathlib import Path
 from urllib.parse import quote
 
-from pytest_rmqha.adapters.commit import read_commit
-from pytest_rmqha.adapters.load_client import LoadClient
-from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.adapters.load_client import LoadClient
+from pytest_rmqha.backends.adapters.management import Management
 from pytest_rmqha.backends.common import evidence
 from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.diagnosis import diagnose
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.watchers import Watchers
-from pytest_rmqha.backends.member import CLIENT, ClientHost
-from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.lease import Guard
-from pytest_rmqha.links import Links
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.outside import ClientWire, ServiceControl
-from pytest_rmqha.rollout.state import State, read_state
-from pytest_rmqha.runs import saved_config
-from pytest_rmqha.runs.records import Facts
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import ServiceEndpoint, Services, Topology
-from pytest_rmqha.vip import Vip
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.protocols import ClientWire, ServiceControl
+from pytest_rmqha.model.topology import ServiceEndpoint, Services, Topology
+from pytest_rmqha.procedures.rollout.state import State, read_state
+from pytest_rmqha.results.runs import saved_config
+from pytest_rmqha.results.runs.commit import read_commit
+from pytest_rmqha.results.runs.records import Facts
+from pytest_rmqha.scenarios.stage import Guard
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.links import Links
+from pytest_rmqha.stack.member import CLIENT, ClientHost
+from pytest_rmqha.stack.steady import SteadyState
+from pytest_rmqha.stack.vip import Vip
 
 
 class RunningStack:

@@ -7,9 +7,9 @@ from dataclasses import replace
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.rollout.steps import list_obstacles
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.rollout.steps import list_obstacles
+from pytest_rmqha.settings.settings import Settings
 
 
 def derive_settings(settings: Settings, series: Series) -> Settings:

@@ -8,13 +8,13 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.adapters.address_monitor import COMMAND, AddressMonitor
-from pytest_rmqha.adapters.frames import FramedSocket
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.clock import now
+from pytest_rmqha.backends.adapters.address_monitor import COMMAND, AddressMonitor
+from pytest_rmqha.backends.adapters.frames import FramedSocket
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.timeline import EventKind, Timeline
-from pytest_rmqha.vip import Vip
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.vip import Vip
 
 HELD = "held"
 NOT_HELD = "not held"

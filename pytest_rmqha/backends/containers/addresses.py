@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import Pairs, Topology
+from pytest_rmqha.model.topology import Pairs, Topology
 
 FIRST_HOST = 197
 """Allocation starts at this host number, which deployments rarely use."""

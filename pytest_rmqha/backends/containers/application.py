@@ -11,9 +11,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from pytest_rmqha.applications.activity import USER_PREFIX
-from pytest_rmqha.applications.output import OutputLedger
-from pytest_rmqha.backends.common.image_spec import ImageSpec
 from pytest_rmqha.backends.containers import project
 from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
 from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
@@ -26,16 +23,19 @@ from pytest_rmqha.backends.containers.definitions import copy_vhost
 from pytest_rmqha.backends.containers.images.store import find_missing
 from pytest_rmqha.backends.containers.member_setup import list_copies, read_owner
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.clock import now
-from pytest_rmqha.config.deployment.application import ApplicationFile, read_application
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
+from pytest_rmqha.deployment.application import ApplicationFile, read_application
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.masking.known import learn
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.topology import HostSpec
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.topology import HostSpec
+from pytest_rmqha.settings.image_spec import ImageSpec
+from pytest_rmqha.stack.applications.activity import USER_PREFIX
+from pytest_rmqha.stack.applications.output import OutputLedger
 
 PREFIX = "rmqha-app-"
 """The application's services may have the same names as the stack's."""

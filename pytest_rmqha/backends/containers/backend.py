@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.agreement.reader import read_load
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.common.files import (
     adopt_deployment_series,
@@ -17,7 +16,6 @@ from pytest_rmqha.backends.common.files import (
     read_deployment_topology,
     resolve_store,
 )
-from pytest_rmqha.backends.common.image_spec import official_image
 from pytest_rmqha.backends.containers import application, broker_image, doctor, kept, next_version
 from pytest_rmqha.backends.containers.adapters import compose, endpoint, engine_check, leftovers
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
@@ -28,28 +26,30 @@ from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.backends.protocol import MachineSize
-from pytest_rmqha.config.compose import reader
-from pytest_rmqha.config.deployment.application import read_application
-from pytest_rmqha.config.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
-from pytest_rmqha.config.deployment.compose.files import read_project
-from pytest_rmqha.config.deployment.describe import Description
-from pytest_rmqha.config.deployment.overrides import read_overrides
-from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.config.agreement.reader import read_load
 from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.application import read_application
+from pytest_rmqha.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
+from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose_file import reader
+from pytest_rmqha.deployment.describe import Description
+from pytest_rmqha.deployment.overrides import read_overrides
+from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.expectations.series import find_series, is_patch_release, remove_patch
-from pytest_rmqha.masking.known import learn
-from pytest_rmqha.runs.folder import refuse_unwritable
-from pytest_rmqha.runs.settings import (
+from pytest_rmqha.model.expectations.series import find_series, is_patch_release, remove_patch
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.results.runs.folder import refuse_unwritable
+from pytest_rmqha.settings.image_spec import official_image
+from pytest_rmqha.settings.settings import (
     OF_IMAGE,
     Settings,
     image_overrides,
     list_image_specs,
 )
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import Topology
 
 CAPABILITIES = frozenset({"disposable", "links", "disks"})
 HAS_PREFLIGHT = True

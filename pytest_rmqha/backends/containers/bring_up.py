@@ -15,8 +15,7 @@ from dataclasses import asdict
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters.management import Unauthorised, extract_words
+from pytest_rmqha.backends.adapters.management import Unauthorised, extract_words
 from pytest_rmqha.backends.common.accounts import ADMIN, CHECK_USER, SECRETS_FILE
 from pytest_rmqha.backends.containers.adapters import podman
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
@@ -35,19 +34,20 @@ from pytest_rmqha.backends.containers.metadata_store import select_metadata_stor
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.project import TOXIPROXY
 from pytest_rmqha.backends.slow_boot import BootExtender
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.waiting import Budget, await_match, format_value, seconds
 from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
-from pytest_rmqha.expectations.problems import Symptom, blaming
 from pytest_rmqha.faults import membership
-from pytest_rmqha.node import Node
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.timeline import EventKind
-from pytest_rmqha.waiting import Budget, await_match, format_value, seconds
+from pytest_rmqha.model.expectations.problems import Symptom, blaming
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.node import Node
 
 T = TypeVar("T")
 DISC = "disc"

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.backends.common.image_spec import PACKAGED, find_packaged_series, official_image
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.runs.settings import Settings, image_overrides, list_image_specs
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.settings.image_spec import PACKAGED, find_packaged_series, official_image
+from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
 
 REWRITES_SETTINGS = ("3.8",)
 """The official entrypoint of these series can write its defaults into rabbitmq.conf, where they cannot be hidden."""

@@ -14,7 +14,7 @@ from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
 from pytest_rmqha.backends.containers.project import escape
 from pytest_rmqha.config.source.deployment import Build
 from pytest_rmqha.errors import StackNotUp, UserInputError
-from pytest_rmqha.runs.identity import USER_BUILD
+from pytest_rmqha.results.runs.identity import USER_BUILD
 
 
 def build_images(builds: Mapping[str, Build], bases: Mapping[str, str]) -> dict[str, str]:

@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.loading.site_settings import find_settings, locate_line
 from pytest_rmqha.errors import UnsupportedSetting
-from pytest_rmqha.location import Location
 
 RELAX = "Remove or relax this setting for this run."
 

@@ -10,16 +10,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_rmqha.adapters.haproxy import STATS_FILE
+from pytest_rmqha.backends.adapters.haproxy import STATS_FILE
 from pytest_rmqha.backends.containers import project, restart_loop
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.hosts import ContainerHosts, Host
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, allocate, list_names, render_hosts_file
 from pytest_rmqha.backends.containers.disks import mount_disks
-from pytest_rmqha.config.compose.container_settings import PLACEHOLDER_ADDRESS
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.topology import HAPROXY, HostSpec, Topology
+from pytest_rmqha.deployment.compose_file.container_settings import PLACEHOLDER_ADDRESS
+from pytest_rmqha.model.topology import HAPROXY, HostSpec, Topology
 
 KEEPALIVED_NEEDS = ("NET_ADMIN", "NET_RAW", "NET_BROADCAST")
 

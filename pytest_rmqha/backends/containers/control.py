@@ -12,19 +12,19 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from functools import partial
 
-from pytest_rmqha.adapters.management import Rejected, extract_words
+from pytest_rmqha.backends.adapters.management import Rejected, extract_words
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.broker_image import TRANSIENT_QUEUES, needs_upstream_default
 from pytest_rmqha.backends.containers.client_failures import RELAX, ClientFailure, explain_failures, find_logged_refusal
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.waiting import await_match, poll_until, seconds
 from pytest_rmqha.config.loading.site_settings import HEADROOM, find_settings, is_raised, locate_line
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting
-from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.location import Location
-from pytest_rmqha.node import Node
-from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.timeline import EventKind
-from pytest_rmqha.waiting import await_match, poll_until, seconds
+from pytest_rmqha.scenarios.stage import LOAD_USER
+from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.workload.workload import Access, Workload
 
 VHOST = f"{VHOST_PREFIX}control"

@@ -13,7 +13,7 @@ from pytest_rmqha.backends.containers.project import DATA
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.node import Node
+from pytest_rmqha.stack.node import Node
 from pytest_rmqha.workload.load import Load
 
 TURNED_OFF = "disks are turned off (--rmq-disks=off)"

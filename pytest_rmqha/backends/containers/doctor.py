@@ -14,8 +14,7 @@ from typing import NamedTuple
 
 import docker
 
-from pytest_rmqha.adapters import run_owner
-from pytest_rmqha.backends.common.image_spec import image_specs
+from pytest_rmqha.backends.adapters import run_owner
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers, podman
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import Engine, run_once
@@ -23,9 +22,10 @@ from pytest_rmqha.backends.containers.adapters.engine_check import require_compo
 from pytest_rmqha.backends.containers.disks import ROOM
 from pytest_rmqha.backends.containers.images.store import find_missing
 from pytest_rmqha.backends.cpu import SAMPLE_SECONDS, CpuTimes, count_ticks_between, parse_cpu_times
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations import series
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.model.expectations import series
+from pytest_rmqha.settings.image_spec import image_specs
 
 GIB = 2**30
 MEMORY = 4.0  # GiB

@@ -6,13 +6,13 @@ import contextlib
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import StackNotUp, ToolFailed
-from pytest_rmqha.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
-from pytest_rmqha.node import Node
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.node import Node
 
 INTERVAL = 1.0  # seconds between two queries of the engine
 GRACE = seconds(5)

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.deployment.cluster_state import refuse_unknown_flags
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.cluster_state import refuse_unknown_flags
 from pytest_rmqha.errors import UnsupportedSetting, UserInputError, suggest
-from pytest_rmqha.node import Node
-from pytest_rmqha.upgrade.features import read_enabled, read_flags
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.stack.features import read_enabled, read_flags
+from pytest_rmqha.stack.node import Node
 
 
 def require_stated_flags_exist(node: Node, deployment: Deployment) -> None:

@@ -13,8 +13,8 @@ from typing import Any
 
 import docker.errors
 
-from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI
-from pytest_rmqha.adapters.run_owner import RUN_LABEL
+from pytest_rmqha.backends.adapters.haproxy import STATS_PORT, STATS_URI
+from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.common.accounts import SECRETS_FILE, Secrets
 from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.adapters import leftovers
@@ -23,11 +23,11 @@ from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.disks import find_stray_data
 from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest
-from pytest_rmqha.backends.member import CLIENT
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
-from pytest_rmqha.expectations.series import REFERENCE
-from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.series import REFERENCE
+from pytest_rmqha.stack.member import CLIENT
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 DIRTY = "worn"
 """This label value marks a stack that is kept for inspection only, because it has not recovered from a fault."""

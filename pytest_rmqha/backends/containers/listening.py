@@ -6,20 +6,20 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NoReturn
 
-from pytest_rmqha import dialling
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.slow_boot import BootExtender
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.waiting import await_match, format_value, seconds
 from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.config.diagnosis.rejections import explain_rejection
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.origin import find_boot_definitions
-from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import BudgetSpent, DefinitionsRejected, StackNotUp, UserInputError
-from pytest_rmqha.expectations.problems import Symptom, blaming
-from pytest_rmqha.location import Location
-from pytest_rmqha.node import Node
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import await_match, format_value, seconds
+from pytest_rmqha.model.expectations.problems import Symptom, blaming
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.node import Node
 
 MAX_FAILED_BOOTS = 3
 QUOTED_LOG_LINES = 15

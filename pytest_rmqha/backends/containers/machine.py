@@ -5,7 +5,6 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Callable, Sequence
 
-from pytest_rmqha.backends.common.image_spec import ImageSpec
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import doctor
 from pytest_rmqha.backends.containers.adapters import endpoint
@@ -13,11 +12,12 @@ from pytest_rmqha.backends.containers.application import list_images
 from pytest_rmqha.backends.containers.doctor import MachineRequirement
 from pytest_rmqha.backends.containers.images.store import ensure, find_missing
 from pytest_rmqha.backends.containers.next_version import list_broker_images, list_named_images, list_preferred_images
-from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.support import describe_assumed_series
-from pytest_rmqha.runs.settings import Settings, list_image_specs
+from pytest_rmqha.model.expectations.support import describe_assumed_series
+from pytest_rmqha.settings.image_spec import ImageSpec
+from pytest_rmqha.settings.settings import Settings, list_image_specs
 
 Say = Callable[[str], None]
 

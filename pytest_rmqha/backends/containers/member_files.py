@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
+from pytest_rmqha.backends.adapters.haproxy import STATS_FILE, render_stats_config
 from pytest_rmqha.backends.containers import adaptation
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.member_setup import (
@@ -21,7 +21,7 @@ from pytest_rmqha.backends.containers.project import COOKIE, DATA
 from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options
 from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec
 
 BROKER_USER = "rabbitmq"
 COOKIE_SUFFIX = "/.erlang.cookie"

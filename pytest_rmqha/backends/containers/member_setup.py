@@ -21,7 +21,7 @@ from pytest_rmqha.config.loading.certificates import MissingCertificate, find_mi
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 
 LIMIT = 60.0  # seconds for a preflight script
 ROOT_ID = 0

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import StackNotUp, ToolFailed, UserInputError
-from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA
-from pytest_rmqha.node import Node
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA
+from pytest_rmqha.stack.node import Node
 
 
 def select_metadata_store(stack: Parts) -> None:

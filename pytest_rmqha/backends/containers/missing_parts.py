@@ -12,15 +12,15 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.loading.site_settings import locate_line
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.references import PathReference, find_required_paths
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.location import Location
-from pytest_rmqha.node import Node
 from pytest_rmqha.results.missing_part import MissingPart
+from pytest_rmqha.stack.node import Node
 
 ADD_PLUGIN = (
     "Name an image that has the plugin with --rmq-image, and for an upgrade with --rmq-upgrade-via and "

@@ -6,17 +6,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.backends.common.files import read_deployment
-from pytest_rmqha.backends.common.image_spec import PACKAGED, ImageSpec, image_specs, official_image
 from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations import upgrades
-from pytest_rmqha.expectations.series import SERIES, Series
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.upgrade.steps import UpgradeStep, Waypoint, plan_upgrade, select_broker_steps
+from pytest_rmqha.model.expectations import upgrades
+from pytest_rmqha.model.expectations.series import SERIES, Series
+from pytest_rmqha.procedures.upgrade.steps import UpgradeStep, Waypoint, plan_upgrade, select_broker_steps
+from pytest_rmqha.settings.image_spec import PACKAGED, ImageSpec, image_specs, official_image
+from pytest_rmqha.settings.settings import Settings
 
 OPTION = "--rmq-upgrade-to"
 VIA_OPTION = "--rmq-upgrade-via"

@@ -13,12 +13,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters import tunnel
-from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
-from pytest_rmqha.adapters.load_client import LoadClient
-from pytest_rmqha.adapters.management import Management
-from pytest_rmqha.adapters.run_owner import build_owner_labels
+from pytest_rmqha.backends.adapters import tunnel
+from pytest_rmqha.backends.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
+from pytest_rmqha.backends.adapters.load_client import LoadClient
+from pytest_rmqha.backends.adapters.management import Management
+from pytest_rmqha.backends.adapters.run_owner import build_owner_labels
 from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.running import RunningStack
@@ -42,22 +41,23 @@ from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.backends.containers.next_version import BrokerVersion, UpgradePath
 from pytest_rmqha.backends.containers.project import Document
 from pytest_rmqha.backends.protocol import Release
-from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
 from pytest_rmqha.client.tls import present_certificate
-from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.links import Detour, Link, Links
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.results.missing_part import MissingPart
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
-from pytest_rmqha.vip import Vip
+from pytest_rmqha.scenarios.stage import LOAD_USER
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.links import Detour, Link, Links
+from pytest_rmqha.stack.steady import SteadyState
+from pytest_rmqha.stack.vip import Vip
 
 DIGEST = "rmqha.digest"
 FIRST_DETOUR_PORT = 21000

@@ -25,6 +25,7 @@ from pytest_rmqha.backends.containers.preflight_scripts import (
     ESCRIPT,
     MARK,
 )
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
 from pytest_rmqha.config.lint.consistency import check_stack
@@ -33,8 +34,7 @@ from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, build_drop_in_options, find_file
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.config.source.references import find_required_paths
-from pytest_rmqha.topology import HAPROXY, Topology
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.model.topology import HAPROXY, Topology
 
 
 class _Step(StrEnum):

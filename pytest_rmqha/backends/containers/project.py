@@ -12,13 +12,13 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS
-from pytest_rmqha.backends.member import CLIENT as CLIENT_SERVICE
-from pytest_rmqha.config.compose.container_settings import PROJECT
 from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.expectations.series import KHEPRI_FLAG, MNESIA, Series
-from pytest_rmqha.topology import BrokerSpec, Pairs, Topology
+from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
+from pytest_rmqha.model.expectations.series import KHEPRI_FLAG, MNESIA, Series
+from pytest_rmqha.model.topology import BrokerSpec, Pairs, Topology
+from pytest_rmqha.stack.member import CLIENT as CLIENT_SERVICE
 
 CLIENT = CLIENT_SERVICE
 TOXIPROXY = "rmqha-toxiproxy"

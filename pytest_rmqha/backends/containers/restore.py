@@ -14,12 +14,12 @@ from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.backends.containers.member_setup import PreflightContainer
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.node import Node
-from pytest_rmqha.rollout.state import NAMES
-from pytest_rmqha.upgrade.backup import RejectedEntry
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.procedures.rollout.state import NAMES
+from pytest_rmqha.procedures.upgrade.backup import RejectedEntry
+from pytest_rmqha.stack.node import Node
 
 FOLDER = "/rmqha-restore"
 BASE_SECONDS = 180

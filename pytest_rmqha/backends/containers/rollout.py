@@ -15,8 +15,8 @@ from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, UnsupportedSetting
-from pytest_rmqha.rollout.state import State
-from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, list_obstacles
+from pytest_rmqha.procedures.rollout.state import State
+from pytest_rmqha.procedures.rollout.steps import BROKERS, RolloutStep, list_obstacles
 
 
 @dataclass

@@ -33,19 +33,19 @@ from pytest_rmqha.backends.containers.preflight import check_balancers, prefligh
 from pytest_rmqha.backends.containers.upgrade import Upgrade
 from pytest_rmqha.backends.containers.versions import check_running_version, image_tags, read_versions
 from pytest_rmqha.backends.protocol import Release
-from pytest_rmqha.clock import RemoteClock, now
-from pytest_rmqha.config.deployment.application import read_application
+from pytest_rmqha.base.clock import RemoteClock, now
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import refuse
+from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.rollout.state import State
-from pytest_rmqha.runs.records import Facts
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.timeline import EventKind
-from pytest_rmqha.upgrade.features import read_enabled
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.rollout.state import State
+from pytest_rmqha.results.runs.records import Facts
+from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.stack.features import read_enabled
 
 
 @dataclass

@@ -6,16 +6,16 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
-from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
-from pytest_rmqha.config.deployment.cluster_state import describe_disabled_flags
-from pytest_rmqha.config.deployment.describe import Description, describe
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.expectations.series import parse_version
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.topology import BY_SCRIPT, HAPROXY
+from pytest_rmqha.deployment.cluster_state import describe_disabled_flags
+from pytest_rmqha.deployment.describe import Description, describe
+from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY
+from pytest_rmqha.settings.image_spec import image_specs
+from pytest_rmqha.settings.settings import Settings
 
 OPTIONS = {"broker": "--rmq-image", "balancer": "--rmq-balancer-image"}
 

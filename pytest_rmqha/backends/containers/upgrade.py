@@ -11,16 +11,16 @@ from pytest_rmqha.backends.containers.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.preflight import check_brokers
 from pytest_rmqha.backends.containers.rollout import Installer
 from pytest_rmqha.backends.protocol import FileCheck, Release
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding, select_errors
 from pytest_rmqha.errors import HarnessError, NoVerdict
-from pytest_rmqha.location import Location
-from pytest_rmqha.node import Node
-from pytest_rmqha.rollout.state import omit_harness
-from pytest_rmqha.rollout.steps import plan_replacement
-from pytest_rmqha.upgrade.backup import RejectedEntry
-from pytest_rmqha.upgrade.omissions import omit_boot_definitions, omit_lines
-from pytest_rmqha.upgrade.steps import UpgradeStep
+from pytest_rmqha.procedures.rollout.state import omit_harness
+from pytest_rmqha.procedures.rollout.steps import plan_replacement
+from pytest_rmqha.procedures.upgrade.backup import RejectedEntry
+from pytest_rmqha.procedures.upgrade.omissions import omit_boot_definitions, omit_lines
+from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
+from pytest_rmqha.stack.node import Node
 
 
 @dataclass

@@ -6,13 +6,13 @@ import contextlib
 import re
 from collections.abc import Mapping
 
-from pytest_rmqha.backends.common.image_spec import PACKAGED
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.backends.containers.adapters.engine_check import require_compose
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.expectations.series import SERIES, find_newest_series, find_series
-from pytest_rmqha.runs.settings import Settings, image_overrides
+from pytest_rmqha.model.expectations.series import SERIES, find_newest_series, find_series
+from pytest_rmqha.settings.image_spec import PACKAGED
+from pytest_rmqha.settings.settings import Settings, image_overrides
 
 RELEASE_SERIES = re.compile(r"\d+\.\d+")
 """Matches ``4.1`` in ``4.1.2``."""

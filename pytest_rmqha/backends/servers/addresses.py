@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.backends.servers.survey import Survey, on_each
-from pytest_rmqha.config.deployment import collected, overrides
-from pytest_rmqha.config.deployment.collected import Collected
-from pytest_rmqha.config.deployment.overrides import HostOverride, Overrides
+from pytest_rmqha.deployment import collected, overrides
+from pytest_rmqha.deployment.collected import Collected
+from pytest_rmqha.deployment.overrides import HostOverride, Overrides
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 ROUTE_SOURCE = re.compile(r" src (\S+)")

@@ -23,19 +23,19 @@ from pytest_rmqha.backends.servers.proposal import propose
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.stack import ServerStack
-from pytest_rmqha.config.deployment.collected import require_collected
-from pytest_rmqha.config.deployment.describe import Description, describe
-from pytest_rmqha.config.deployment.overrides import read_overrides
-from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.collected import require_collected
+from pytest_rmqha.deployment.describe import Description, describe
+from pytest_rmqha.deployment.overrides import read_overrides
+from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.series import find_series
-from pytest_rmqha.masking.known import learn
+from pytest_rmqha.model.expectations.series import find_series
+from pytest_rmqha.model.topology import HAPROXY, Topology
 from pytest_rmqha.results.model import ServerChange
-from pytest_rmqha.runs.folder import refuse_unwritable
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.topology import HAPROXY, Topology
+from pytest_rmqha.results.runs.folder import refuse_unwritable
+from pytest_rmqha.settings.settings import Settings
 
 CAPABILITIES = frozenset({"links", "servers", "reboots"})
 TOOLS = ("systemd-run", "journalctl", "nft", "ss", "bash", "awk", "timeout")

@@ -10,17 +10,17 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.adapters import run_owner
+from pytest_rmqha.backends.adapters import run_owner
 from pytest_rmqha.backends.servers import survey
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
-from pytest_rmqha.config.deployment.collected import Collected, require_collected
+from pytest_rmqha.base.waiting import await_match, poll_until, seconds
+from pytest_rmqha.deployment.collected import Collected, require_collected
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.outside import UnitState
+from pytest_rmqha.model.protocols import UnitState
 from pytest_rmqha.results.model import ServerChange
-from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.waiting import await_match, poll_until, seconds
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 TRACES_SCRIPT = f"""\
 set -e; nft list tables >/dev/null

@@ -32,11 +32,11 @@ from pytest_rmqha.backends.servers.survey import (
     require_one_cluster,
 )
 from pytest_rmqha.backends.servers.unloaded_files import describe_unloaded_files
-from pytest_rmqha.config.deployment import collected, overrides
-from pytest_rmqha.config.deployment.collected import Collected, CollectedHost, SshAccess, TransientQueue
-from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.deployment import collected, overrides
+from pytest_rmqha.deployment.collected import Collected, CollectedHost, SshAccess, TransientQueue
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.upgrade.features import LIST_DEPRECATED_IN_USE
+from pytest_rmqha.stack.features import LIST_DEPRECATED_IN_USE
 
 EXPORT = "definitions.json"
 MAX_TRANSIENT_QUEUES = 50

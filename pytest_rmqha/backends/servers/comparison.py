@@ -15,9 +15,9 @@ from pytest_rmqha.backends.servers.definitions import Entry, Key, index_definiti
 from pytest_rmqha.backends.servers.foreign_queues import is_temporary
 from pytest_rmqha.backends.servers.foreign_state import Firewall, ForeignState, HostState
 from pytest_rmqha.backends.servers.processes import SESSION_UNITS, Unit
-from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.results.model import ServerDifference
 
 SECRET_SECTIONS = ("parameters", "global_parameters")

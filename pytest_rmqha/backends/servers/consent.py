@@ -11,7 +11,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends.servers.balancing import VirtualRouters
 from pytest_rmqha.backends.servers.boot_definitions import BootFile, list_contradictions, read_boot_files
 from pytest_rmqha.backends.servers.cleaning import list_traces
@@ -25,13 +24,14 @@ from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.survey import on_each
 from pytest_rmqha.backends.servers.traffic import Traffic, read_traffic
 from pytest_rmqha.backends.servers.transient_objects import name_exchange
-from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.waiting import watch_for
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.faults.fault import FaultKind
-from pytest_rmqha.queues.queue import describe
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.waiting import watch_for
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.queues.queue import describe
+from pytest_rmqha.settings.settings import Settings
 
 UNCHANGED = "Nothing was changed"
 STOP_CLIENTS = f"stop them, or add --allow-clients for the faults of one member at a time. {UNCHANGED}"

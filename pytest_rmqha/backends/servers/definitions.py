@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 Entry = Mapping[str, Any]
 Definitions = Mapping[str, Any]

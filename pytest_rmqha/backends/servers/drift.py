@@ -12,8 +12,8 @@ from pathlib import Path, PurePosixPath
 from pytest_rmqha.backends.servers import substitutes
 from pytest_rmqha.backends.servers.named_files import find_paths
 from pytest_rmqha.backends.servers.remote_files import RemoteFile
-from pytest_rmqha.config.deployment import collected, overrides
-from pytest_rmqha.config.deployment.collected import Collected
+from pytest_rmqha.deployment import collected, overrides
+from pytest_rmqha.deployment.collected import Collected
 
 
 def list_surplus_files(

@@ -8,8 +8,8 @@ from typing import Any
 
 from pytest_rmqha.backends.servers.survey import Evaluate, query_broker
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.queues.queue import Queue, describe
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 Entry = Mapping[str, Any]
 """One queue, as the Erlang in ``QUEUES`` reports it."""

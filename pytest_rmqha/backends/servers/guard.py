@@ -10,10 +10,10 @@ from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.services import ServerServices
 from pytest_rmqha.backends.servers.traffic import read_traffic
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.stack.cluster import Cluster, Node
 
 CONNECTIONS_TIMEOUT = 15
 

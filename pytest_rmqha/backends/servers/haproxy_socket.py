@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
-from pytest_rmqha.adapters import haproxy
+from pytest_rmqha.backends.adapters import haproxy
 from pytest_rmqha.backends.servers.processes import SOCKET_OWNER, read_processes
 from pytest_rmqha.backends.servers.survey import HAPROXY, Survey
 from pytest_rmqha.errors import ToolFailed

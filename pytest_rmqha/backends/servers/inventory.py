@@ -14,9 +14,9 @@ from typing import Any
 from pydantic import ValidationError
 
 from pytest_rmqha.backends.servers.ssh_arguments import SshSettings, UnsupportedArgument
-from pytest_rmqha.config.deployment.collected import SshAccess, describe_invalid
+from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.deployment.collected import SshAccess, describe_invalid
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.waiting import truncate
 
 MAX_HOSTS = 50
 

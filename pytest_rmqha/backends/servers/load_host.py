@@ -13,13 +13,13 @@ import zipfile
 from pathlib import Path
 from typing import IO
 
-from pytest_rmqha.adapters.commands import ExecResult
-from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR, STDOUT
-from pytest_rmqha.backends.common.client_files import read_client_files
+from pytest_rmqha.backends.adapters.commands import ExecResult
+from pytest_rmqha.backends.adapters.frames import FRAME_HEADER, STDERR, STDOUT
 from pytest_rmqha.backends.servers.shell_protocol import Process
 from pytest_rmqha.backends.servers.ssh import SshConnection
-from pytest_rmqha.clock import RemoteClock
+from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.settings.client_files import read_client_files
 
 RUN_FOLDER = "/run/rmqha"
 """Where the client and the scenarios keep their files in a container. On a host, the temporary folder replaces it."""

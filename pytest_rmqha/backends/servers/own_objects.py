@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from pytest_rmqha.adapters.management import JSON, Management
+from pytest_rmqha.backends.adapters.management import JSON, Management
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 OWN_USER = r"rmqha-(?:admin|load|during\.\d+)"
 """Matches the users that a run creates, such as ``rmqha-load`` and ``rmqha-during.2``."""

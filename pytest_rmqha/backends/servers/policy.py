@@ -18,13 +18,13 @@ from pytest_rmqha.backends.servers.transient_objects import (
     name_exchange,
     read_transient_exchanges,
 )
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.faults.fault import FaultKind
-from pytest_rmqha.node import STRATEGY
-from pytest_rmqha.queues.queue import describe
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.steady import NO_CHECK
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.queues.queue import describe
+from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.stack.node import STRATEGY
+from pytest_rmqha.stack.steady import NO_CHECK
 
 WHOLE_HOST = frozenset({FaultKind.HOST, FaultKind.REBOOT})
 STOPS_BROKER = WHOLE_HOST | {FaultKind.BROKER, FaultKind.LINKS}

@@ -11,11 +11,11 @@ from pytest_rmqha.backends.servers.consent import Inspection
 from pytest_rmqha.backends.servers.policy import FaultPolicy
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.base.waiting import with_grace
 from pytest_rmqha.errors import ConsentRequired
 from pytest_rmqha.faults.fault import FaultKind
-from pytest_rmqha.vip import match_advertisements
-from pytest_rmqha.waiting import with_grace
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.stack.vip import match_advertisements
 
 FAULTS = {
     FaultKind.BROKER: "kill, stop and freeze RabbitMQ",

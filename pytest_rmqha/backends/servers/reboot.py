@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from pytest_rmqha.adapters.http import percent_encode
+from pytest_rmqha.backends.adapters.http import percent_encode
 from pytest_rmqha.backends.servers.affected import Affected, make_affected, name_unit
 from pytest_rmqha.backends.servers.processes import (
     SESSION_UNITS,

@@ -11,17 +11,17 @@ from datetime import datetime
 from functools import cached_property
 from typing import NamedTuple
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends.servers import unit_log
 from pytest_rmqha.backends.servers.haproxy_socket import StatisticsSocket
 from pytest_rmqha.backends.servers.processes import list_dependents
 from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.survey import Survey
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.waiting import Budget, seconds, truncate, with_grace
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import UnitState
+from pytest_rmqha.model.protocols import UnitState
 from pytest_rmqha.results.model import ServerChange
-from pytest_rmqha.waiting import Budget, seconds, truncate, with_grace
 
 UNDO_AFTER = seconds(180)
 TIMER = "rmqha-undo"

@@ -13,21 +13,21 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NoReturn
 
-from pytest_rmqha.adapters.commands import TOOLS, ExecResult, default_timeout
-from pytest_rmqha.backends.member import CLIENT
+from pytest_rmqha.backends.adapters.commands import TOOLS, ExecResult, default_timeout
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.firewall import counting_vrrp
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.server import Server, UnitStatus
 from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.clock import RemoteClock, now
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base.clock import RemoteClock, now
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.node import ERL_CALL_SCRIPT, KILLED, Node
-from pytest_rmqha.outside import ServiceState, UnitDescription, UnitState
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.model.protocols import ServiceState, UnitDescription, UnitState
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.member import CLIENT
+from pytest_rmqha.stack.node import ERL_CALL_SCRIPT, KILLED, Node
 
 MAX_LOG_LINES = 20_000
 DEFAULT_LOG_SECONDS = 3600

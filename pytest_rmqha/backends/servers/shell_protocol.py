@@ -21,8 +21,8 @@ import shlex
 import subprocess
 from dataclasses import dataclass, field
 
-from pytest_rmqha.adapters.commands import ExecResult
-from pytest_rmqha.clock import now
+from pytest_rmqha.backends.adapters.commands import ExecResult
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.errors import ToolFailed
 
 SET_LOCALE = """\

@@ -20,15 +20,15 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.adapters.commands import ExecResult, default_timeout
-from pytest_rmqha.adapters.debug_log import log_command
+from pytest_rmqha.backends.adapters.commands import ExecResult, default_timeout
+from pytest_rmqha.backends.adapters.debug_log import log_command
 from pytest_rmqha.backends.servers.shell_protocol import SET_LOCALE, Process, execute, replace_shell, terminate
 from pytest_rmqha.backends.servers.shell_protocol import Unreachable as Unreachable
-from pytest_rmqha.clock import now
-from pytest_rmqha.config.deployment.collected import SshAccess
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import RECONNECT_PAUSE
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.model.protocols import RECONNECT_PAUSE
 
 OPTIONS = (
     "BatchMode=yes",

@@ -12,12 +12,11 @@ from pathlib import Path
 from string import Template
 from typing import NoReturn
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters import tunnel
-from pytest_rmqha.adapters.deferred_signals import defer_signals
-from pytest_rmqha.adapters.load_client import LoadClient
-from pytest_rmqha.adapters.management import hash_password
 from pytest_rmqha.backends import machine
+from pytest_rmqha.backends.adapters import tunnel
+from pytest_rmqha.backends.adapters.deferred_signals import defer_signals
+from pytest_rmqha.backends.adapters.load_client import LoadClient
+from pytest_rmqha.backends.adapters.management import hash_password
 from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.running import RunningStack
@@ -32,21 +31,22 @@ from pytest_rmqha.backends.servers.own_objects import RestrictedManagement
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerNode, ServerServices
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.clock import RemoteClock
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import poll_until, seconds
 from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
-from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.links import Link, Links
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, ServiceEndpoint
 from pytest_rmqha.results.model import ServerDifference, ServerHost, ServersReport
-from pytest_rmqha.runs.records import Facts
-from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, ServiceEndpoint
-from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import poll_until, seconds
+from pytest_rmqha.results.runs.records import Facts
+from pytest_rmqha.scenarios.stage import LOAD_USER
+from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.stack.cluster import Cluster
+from pytest_rmqha.stack.links import Link, Links
+from pytest_rmqha.stack.steady import SteadyState
+from pytest_rmqha.stack.vip import Vip
 
 ADD_ADMIN = Template(
     'rabbit_auth_backend_internal:put_user(#{name => <<"$name">>, password_hash => <<"$password_hash">>, '

@@ -20,7 +20,7 @@ from pytest_rmqha.backends.servers.programs import RABBITMQ as RABBITMQ
 from pytest_rmqha.backends.servers.programs import Program as Program
 from pytest_rmqha.backends.servers.programs import identify
 from pytest_rmqha.backends.servers.ssh import SshConnection
-from pytest_rmqha.config.deployment.collected import SshAccess
+from pytest_rmqha.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 HostT = TypeVar("HostT")

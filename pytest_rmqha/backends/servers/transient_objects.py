@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from pytest_rmqha.adapters.http import percent_encode
+from pytest_rmqha.backends.adapters.http import percent_encode
 from pytest_rmqha.backends.servers.affected import Affected
 from pytest_rmqha.backends.servers.foreign_queues import Entry
 from pytest_rmqha.backends.servers.survey import Evaluate, query_broker
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 # In an exchange's record, element 2 is the name and element 4 says whether it is durable.
 EXCHANGES = """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pytest_rmqha.adapters.http import percent_encode
+from pytest_rmqha.backends.adapters.http import percent_encode
 from pytest_rmqha.backends.servers.affected import Affected, name_unit
 from pytest_rmqha.backends.servers.ssh import SshConnection
 

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.masking.values import Values, join_alternatives
-from pytest_rmqha.masking.words import MASKED, find_secrets_in_data, redact
+from pytest_rmqha.base.masking.values import Values, join_alternatives
+from pytest_rmqha.base.masking.words import MASKED, find_secrets_in_data, redact
 
 _LINE_BREAK = r"(?:\s|\\[nr])"  # real, or escaped as in JSON
 _PRIVATE_KEY = re.compile(

@@ -12,7 +12,7 @@ import string
 from collections.abc import Collection, Iterator
 from functools import cached_property
 
-from pytest_rmqha.masking.words import MASKED
+from pytest_rmqha.base.masking.words import MASKED
 
 MIN_LENGTH = 4  # a shorter password would match everywhere, so it is not masked
 MIN_DISTINCTIVE_LENGTH = 6  # a shorter one is masked only as a whole word

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from pytest_rmqha.budgets import BUDGETS
-from pytest_rmqha.objectives import SITUATIONS
+from pytest_rmqha.model.budgets import BUDGETS
+from pytest_rmqha.model.objectives import SITUATIONS
 
 # The top-level keys. Each holds a list of entries, except for the load.
 OBJECTIVES = "objectives"

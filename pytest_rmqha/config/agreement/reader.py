@@ -11,8 +11,8 @@ from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.agreement.dates import parse_dates
-from pytest_rmqha.agreement.form import (
+from pytest_rmqha.config.agreement.dates import parse_dates
+from pytest_rmqha.config.agreement.form import (
     DEVIATIONS,
     FIELDS,
     KEYS,
@@ -26,14 +26,14 @@ from pytest_rmqha.agreement.form import (
     SAFETY,
     SIZE,
 )
-from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
-from pytest_rmqha.budgets import BUDGETS
+from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes, parse_seconds
 from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.objectives import SITUATIONS, list_metrics
-from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
+from pytest_rmqha.model.budgets import BUDGETS
+from pytest_rmqha.model.objectives import SITUATIONS, list_metrics
+from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.workload.load import Load
 
 WHOLE_NUMBER = re.compile(r"[0-9]{1,12}|[0-9]{1,3}([ ,_][0-9]{3}){1,3}")  # 20000, 20,000 or 20 000

@@ -9,11 +9,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date
 
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.delivery import RECOVERY_POINT
 from pytest_rmqha.checkers.verdict import Acceptance, Verdict
-from pytest_rmqha.objectives import SILENT_CLIENT, Objectives
-from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint, find_recovery_point
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.model.objectives import SILENT_CLIENT, Objectives
+from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint, find_recovery_point
 from pytest_rmqha.workload.load import Load
 
 

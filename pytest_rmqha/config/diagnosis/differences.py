@@ -6,15 +6,15 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.values import Values
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.diagnosis.line_diff import MissingLine, NumberedLine, diff_lines
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile, get_member
-from pytest_rmqha.location import Location
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.masking.values import Values
-from pytest_rmqha.waiting import truncate
 
 Members = Mapping[str, Sequence[ConfigFile]]
 MAX_QUOTE = 100

@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.differences import Members, compare, find_outlier
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
@@ -14,7 +15,6 @@ from pytest_rmqha.config.diagnosis.searched_lines import find_searched_files
 from pytest_rmqha.config.diagnosis.suspects import WHOLE_FILE, locate
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.location import Location
 
 NO_LINE = "no line was identified"
 REVIEW = "Review these files. No line was identified as the cause."

@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.location import Location
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.queue import Queue
 
 
 class DefinedPolicy(NamedTuple):

@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.lint.peers import PAUSE_NODES_PREFIX, STRATEGY_KEY
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, get_queue_type, read_definitions
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.location import Location
-from pytest_rmqha.queues.queue import LossyQueues, describe
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.queues.queue import LossyQueues, describe
 
 CHECKER = "enough_brokers_remain"
 ADD_BROKERS = "Run at least three brokers, each on its own host."

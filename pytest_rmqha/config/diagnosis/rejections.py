@@ -12,12 +12,12 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.base.location import REJECTED_DEFINITION, Location
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.diagnosis.suspects import WHOLE_FILE, locate
 from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.location import REJECTED_DEFINITION, Location
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.waiting import truncate
 
 MAX_REASON = 300
 CORRECT_ENTRY = "Correct or remove the entry, or state the RabbitMQ series that you run with --rmq-version."

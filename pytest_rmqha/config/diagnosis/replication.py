@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.expectations.series import Series, parse_version
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.expectations.series import Series, parse_version
+from pytest_rmqha.model.queues.queue import Queue
 
 MIRRORING = '"ha-mode": "all" and "ha-sync-mode": "automatic"'
 REDECLARE = "A queue's type cannot change: drain and delete the queue first, and update the clients that declare it."

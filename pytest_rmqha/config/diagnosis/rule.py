@@ -17,8 +17,8 @@ from typing import NamedTuple, ParamSpec
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.rabbitmq.definitions import Entry
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.expectations.series import Series
 
 PORTS = "AMQP_PORTS"
 """A placeholder in a rule's ``pattern``, ``required`` and ``setting`` for the brokers' AMQP ports."""

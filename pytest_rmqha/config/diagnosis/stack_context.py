@@ -31,7 +31,7 @@ from pytest_rmqha.config.source.config_file import (
     join_haproxy_configs,
 )
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.objectives import HEARTBEAT
+from pytest_rmqha.model.objectives import HEARTBEAT
 
 GUEST = "guest"
 

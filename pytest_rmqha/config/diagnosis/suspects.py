@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
+from pytest_rmqha.base.location import MAX_SHOWN, Location, format_locations
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
@@ -24,8 +25,7 @@ from pytest_rmqha.config.source.config_file import (
     BROKER_TARGETS,
     ConfigFile,
 )
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.location import MAX_SHOWN, Location, format_locations
+from pytest_rmqha.model.expectations.series import Series
 
 WHOLE_FILE = 0
 """The line number with which ``locate`` refers to a file as a whole."""

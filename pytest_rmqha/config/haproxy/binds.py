@@ -24,7 +24,7 @@ from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_
 from pytest_rmqha.config.haproxy.parser import Section, list_backends, read_sections
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, join_haproxy_configs
-from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
+from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint
 
 WILDCARD_HOSTS = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
 DEFAULT_AMQP_PORTS = (AMQP.port, 5671)
@@ -442,3 +442,6 @@ def _parse_bound_addresses(words: Sequence[str]) -> list[str]:
         case ["listen" | "frontend", _, addresses, *_] if addresses != "from":
             return addresses.split(",")
     return []
+
+
+MANAGEMENT = MANAGEMENT_PORT  # the released name

@@ -23,8 +23,8 @@ from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file, find_haproxy_config, get_member
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding, make_finding
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import KHEPRI, Series
-from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
+from pytest_rmqha.model.expectations.series import KHEPRI, Series
+from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY, Topology
 
 _PORT_IN_ENVIRONMENT = re.compile(r"(?:\binet_dist_listen_(?:min|max)\W+|DIST_PORT\s*=\s*[\"']?)(\d+)")
 """Matches ``inet_dist_listen_min 25673`` and ``DIST_PORT=25673``."""

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.loading.origin import Files, find_boot_definitions, find_imported_definitions
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.definitions import (
@@ -23,7 +22,8 @@ from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding, select_errors
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
-from pytest_rmqha.expectations.series import Series, parse_version
+from pytest_rmqha.model.expectations.series import Series, parse_version
+from pytest_rmqha.model.notes import format_list
 
 SOURCE = "rabbit_definitions.erl"
 REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {

@@ -11,8 +11,8 @@ from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.config.source.findings import Finding, make_finding
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.partitions import STRATEGIES, PartitionOutcome, expect_partition
-from pytest_rmqha.expectations.series import MNESIA, Series
+from pytest_rmqha.model.expectations.partitions import STRATEGIES, PartitionOutcome, expect_partition
+from pytest_rmqha.model.expectations.series import MNESIA, Series
 
 BACKEND = "cluster_formation.peer_discovery_backend"
 NODES = "cluster_formation.classic_config.nodes."

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, get_word, parse_duration, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement, parse_statements
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
@@ -18,8 +19,7 @@ from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.loading.site_settings import locate_line
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file_at, find_haproxy_config
-from pytest_rmqha.location import Location
-from pytest_rmqha.topology import HAPROXY, Topology
+from pytest_rmqha.model.topology import HAPROXY, Topology
 
 WHY = "if this check fails during an alarm on any broker, consumers lose the service too, and cannot clear the alarm"
 FIX = "Use a check that does not depend on the cluster's alarms, such as the AMQP handshake."

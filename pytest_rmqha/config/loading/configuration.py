@@ -31,7 +31,7 @@ from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.topology import HAPROXY, Services, Topology
+from pytest_rmqha.model.topology import HAPROXY, Services, Topology
 
 Files = Mapping[str, list[ConfigFile]]
 

@@ -9,7 +9,6 @@ from enum import Enum, auto
 from statistics import mode
 from typing import NamedTuple
 
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.binds import (
     DEFAULT_AMQP_PORTS,
     DEFAULT_MANAGEMENT_PORTS,
@@ -35,7 +34,8 @@ from pytest_rmqha.config.rabbitmq.listeners import (
 )
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint, Services
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint, Services
 
 MAX_SHOWN = 4
 Files = Mapping[str, Sequence[ConfigFile]]

@@ -12,7 +12,6 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE, list_files
 from pytest_rmqha.config.source.config_file import (
@@ -25,7 +24,8 @@ from pytest_rmqha.config.source.config_file import (
     is_drop_in,
 )
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 
 MAX_MEMBERS = 30
 """The most sub-folders that are tried as members. No topology has this many."""

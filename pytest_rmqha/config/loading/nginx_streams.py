@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.topology import ServiceEndpoint
+from pytest_rmqha.model.topology import ServiceEndpoint
 
 _SERVER = re.compile(r"\bserver\s*\{([^{}]*)\}")
 """Matches ``server { ... }`` without nested blocks, which leaves out HTTP servers with a ``location``."""

@@ -13,13 +13,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.parser import SECONDS as SECONDS
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, is_settings_file, read_settings
 from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, Export, find_file, find_file_at, read_file
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.topology import Topology
 
 Files = Sequence[ConfigFile]
 CONF = "rabbitmq.conf"

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from pathlib import PurePosixPath
 
+from pytest_rmqha.base.masking.words import find_secrets, find_secrets_in_data
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.rabbitmq.erlang_settings import parse_erlang_settings
 from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.references import VALUE_IN_A_FILE, resolve_path
-from pytest_rmqha.masking.words import find_secrets, find_secrets_in_data
 
 _KEY_BODY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END", re.DOTALL)
 """Matches a private key in PEM format. The group is the text between its first and last line."""

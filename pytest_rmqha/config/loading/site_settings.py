@@ -11,7 +11,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.checkers.notes import ASSUMPTION, Note, merge_notes
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.config.haproxy.binds import FAMILY, WILDCARD_HOSTS, Bind, read_binds
 from pytest_rmqha.config.haproxy.parser import Section, SectionLine, find_amqp_sections, get_word, read_sections
@@ -19,8 +19,8 @@ from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, read_listeners
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
-from pytest_rmqha.location import Location
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, ServiceEndpoint, Topology
+from pytest_rmqha.model.notes import ASSUMPTION, Note, merge_notes
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, ServiceEndpoint, Topology
 
 Address = tuple[str, int]
 Files = Sequence[ConfigFile]

@@ -16,7 +16,7 @@ from pytest_rmqha.config.rabbitmq.env_conf import Assignment, read_env_conf
 from pytest_rmqha.config.rabbitmq.shell_syntax import LITERAL_DOLLAR
 from pytest_rmqha.config.source.config_file import ConfigFile, LineProblem, get_member
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.topology import Topology
 
 PREFIX = "RABBITMQ_"
 _ERLANG_ARGUMENTS_VARIABLE = re.compile(r"RABBITMQ_SERVER_(?:(?:ADDITIONAL_)?ERL|START)_ARGS")

@@ -35,7 +35,7 @@ from pytest_rmqha.config.source.references import (
     find_includes,
     resolve_path,
 )
-from pytest_rmqha.topology import AMQP
+from pytest_rmqha.model.topology import AMQP
 
 BY_VARIABLES = "listeners.tcp.by_variables"
 """A made-up key for the listener that environment variables define."""

@@ -20,7 +20,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding
 from pytest_rmqha.config.source.limits import MAX_DEPTH
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
-from pytest_rmqha.expectations.series import parse_version
+from pytest_rmqha.model.expectations.series import parse_version
 
 STRICT_JSON_SINCE = (3, 11)
 ACCEPTS_BOM_SINCE = (4, 3)

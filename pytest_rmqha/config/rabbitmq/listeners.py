@@ -10,7 +10,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import BY_VARIABLES, BrokerSettings, read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
+from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint
 
 PLUGIN_PORTS = frozenset({15692, 15691, 1883, 8883, 5551, 5552, 61613, 61614, 15674, 15675})
 """The default ports of Prometheus, MQTT, streams, STOMP, Web STOMP and Web MQTT."""

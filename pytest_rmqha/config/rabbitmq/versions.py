@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.expectations.series import parse_version
+from pytest_rmqha.model.expectations.series import parse_version
 
 
 def is_older_than(series: str, version: tuple[int, int]) -> bool:

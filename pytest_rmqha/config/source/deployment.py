@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.topology import Topology
 
 
 @dataclass(frozen=True)

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.location import Location
-from pytest_rmqha.masking.known import clean
 
 ERROR = "error"
 WARNING = "warning"

@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.queues.limit import refuse_too_many_queues
+from pytest_rmqha.model.queues.limit import refuse_too_many_queues
 
 MEGABYTE = 1_000_000
 MAX_FILE_MEGABYTES = 100

@@ -5,28 +5,28 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.config.compose.reader import read_nofile
-from pytest_rmqha.config.deployment.compose.candidate import Candidate
-from pytest_rmqha.config.deployment.compose.clustering import needs_cookie
-from pytest_rmqha.config.deployment.compose.context import ImportContext
-from pytest_rmqha.config.deployment.compose.members import (
+from pytest_rmqha.config.source.config_file import Export
+from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.deployment.compose.candidate import Candidate
+from pytest_rmqha.deployment.compose.clustering import needs_cookie
+from pytest_rmqha.deployment.compose.context import ImportContext
+from pytest_rmqha.deployment.compose.members import (
     ImportedBrokers,
     ImportedProxies,
     ProxyCopy,
 )
-from pytest_rmqha.config.deployment.compose.network import (
+from pytest_rmqha.deployment.compose.network import (
     ComposeNetwork,
 )
-from pytest_rmqha.config.deployment.compose.omissions import list_skipped_setup, note_omissions
-from pytest_rmqha.config.deployment.compose.proxies import (
+from pytest_rmqha.deployment.compose.omissions import list_skipped_setup, note_omissions
+from pytest_rmqha.deployment.compose.proxies import (
     guess_entry_port,
 )
-from pytest_rmqha.config.deployment.compose.stand_ins import ProjectServices
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.source.config_file import Export
-from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.deployment.compose.stand_ins import ProjectServices
+from pytest_rmqha.deployment.compose_file.reader import read_nofile
+from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Pairs, Topology
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Pairs, Topology
 
 _FILES_SUPPLIED_BY_RUN = ("/etc/hosts", "/etc/resolv.conf")
 

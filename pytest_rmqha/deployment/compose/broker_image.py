@@ -10,12 +10,12 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pytest_rmqha.config.compose.container_settings import BITNAMI
-from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, split_image
-from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
+from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
+from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
+from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, parse_version
+from pytest_rmqha.model.expectations.series import SERIES, parse_version
 
 _OFFICIAL_REPOSITORY = re.compile(
     r"(?:[\w-]+[.:][\w.:-]+/(?:.+/(?=library/))?)?"  # a registry, and the path of a mirror in it

@@ -6,21 +6,21 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
-from pytest_rmqha.config.deployment.compose.broker_image import (
-    is_official,
-)
-from pytest_rmqha.config.deployment.compose.candidate import Candidate
-from pytest_rmqha.config.deployment.compose.mounts import is_within
-from pytest_rmqha.config.deployment.compose.service import rename_files
-from pytest_rmqha.config.deployment.generated import MANAGEMENT_PLUGIN, PLUGINS_FILE, make_plugins_file
-from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.plugins import WITH_MANAGEMENT
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, MemberFiles, find_file_at
 from pytest_rmqha.config.source.deployment import ImageFile, Service
+from pytest_rmqha.deployment.compose.broker_image import (
+    is_official,
+)
+from pytest_rmqha.deployment.compose.candidate import Candidate
+from pytest_rmqha.deployment.compose.mounts import is_within
+from pytest_rmqha.deployment.compose.service import rename_files
+from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
+from pytest_rmqha.deployment.generated import MANAGEMENT_PLUGIN, PLUGINS_FILE, make_plugins_file
+from pytest_rmqha.deployment.notes import Notes
 
 _MAIN_CONFIGS = ("rabbitmq.conf", "rabbitmq.config")
 _FILE_BY_VARIABLE = {

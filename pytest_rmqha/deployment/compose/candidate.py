@@ -11,16 +11,16 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
-from pytest_rmqha.config.compose.container_settings import read_extra_hosts
-from pytest_rmqha.config.deployment.compose.dockerfile import BuildStage
-from pytest_rmqha.config.deployment.compose.files import INACTIVE, MISSING
-from pytest_rmqha.config.deployment.compose.mounts import is_within
-from pytest_rmqha.config.deployment.compose.service import copy_service, read_build, split_command
-from pytest_rmqha.config.deployment.listing import is_file
-from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
+from pytest_rmqha.deployment.compose.dockerfile import BuildStage
+from pytest_rmqha.deployment.compose.files import INACTIVE, MISSING
+from pytest_rmqha.deployment.compose.mounts import is_within
+from pytest_rmqha.deployment.compose.service import copy_service, read_build, split_command
+from pytest_rmqha.deployment.compose_file.container_settings import read_extra_hosts
+from pytest_rmqha.deployment.listing import is_file
+from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import Pairs
+from pytest_rmqha.model.topology import Pairs
 
 _FILE_SUFFIXES = (".conf", ".config", ".cfg", ".json", ".sh", ".pem", ".crt", ".key", ".yaml", ".yml", ".ez")
 """The suffixes which show that a mount is meant to be a file, and not a folder that Docker would create."""

@@ -7,14 +7,14 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.deployment.compose.outline import ProjectOutline
-from pytest_rmqha.config.deployment.compose.peers import (
+from pytest_rmqha.base.masking.known import exempt_path
+from pytest_rmqha.deployment.compose.outline import ProjectOutline
+from pytest_rmqha.deployment.compose.peers import (
     FILE_PER_SERVER_UNSUPPORTED,
 )
-from pytest_rmqha.config.deployment.overrides import FILE_NAME
+from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import exempt_path
+from pytest_rmqha.model.notes import format_list
 
 
 def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInputError:

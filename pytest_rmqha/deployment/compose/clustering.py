@@ -10,18 +10,18 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose.broker_image import (
-    is_official,
-)
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, join_text
-from pytest_rmqha.config.deployment.compose.files import UNSET
-from pytest_rmqha.config.deployment.compose.mounts import COOKIE_FILE
-from pytest_rmqha.config.deployment.discovery import reject_external_discovery
-from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles, find_file
 from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
+from pytest_rmqha.deployment.compose.broker_image import (
+    is_official,
+)
+from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
+from pytest_rmqha.deployment.compose.files import UNSET
+from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
+from pytest_rmqha.deployment.discovery import reject_external_discovery
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
 
 BROKER_HOME = "/var/lib/rabbitmq"
 

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose.files import FOLDER
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import Overrides
-from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.deployment.compose.files import FOLDER
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import Overrides
+from pytest_rmqha.deployment.problems import Problems
 
 
 @dataclass(frozen=True)

@@ -12,13 +12,13 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_rmqha.config.compose.interpolation import VARIABLE_NAME, InterpolationError, interpolate
-from pytest_rmqha.config.deployment.compose.mounts import Copier
+from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.masking.words import find_secrets_in_data
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.deployment import Build, ImageFile
+from pytest_rmqha.deployment.compose.mounts import Copier
+from pytest_rmqha.deployment.compose_file.interpolation import VARIABLE_NAME, InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import learn
-from pytest_rmqha.masking.words import find_secrets_in_data
 
 _KNOWN_FOLDERS = ("rabbitmq", "haproxy", "keepalived", "nginx", "conf.d", "bin", "sbin", "etc", "opt", "tmp", "plugins")
 """Folders of the usual base images. Docker copies into an existing folder even if no slash follows its name."""

@@ -9,19 +9,20 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.config.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image
-from pytest_rmqha.config.deployment.compose.brokers import enable_management, list_amqp_ports, name_broker_files
-from pytest_rmqha.config.deployment.compose.candidate import Candidate
-from pytest_rmqha.config.deployment.compose.context import ImportContext
-from pytest_rmqha.config.deployment.compose.dockerfile import replace_base
-from pytest_rmqha.config.deployment.compose.files import UNSET
-from pytest_rmqha.config.deployment.compose.network import (
+from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image
+from pytest_rmqha.deployment.compose.brokers import enable_management, list_amqp_ports, name_broker_files
+from pytest_rmqha.deployment.compose.candidate import Candidate
+from pytest_rmqha.deployment.compose.context import ImportContext
+from pytest_rmqha.deployment.compose.dockerfile import replace_base
+from pytest_rmqha.deployment.compose.files import UNSET
+from pytest_rmqha.deployment.compose.network import (
     reject_replicas,
 )
-from pytest_rmqha.config.deployment.compose.peers import (
+from pytest_rmqha.deployment.compose.peers import (
     list_servers,
 )
-from pytest_rmqha.config.deployment.compose.proxies import (
+from pytest_rmqha.deployment.compose.proxies import (
     choose_proxy_image,
     combine_with_keepalived,
     find_sidecars,
@@ -31,18 +32,17 @@ from pytest_rmqha.config.deployment.compose.proxies import (
     reject_engine_discovery,
     require_named_broker,
 )
-from pytest_rmqha.config.deployment.compose.roles import (
+from pytest_rmqha.deployment.compose.roles import (
     is_keepalived,
     is_proxy,
     read_stated_role,
 )
-from pytest_rmqha.config.deployment.compose.service import copy_service
-from pytest_rmqha.config.deployment.discovery import HostReference
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import StatedRole
-from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.deployment.compose.service import copy_service
+from pytest_rmqha.deployment.discovery import HostReference
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import StatedRole
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import HAPROXY
+from pytest_rmqha.model.topology import HAPROXY
 
 
 @dataclass(frozen=True)

@@ -7,13 +7,13 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, join_names, join_text
-from pytest_rmqha.config.deployment.compose.peers import is_called, list_peers
-from pytest_rmqha.config.deployment.compose.roles import read_stated_role
-from pytest_rmqha.config.deployment.discovery import HOST_NAME, HostReference
-from pytest_rmqha.config.deployment.listing import read_head
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles
-from pytest_rmqha.config.deployment.servers.main_files import is_backup
+from pytest_rmqha.deployment.compose.candidate import Candidate, join_names, join_text
+from pytest_rmqha.deployment.compose.peers import is_called, list_peers
+from pytest_rmqha.deployment.compose.roles import read_stated_role
+from pytest_rmqha.deployment.discovery import HOST_NAME, HostReference
+from pytest_rmqha.deployment.listing import read_head
+from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles
+from pytest_rmqha.deployment.servers.main_files import is_backup
 from pytest_rmqha.errors import UserInputError
 
 _LINKED_TRAIT = "a place among the peers or a proxy's servers"

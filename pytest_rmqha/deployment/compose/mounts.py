@@ -9,14 +9,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS, get_nested
-from pytest_rmqha.config.deployment.compose.files import FOLDER
-from pytest_rmqha.config.deployment.generated import make_file
-from pytest_rmqha.config.deployment.listing import is_file, is_report
-from pytest_rmqha.config.deployment.notes import Notes
+from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, read_file
+from pytest_rmqha.deployment.compose.files import FOLDER
+from pytest_rmqha.deployment.compose_file.container_settings import ENGINE_SOCKETS, get_nested
+from pytest_rmqha.deployment.generated import make_file
+from pytest_rmqha.deployment.listing import is_file, is_report
+from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import learn
 
 COOKIE_FILE = ".erlang.cookie"
 SECRETS_FOLDER = "/run/secrets"

@@ -10,9 +10,11 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
-from pytest_rmqha.config.compose.container_settings import get_nested
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, list_candidates, mentions
-from pytest_rmqha.config.deployment.network import (
+from pytest_rmqha.config.keepalived.parser import Statement
+from pytest_rmqha.config.keepalived.vrrp import is_ipv4
+from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates, mentions
+from pytest_rmqha.deployment.compose_file.container_settings import get_nested
+from pytest_rmqha.deployment.network import (
     DEFAULT_INTERFACE,
     GATEWAY_OCTET,
     AddressPool,
@@ -20,12 +22,10 @@ from pytest_rmqha.config.deployment.network import (
     is_host_address,
     list_source_addresses,
 )
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import HostOverride
-from pytest_rmqha.config.keepalived.parser import Statement
-from pytest_rmqha.config.keepalived.vrrp import is_ipv4
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import HostOverride
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import HostSpec
+from pytest_rmqha.model.topology import HostSpec
 
 
 @dataclass(frozen=True)

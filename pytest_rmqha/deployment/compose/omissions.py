@@ -8,18 +8,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pytest_rmqha.config.compose.container_settings import get_nested
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, mentions
-from pytest_rmqha.config.deployment.compose.files import FILES_READ, FOLDER, INACTIVE, INHERITED, UNSET
-from pytest_rmqha.config.deployment.compose.roles import is_keepalived
-from pytest_rmqha.config.deployment.manual_setup import find_setup_files, has_setup_command, is_export
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.deployment.compose.candidate import Candidate, mentions
+from pytest_rmqha.deployment.compose.files import FILES_READ, FOLDER, INACTIVE, INHERITED, UNSET
+from pytest_rmqha.deployment.compose.roles import is_keepalived
+from pytest_rmqha.deployment.compose_file.container_settings import get_nested
+from pytest_rmqha.deployment.manual_setup import find_setup_files, has_setup_command, is_export
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import AMQP
+from pytest_rmqha.model.topology import AMQP
 
 _COMPOSE_FILE_NAME = re.compile(r".*compose.*\.ya?ml")
 """Matches ``docker-compose.prod.yml``, which the project's owners may pass to Compose with ``-f``."""

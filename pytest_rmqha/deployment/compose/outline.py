@@ -11,24 +11,24 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.config.deployment.compose.candidate import (
+from pytest_rmqha.deployment.compose.candidate import (
     Candidate,
     join_names,
     list_candidates,
     list_inactive,
 )
-from pytest_rmqha.config.deployment.compose.files import FILES_READ, STANDARD_NAMES, add_override_file, read_project
-from pytest_rmqha.config.deployment.compose.peers import (
+from pytest_rmqha.deployment.compose.files import FILES_READ, STANDARD_NAMES, add_override_file, read_project
+from pytest_rmqha.deployment.compose.peers import (
     find_unknown_hosts,
     is_called,
     list_peers,
 )
-from pytest_rmqha.config.deployment.compose.roles import find_brokers, is_proxy
-from pytest_rmqha.config.deployment.listing import read_head
-from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.deployment.compose.roles import find_brokers, is_proxy
+from pytest_rmqha.deployment.listing import read_head
+from pytest_rmqha.deployment.overrides import Overrides
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import AMQP
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.topology import AMQP
 
 _KEYS_WITHOUT_EFFECT = ("ports", "logging", "labels", "container_name")
 """An overlay that changes only these keys describes the same stack as its base."""

@@ -9,18 +9,18 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from pytest_rmqha.config.compose.interpolation import InterpolationError, interpolate
-from pytest_rmqha.config.deployment.compose.brokers import name_broker_files
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, join_text
-from pytest_rmqha.config.deployment.discovery import HOST_NAME, HostReference, locate_peers, strip_domain
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, StatedRole, format_roles
 from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS, FAMILY, NO_TCP_PORT
 from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, find_unused_backends, read_sections
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.deployment.compose.brokers import name_broker_files
+from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
+from pytest_rmqha.deployment.compose_file.interpolation import InterpolationError, interpolate
+from pytest_rmqha.deployment.discovery import HOST_NAME, HostReference, locate_peers, strip_domain
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import FILE_NAME, StatedRole, format_roles
 from pytest_rmqha.errors import UserInputError
 
 FILE_PER_SERVER_UNSUPPORTED = "One Compose file per server is not supported"

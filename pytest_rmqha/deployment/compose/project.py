@@ -10,55 +10,55 @@ import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.compose.assembly import ImportedStack, build_deployment
-from pytest_rmqha.config.deployment.compose.broker_image import reject_bitnami
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, join_names
-from pytest_rmqha.config.deployment.compose.clustering import find_join_method
-from pytest_rmqha.config.deployment.compose.context import ImportContext
-from pytest_rmqha.config.deployment.compose.files import FOLDER, read_project
-from pytest_rmqha.config.deployment.compose.members import (
+from pytest_rmqha.config.keepalived.parser import Statement
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, find_file, read_file
+from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.compose.assembly import ImportedStack, build_deployment
+from pytest_rmqha.deployment.compose.broker_image import reject_bitnami
+from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
+from pytest_rmqha.deployment.compose.clustering import find_join_method
+from pytest_rmqha.deployment.compose.context import ImportContext
+from pytest_rmqha.deployment.compose.files import FOLDER, read_project
+from pytest_rmqha.deployment.compose.members import (
     ImportedBrokers,
     ImportedProxies,
     import_brokers,
     import_proxies,
 )
-from pytest_rmqha.config.deployment.compose.membership import describe_unread_peers, reject_doubtful_brokers
-from pytest_rmqha.config.deployment.compose.network import (
+from pytest_rmqha.deployment.compose.membership import describe_unread_peers, reject_doubtful_brokers
+from pytest_rmqha.deployment.compose.network import (
     ComposeNetwork,
     plan_network,
     reject_replicas,
     require_common_networks,
 )
-from pytest_rmqha.config.deployment.compose.overrides import (
+from pytest_rmqha.deployment.compose.overrides import (
     find_ineffective_hosts,
     find_ineffective_roles,
     find_ineffective_settings,
 )
-from pytest_rmqha.config.deployment.compose.peers import (
+from pytest_rmqha.deployment.compose.peers import (
     explain_unknown_hosts,
     find_unknown_hosts,
     format_profiles,
     is_called,
     list_peers,
 )
-from pytest_rmqha.config.deployment.compose.proxies import (
+from pytest_rmqha.deployment.compose.proxies import (
     find_vip,
 )
-from pytest_rmqha.config.deployment.compose.roles import (
+from pytest_rmqha.deployment.compose.roles import (
     find_brokers,
 )
-from pytest_rmqha.config.deployment.compose.stand_ins import ProjectServices, read_services
-from pytest_rmqha.config.deployment.discovery import HostReference, strip_domain
-from pytest_rmqha.config.deployment.listing import list_near_top
-from pytest_rmqha.config.deployment.network import read_instances
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole
-from pytest_rmqha.config.deployment.problems import Problems
-from pytest_rmqha.config.keepalived.parser import Statement
-from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, find_file, read_file
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.compose.stand_ins import ProjectServices, read_services
+from pytest_rmqha.deployment.discovery import HostReference, strip_domain
+from pytest_rmqha.deployment.listing import list_near_top
+from pytest_rmqha.deployment.network import read_instances
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole
+from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BY_OPERATOR
+from pytest_rmqha.model.topology import BY_OPERATOR
 
 
 def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, notes: Notes | None = None) -> Deployment:

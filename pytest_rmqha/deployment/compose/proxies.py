@@ -8,20 +8,20 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
-from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, split_image
-from pytest_rmqha.config.deployment.compose.mounts import EXECUTABLE_MODE
-from pytest_rmqha.config.deployment.compose.roles import is_keepalived, names_a_broker
-from pytest_rmqha.config.deployment.compose.service import rename_files
-from pytest_rmqha.config.deployment.network import is_host_address, list_vips
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, find_file
 from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
+from pytest_rmqha.deployment.compose.mounts import EXECUTABLE_MODE
+from pytest_rmqha.deployment.compose.roles import is_keepalived, names_a_broker
+from pytest_rmqha.deployment.compose.service import rename_files
+from pytest_rmqha.deployment.compose_file.container_settings import ENGINE_SOCKETS
+from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
+from pytest_rmqha.deployment.network import is_host_address, list_vips
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import AMQP, HAPROXY
+from pytest_rmqha.model.topology import AMQP, HAPROXY
 
 AMQPS_PORT = 5671
 OTHER_PORTS = (80, 443, 1883, 1936, 4369, 5552, 8404, 8883, 9000, 9090, 9901, 25672, 61613)

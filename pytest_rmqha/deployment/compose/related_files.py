@@ -12,15 +12,15 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose.candidate import (
+from pytest_rmqha.deployment.compose.candidate import (
     Candidate,
     split_image,
 )
-from pytest_rmqha.config.deployment.compose.files import STANDARD_NAMES
-from pytest_rmqha.config.deployment.compose.outline import ProjectOutline, read_outline
-from pytest_rmqha.config.deployment.compose.syntax import load_file
-from pytest_rmqha.config.deployment.listing import is_file
-from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.deployment.compose.files import STANDARD_NAMES
+from pytest_rmqha.deployment.compose.outline import ProjectOutline, read_outline
+from pytest_rmqha.deployment.compose.syntax import load_file
+from pytest_rmqha.deployment.listing import is_file
+from pytest_rmqha.deployment.overrides import Overrides
 from pytest_rmqha.errors import UserInputError
 
 _LAST_NAME_PART = re.compile(r"[._-][^._-]+$")

@@ -7,11 +7,11 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, mentions
-from pytest_rmqha.config.deployment.compose.mounts import is_within
-from pytest_rmqha.config.deployment.overrides import StatedRole
+from pytest_rmqha.deployment.compose.candidate import Candidate, mentions
+from pytest_rmqha.deployment.compose.mounts import is_within
+from pytest_rmqha.deployment.overrides import StatedRole
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import AMQP, MANAGEMENT
+from pytest_rmqha.model.topology import AMQP, MANAGEMENT
 
 _ROLE_BY_LABEL = {
     "broker": StatedRole.BROKER,

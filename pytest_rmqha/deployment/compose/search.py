@@ -11,18 +11,18 @@ import re
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.config.compose.env_files import load_variables
-from pytest_rmqha.config.deployment.compose.choices import explain_choices
-from pytest_rmqha.config.deployment.compose.files import STANDARD_NAMES, add_override_file
-from pytest_rmqha.config.deployment.compose.outline import ProjectOutline, read_outline
-from pytest_rmqha.config.deployment.compose.related_files import add_related_files
-from pytest_rmqha.config.deployment.compose.syntax import load_file
-from pytest_rmqha.config.deployment.listing import MAX_ENTRIES, list_near_top, read_head, search_folder
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
+from pytest_rmqha.base.masking.known import exempt_path
+from pytest_rmqha.deployment.compose.choices import explain_choices
+from pytest_rmqha.deployment.compose.files import STANDARD_NAMES, add_override_file
+from pytest_rmqha.deployment.compose.outline import ProjectOutline, read_outline
+from pytest_rmqha.deployment.compose.related_files import add_related_files
+from pytest_rmqha.deployment.compose.syntax import load_file
+from pytest_rmqha.deployment.compose_file.env_files import load_variables
+from pytest_rmqha.deployment.listing import MAX_ENTRIES, list_near_top, read_head, search_folder
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import exempt_path
+from pytest_rmqha.model.notes import format_list
 
 _PATH_SEPARATOR = re.compile("[:;]")
 """Matches the colon in ``COMPOSE_FILE=a.yml:b.yml``, or the semicolon that Windows uses instead."""

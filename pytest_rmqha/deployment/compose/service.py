@@ -11,22 +11,22 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.compose.container_settings import get_nested
-from pytest_rmqha.config.deployment.compose.dockerfile import BuildStage, list_image_files, read_dockerfile
-from pytest_rmqha.config.deployment.compose.files import EXAMPLES, FOLDER, MISSING
-from pytest_rmqha.config.deployment.compose.mounts import (
+from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.config.loading.passwords import extract_secrets
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.deployment.compose.dockerfile import BuildStage, list_image_files, read_dockerfile
+from pytest_rmqha.deployment.compose.files import EXAMPLES, FOLDER, MISSING
+from pytest_rmqha.deployment.compose.mounts import (
     EXECUTABLE_MODE,
     SECRETS_FOLDER,
     Copier,
     copy_mounts,
     is_within,
 )
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.loading.passwords import extract_secrets
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.deployment.compose_file.container_settings import get_nested
+from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import learn
 
 KEPT_KEYS = (
     "command",

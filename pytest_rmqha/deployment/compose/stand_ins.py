@@ -11,13 +11,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.compose.candidate import Candidate, list_candidates, list_inactive
-from pytest_rmqha.config.deployment.compose.context import ImportContext
-from pytest_rmqha.config.deployment.compose.files import find_example
-from pytest_rmqha.config.deployment.compose.roles import (
+from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates, list_inactive
+from pytest_rmqha.deployment.compose.context import ImportContext
+from pytest_rmqha.deployment.compose.files import find_example
+from pytest_rmqha.deployment.compose.roles import (
     find_local_dockerfile,
 )
-from pytest_rmqha.config.deployment.listing import is_file
+from pytest_rmqha.deployment.listing import is_file
 
 
 @dataclass(frozen=True)

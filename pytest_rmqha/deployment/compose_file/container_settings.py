@@ -15,7 +15,7 @@ from typing import Any
 
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, DROP_INS
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import Pairs
+from pytest_rmqha.model.topology import Pairs
 
 PROJECT = "rmqha-reading"
 """The project name used to read Compose files. A volume without this prefix has a fixed name and outlives the run."""

@@ -12,7 +12,7 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from pytest_rmqha.config.compose.interpolation import InterpolationError, interpolate
+from pytest_rmqha.deployment.compose_file.interpolation import InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
 
 FILES_VARIABLE = "COMPOSE_ENV_FILES"

@@ -9,7 +9,7 @@ import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from pytest_rmqha.config.compose.container_settings import (
+from pytest_rmqha.deployment.compose_file.container_settings import (
     get_nested,
     list_dns_names,
     list_read_only_mounts,
@@ -20,7 +20,7 @@ from pytest_rmqha.config.compose.container_settings import (
     reject_unsafe_mounts,
 )
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, HostSpec, Pairs, Topology
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, HostSpec, Pairs, Topology
 
 MEMBER_ROLES = ("broker", "balancer")
 ROLES = (*MEMBER_ROLES, "client", "toxiproxy")

@@ -6,9 +6,9 @@ import contextlib
 import os
 from pathlib import Path
 
-from pytest_rmqha.config.compose.env_files import find_env_files
-from pytest_rmqha.masking.known import learn
-from pytest_rmqha.masking.words import find_secrets_in_data
+from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.masking.words import find_secrets_in_data
+from pytest_rmqha.deployment.compose_file.env_files import find_env_files
 
 
 def register_project_secrets(file: Path) -> None:

@@ -11,13 +11,13 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from pytest_rmqha.config.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
-from pytest_rmqha.config.deployment.servers.main_files import MAIN_FILES
 from pytest_rmqha.config.haproxy.parser import Section
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file
+from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
+from pytest_rmqha.deployment.servers.main_files import MAIN_FILES
 
 _EXISTING_FOLDERS = ("/", "/run", "/tmp", "/var", "/var/lib", "/var/log", "/var/tmp", "/etc", "/dev")  # noqa: S108
 _BROKER_FOLDERS = ("/var/lib/rabbitmq", "/var/log/rabbitmq")

@@ -14,10 +14,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.config.deployment.listing import MAX_ENTRIES, Listing
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.servers.layout import Layout
-from pytest_rmqha.config.deployment.servers.main_files import PROGRAMS, is_backup, is_main_name
+from pytest_rmqha.deployment.listing import MAX_ENTRIES, Listing
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.servers.layout import Layout
+from pytest_rmqha.deployment.servers.main_files import PROGRAMS, is_backup, is_main_name
 from pytest_rmqha.errors import UserInputError
 
 MAX_BYTES = 100_000_000

@@ -11,22 +11,22 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from pytest_rmqha.config.deployment.discovery import find_peers
-from pytest_rmqha.config.deployment.overrides import StatedRole
-from pytest_rmqha.config.deployment.servers import cross_checks
-from pytest_rmqha.config.deployment.servers.main_files import BROKER_KINDS
-from pytest_rmqha.config.deployment.servers.matching import add_broker, match_peers, match_servers
-from pytest_rmqha.config.deployment.servers.members import (
+from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
+from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable
+from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
+from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.deployment.discovery import find_peers
+from pytest_rmqha.deployment.overrides import StatedRole
+from pytest_rmqha.deployment.servers import cross_checks
+from pytest_rmqha.deployment.servers.main_files import BROKER_KINDS
+from pytest_rmqha.deployment.servers.matching import add_broker, match_peers, match_servers
+from pytest_rmqha.deployment.servers.members import (
     SHARED_FILES_ONLY,
     DraftMember,
     Members,
     adds_domain,
 )
-from pytest_rmqha.config.deployment.servers.upstreams import UpstreamServer, list_amqp_servers, list_servers_on_ports
-from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
-from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable
-from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
-from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.deployment.servers.upstreams import UpstreamServer, list_amqp_servers, list_servers_on_ports
 
 DEFAULT_DOMAIN = "example.org"
 _Item = TypeVar("_Item")

@@ -6,15 +6,15 @@ import itertools
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from pytest_rmqha.config.deployment.discovery import HOST_NAME, uses_node_list
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, StatedRole, format_roles
-from pytest_rmqha.config.deployment.servers.members import DraftMember, Members
-from pytest_rmqha.config.deployment.servers.upstreams import UpstreamServer
 from pytest_rmqha.config.lint.peers import NODES
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.deployment.discovery import HOST_NAME, uses_node_list
+from pytest_rmqha.deployment.overrides import FILE_NAME, StatedRole, format_roles
+from pytest_rmqha.deployment.servers.members import DraftMember, Members
+from pytest_rmqha.deployment.servers.upstreams import UpstreamServer
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import AMQP
+from pytest_rmqha.model.topology import AMQP
 
 
 def check_erlang_syntax(members: Members, file_sets: Sequence[MemberFiles]) -> None:

@@ -11,11 +11,11 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pytest_rmqha.config.deployment.manual_setup import is_export
-from pytest_rmqha.config.deployment.servers.layout import Layout
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, read_file
+from pytest_rmqha.deployment.manual_setup import is_export
+from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.errors import UserInputError
 
 _VERSION_NUMBER = re.compile(r"\d+\.\d+(?:\.\d+)?")

@@ -8,16 +8,16 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from pytest_rmqha.config.deployment.discovery import strip_domain
-from pytest_rmqha.config.deployment.listing import read_head
-from pytest_rmqha.config.deployment.servers.layout import Layout
-from pytest_rmqha.config.deployment.servers.main_files import HAPROXY_CFG, MAIN_FILES, NGINX_CONF
 from pytest_rmqha.config.loading.collector import Collector
 from pytest_rmqha.config.loading.tree import Tree
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, read_file
 from pytest_rmqha.config.source.references import ConfLanguage
+from pytest_rmqha.deployment.discovery import strip_domain
+from pytest_rmqha.deployment.listing import read_head
+from pytest_rmqha.deployment.servers.layout import Layout
+from pytest_rmqha.deployment.servers.main_files import HAPROXY_CFG, MAIN_FILES, NGINX_CONF
 from pytest_rmqha.errors import UserInputError
 
 _SUFFIXES_FOUND_BY_NAME = (".sh", ".py", ".pem", ".crt", ".key", ".json")

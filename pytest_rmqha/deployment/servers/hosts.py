@@ -11,20 +11,20 @@ import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from pytest_rmqha.config.deployment.network import (
+from pytest_rmqha.config.keepalived.vrrp import is_ipv4
+from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.network import (
     DEFAULT_INTERFACE,
     find_interface,
     find_vip_interface,
 )
-from pytest_rmqha.config.deployment.overrides import FILE_NAME
-from pytest_rmqha.config.deployment.servers.members import DraftMember, Members, find_member
-from pytest_rmqha.config.deployment.servers.network import ServerNetwork, list_bound_hosts
-from pytest_rmqha.config.deployment.servers.upstreams import split_address
-from pytest_rmqha.config.keepalived.vrrp import is_ipv4
-from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.overrides import FILE_NAME
+from pytest_rmqha.deployment.servers.members import DraftMember, Members, find_member
+from pytest_rmqha.deployment.servers.network import ServerNetwork, list_bound_hosts
+from pytest_rmqha.deployment.servers.upstreams import split_address
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import HostSpec
+from pytest_rmqha.model.topology import HostSpec
 
 NOWHERE = "198.19.255.254"
 """The address of the servers that a proxy names but that are not part of the stack."""

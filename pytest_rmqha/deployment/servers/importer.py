@@ -6,35 +6,35 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.discovery import find_peers, reject_external_discovery, strip_domain
-from pytest_rmqha.config.deployment.listing import list_folder
-from pytest_rmqha.config.deployment.manual_setup import find_setup_files
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import DEBIAN, FILE_NAME, Overrides, StatedRole
-from pytest_rmqha.config.deployment.problems import Problems
-from pytest_rmqha.config.deployment.servers.additions import (
-    add_management_plugin,
-    list_broker_folders,
-    list_haproxy_folders,
-)
-from pytest_rmqha.config.deployment.servers.archives import reject_archives
-from pytest_rmqha.config.deployment.servers.brokers import add_brokers
-from pytest_rmqha.config.deployment.servers.exports import find_export
-from pytest_rmqha.config.deployment.servers.hosts import build_hosts
-from pytest_rmqha.config.deployment.servers.layout import read_layout
-from pytest_rmqha.config.deployment.servers.members import DraftMember, Members
-from pytest_rmqha.config.deployment.servers.network import ServerNetwork, assign_addresses
-from pytest_rmqha.config.deployment.servers.nginx import adapt_nginx_files, blank_default_site
-from pytest_rmqha.config.deployment.servers.overrides import find_ineffective_keys
-from pytest_rmqha.config.deployment.servers.proxies import add_proxies
-from pytest_rmqha.config.deployment.servers.targets import find_open_targets
-from pytest_rmqha.config.deployment.unsupported import explain_missing_brokers, reject_templates
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
 from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.deployment.discovery import find_peers, reject_external_discovery, strip_domain
+from pytest_rmqha.deployment.listing import list_folder
+from pytest_rmqha.deployment.manual_setup import find_setup_files
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import DEBIAN, FILE_NAME, Overrides, StatedRole
+from pytest_rmqha.deployment.problems import Problems
+from pytest_rmqha.deployment.servers.additions import (
+    add_management_plugin,
+    list_broker_folders,
+    list_haproxy_folders,
+)
+from pytest_rmqha.deployment.servers.archives import reject_archives
+from pytest_rmqha.deployment.servers.brokers import add_brokers
+from pytest_rmqha.deployment.servers.exports import find_export
+from pytest_rmqha.deployment.servers.hosts import build_hosts
+from pytest_rmqha.deployment.servers.layout import read_layout
+from pytest_rmqha.deployment.servers.members import DraftMember, Members
+from pytest_rmqha.deployment.servers.network import ServerNetwork, assign_addresses
+from pytest_rmqha.deployment.servers.nginx import adapt_nginx_files, blank_default_site
+from pytest_rmqha.deployment.servers.overrides import find_ineffective_keys
+from pytest_rmqha.deployment.servers.proxies import add_proxies
+from pytest_rmqha.deployment.servers.targets import find_open_targets
+from pytest_rmqha.deployment.unsupported import explain_missing_brokers, reject_templates
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import (
+from pytest_rmqha.model.topology import (
     AMQP,
     BY_DISCOVERY,
     BY_OPERATOR,

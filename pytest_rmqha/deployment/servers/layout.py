@@ -12,9 +12,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.config.deployment.listing import Listing, read_head
-from pytest_rmqha.config.deployment.problems import Problems
-from pytest_rmqha.config.deployment.servers.main_files import (
+from pytest_rmqha.deployment.listing import Listing, read_head
+from pytest_rmqha.deployment.problems import Problems
+from pytest_rmqha.deployment.servers.main_files import (
     BROKER_KINDS,
     DROP_IN,
     GENERIC_FOLDER,

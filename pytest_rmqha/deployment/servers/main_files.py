@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
+from pytest_rmqha.deployment.listing import read_head
 
 HAPROXY_CFG = "haproxy.cfg"
 KEEPALIVED_CONF = "keepalived.conf"

@@ -10,14 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from pytest_rmqha.config.deployment.discovery import HOST_NAME, strip_domain
-from pytest_rmqha.config.deployment.servers import cross_checks
-from pytest_rmqha.config.deployment.servers.members import DraftMember, Members, adds_domain, find_member
-from pytest_rmqha.config.deployment.servers.upstreams import UpstreamServer
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
+from pytest_rmqha.deployment.discovery import HOST_NAME, strip_domain
+from pytest_rmqha.deployment.servers import cross_checks
+from pytest_rmqha.deployment.servers.members import DraftMember, Members, adds_domain, find_member
+from pytest_rmqha.deployment.servers.upstreams import UpstreamServer
 
 
 def match_peers(members: Members, peers: Sequence[str]) -> None:

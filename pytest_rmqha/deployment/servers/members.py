@@ -8,20 +8,20 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
-from pytest_rmqha.config.deployment.discovery import HOST_NAME
-from pytest_rmqha.config.deployment.network import is_host_address, read_instances
-from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import Overrides, StatedRole
-from pytest_rmqha.config.deployment.problems import Problems
-from pytest_rmqha.config.deployment.servers.files import HostFiles
-from pytest_rmqha.config.deployment.servers.layout import Layout
 from pytest_rmqha.config.haproxy.parser import Section, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import MemberFiles, find_haproxy_config
-from pytest_rmqha.topology import ServiceEndpoint
+from pytest_rmqha.deployment.discovery import HOST_NAME
+from pytest_rmqha.deployment.network import is_host_address, read_instances
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import Overrides, StatedRole
+from pytest_rmqha.deployment.problems import Problems
+from pytest_rmqha.deployment.servers.files import HostFiles
+from pytest_rmqha.deployment.servers.layout import Layout
+from pytest_rmqha.model.topology import ServiceEndpoint
 
 SHARED_FILES_ONLY = ""
 """Stands in for a host's name, to select only the files that all hosts share."""

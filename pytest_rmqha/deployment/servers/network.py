@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.config.deployment.network import (
+from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
+from pytest_rmqha.deployment.network import (
     GATEWAY_OCTET,
     AddressPool,
     is_host_address,
     is_in_block,
     list_vips,
 )
-from pytest_rmqha.config.deployment.overrides import FILE_NAME
-from pytest_rmqha.config.deployment.servers.members import DraftMember, Members, choose_address
-from pytest_rmqha.config.deployment.servers.upstreams import split_address
-from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
+from pytest_rmqha.deployment.overrides import FILE_NAME
+from pytest_rmqha.deployment.servers.members import DraftMember, Members, choose_address
+from pytest_rmqha.deployment.servers.upstreams import split_address
 from pytest_rmqha.errors import UserInputError
 
 

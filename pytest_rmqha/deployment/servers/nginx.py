@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
-from pytest_rmqha.config.deployment.generated import make_file
-from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.generated import make_file
+from pytest_rmqha.deployment.notes import Notes
 
 _DIRECTIVE = re.compile(
     rb"#.*"  # a comment, which is consumed so that nothing in it matches

@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pytest_rmqha.config.deployment.overrides import StatedRole
-from pytest_rmqha.config.deployment.servers.members import Members, find_member
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.overrides import StatedRole
+from pytest_rmqha.deployment.servers.members import Members, find_member
 from pytest_rmqha.errors import UserInputError, suggest
 
 _NGINX_LISTEN = re.compile(r"\blisten\s+(?:\S+:)?(\d+)")

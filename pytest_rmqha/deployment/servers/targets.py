@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from pytest_rmqha.config.deployment.network import list_vips
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, StatedRole
-from pytest_rmqha.config.deployment.servers.members import Members, find_member
-from pytest_rmqha.config.deployment.servers.network import ServerNetwork, list_amqp_hosts
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.network import list_vips
+from pytest_rmqha.deployment.overrides import FILE_NAME, StatedRole
+from pytest_rmqha.deployment.servers.members import Members, find_member
+from pytest_rmqha.deployment.servers.network import ServerNetwork, list_amqp_hosts
 from pytest_rmqha.errors import UserInputError
 
 EXPECTED = "one, because no fault is aimed by a guess"

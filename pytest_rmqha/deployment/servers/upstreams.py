@@ -7,12 +7,12 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from pytest_rmqha.config.deployment.discovery import HOST_NAME
-from pytest_rmqha.config.deployment.servers.members import DraftMember
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS, FAMILY, NO_TCP_PORT
 from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, find_unused_backends
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS
 from pytest_rmqha.config.source.config_file import find_haproxy_config
+from pytest_rmqha.deployment.discovery import HOST_NAME
+from pytest_rmqha.deployment.servers.members import DraftMember
 
 _UNKNOWN_PORT = 0
 """The port of a server that states none. It equals no port that is searched for."""

@@ -1,8 +1,8 @@
 """The expected behaviour of each RabbitMQ release series, with reasons and sources. It never excuses a lost message."""
 
-from pytest_rmqha.expectations.partitions import PartitionOutcome, expect_partial_partition, expect_partition
-from pytest_rmqha.expectations.queues import QueueOutcome, expect_promotion
-from pytest_rmqha.expectations.series import Expectation, Fact, Line, Series
+from pytest_rmqha.model.expectations.partitions import PartitionOutcome, expect_partial_partition, expect_partition
+from pytest_rmqha.model.expectations.queues import QueueOutcome, expect_promotion
+from pytest_rmqha.model.expectations.series import Expectation, Fact, Line, Series
 
 __all__ = [
     "Expectation",

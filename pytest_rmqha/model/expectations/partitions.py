@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import NOTES_4_3, PARTITIONS, Expectation, Series
+from pytest_rmqha.model.expectations.series import NOTES_4_3, PARTITIONS, Expectation, Series
 
 STRATEGIES = ("ignore", "pause_minority", "pause_if_all_down", "autoheal")
 POSITIONS = ("minority", "half", "majority")

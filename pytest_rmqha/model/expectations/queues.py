@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import MIRRORING, NOTES_4_0, QUORUM, Expectation, Series
+from pytest_rmqha.model.expectations.series import MIRRORING, NOTES_4_0, QUORUM, Expectation, Series
 
 CLASSIC_QUEUES = "https://www.rabbitmq.com/docs/classic-queues"
 QUEUES = "https://www.rabbitmq.com/docs/queues"

@@ -8,7 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from pytest_rmqha.expectations import Expectation, Series, expect_partial_partition, expect_partition, expect_promotion
+from pytest_rmqha.model.expectations import (
+    Expectation,
+    Series,
+    expect_partial_partition,
+    expect_partition,
+    expect_promotion,
+)
 
 # The mirroring policies that the scenarios use.
 MIRRORED = {"ha-mode": "all", "ha-promote-on-failure": "when-synced", "ha-promote-on-shutdown": "when-synced"}

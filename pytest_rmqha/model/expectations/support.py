@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import date
 
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.model.expectations.series import Series
 
 RELEASE_INFORMATION = "https://www.rabbitmq.com/release-information"
 FORMER_TABLE = "https://github.com/rabbitmq/rabbitmq-website/blob/f805c422d3a7/release-information/versions.md"

@@ -6,7 +6,7 @@ import functools
 from collections.abc import Mapping
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, parse_version
+from pytest_rmqha.model.expectations.series import SERIES, parse_version
 
 GUIDE = "https://www.rabbitmq.com/docs/upgrade#rabbitmq-version-upgradability"
 """The table for 4.2. The paths to 4.3 are in its release notes (``series.NOTES_4_3``)."""

@@ -7,8 +7,8 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_rmqha.queues.example_names import make_literal
-from pytest_rmqha.queues.routing import DEFAULT_EXCHANGE, Entry
+from pytest_rmqha.model.queues.example_names import make_literal
+from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Entry
 
 NAME = "rmqha-application"
 DEAD_LETTERS = "rmqha-dead-letters"

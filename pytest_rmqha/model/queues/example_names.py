@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from pytest_rmqha.queues.routing import ANY_WORD
+from pytest_rmqha.model.queues.routing import ANY_WORD
 
 _NEGATION_OR_FLAG = re.compile(
     r"""

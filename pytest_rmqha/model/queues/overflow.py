@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.queues.plan import MESSAGE_BYTES, Plan, Target, limits_in_reach, make_plan
-from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.model.queues.plan import MESSAGE_BYTES, Plan, Target, limits_in_reach, make_plan
+from pytest_rmqha.model.queues.queue import LossyQueues
 
 LENGTH_LIMITS = ("max-length", "max-length-bytes")
 MAX_FILL = 20_000

@@ -11,12 +11,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
-from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
-from pytest_rmqha.queues.plan import Inventory, Plan, Target, limits_in_reach
-from pytest_rmqha.queues.queue import LossyQueues, Queue, describe
-from pytest_rmqha.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Route
-from pytest_rmqha.queues.shovel import Shovel
-from pytest_rmqha.queues.trails import ShovelNetwork, Trail
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
+from pytest_rmqha.model.queues.plan import Inventory, Plan, Target, limits_in_reach
+from pytest_rmqha.model.queues.queue import LossyQueues, Queue, describe
+from pytest_rmqha.model.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Route
+from pytest_rmqha.model.queues.shovel import Shovel
+from pytest_rmqha.model.queues.trails import ShovelNetwork, Trail
 
 MAX_SHOVELS = 20
 

@@ -13,10 +13,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
-from pytest_rmqha.checkers.notes import ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
-from pytest_rmqha.objectives import RECONNECT, Objectives, delivery_after
-from pytest_rmqha.queues.queue import LossyQueues, Queue, describe
-from pytest_rmqha.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Entry, Route, Router
+from pytest_rmqha.model.notes import ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
+from pytest_rmqha.model.objectives import RECONNECT, Objectives, delivery_after
+from pytest_rmqha.model.queues.queue import LossyQueues, Queue, describe
+from pytest_rmqha.model.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Entry, Route, Router
 
 MAX_KINDS = 40
 MAX_FAN_OUT = 10

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.model.replicas import Replicas
 
 EFFECTIVE_POLICY = "effective_policy_definition"
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.queue import Queue
 
 Entry = Mapping[str, Any]
 BUILT_IN = ("direct", "topic", "fanout", "headers")

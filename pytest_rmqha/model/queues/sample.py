@@ -7,9 +7,9 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from pytest_rmqha.queues.plan import Plan, Target
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.queues.routing import DEFAULT_EXCHANGE, Route, Router
+from pytest_rmqha.model.queues.plan import Plan, Target
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Route, Router
 
 
 def find_surplus(plan: Plan, limit: int, needed: Iterable[Queue] = ()) -> list[Queue]:

@@ -6,8 +6,8 @@ import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from pytest_rmqha.queues.queue import describe
-from pytest_rmqha.queues.routing import DEFAULT_EXCHANGE, Entry, Route
+from pytest_rmqha.model.queues.queue import describe
+from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Entry, Route
 
 OWN_HOST = ("", "localhost", "127.0.0.1", "[::1]")
 PROTOCOLS = ("amqp091", "local")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.base.waiting import Budget
 
 MANY_QUEUES = 100
 """Up to this number, two cores meet every time limit."""

@@ -10,10 +10,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.queues.plan import Inventory, build_routers
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.queues.routing import DEFAULT_EXCHANGE, WILDCARDS, Entry, Route, Router
-from pytest_rmqha.queues.shovel import Shovel
+from pytest_rmqha.model.queues.plan import Inventory, build_routers
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, WILDCARDS, Entry, Route, Router
+from pytest_rmqha.model.queues.shovel import Shovel
 
 
 @dataclass(frozen=True)

@@ -12,13 +12,13 @@ from dataclasses import dataclass, replace
 from itertools import combinations, pairwise
 from typing import NamedTuple
 
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.campaign.schedule import FAULTS, Layer, Repertoire, Step
+from pytest_rmqha.base.clock import TOLERANCE
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.clock import TOLERANCE
-from pytest_rmqha.waiting import Budget
+from pytest_rmqha.model.budgets import Budgets
+from pytest_rmqha.procedures.campaign.schedule import FAULTS, Layer, Repertoire, Step
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 

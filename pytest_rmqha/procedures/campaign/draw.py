@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from pytest_rmqha.campaign.schedule import FAULTS, Layer, Repertoire, Schedule, Step
+from pytest_rmqha.procedures.campaign.schedule import FAULTS, Layer, Repertoire, Schedule, Step
 
 
 class _TimeRange(NamedTuple):

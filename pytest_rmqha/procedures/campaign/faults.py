@@ -11,20 +11,20 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from typing import NamedTuple
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.campaign.impairments import Demand, Impairment, LinkImpairments
-from pytest_rmqha.campaign.schedule import Layer, Repertoire, Step
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.dialling import PortState
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.faults import disk as disk_faults
 from pytest_rmqha.faults import node as broker_faults
 from pytest_rmqha.faults import vip as balancer_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import epmd_answers
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.links import Link
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.procedures.campaign.impairments import Demand, Impairment, LinkImpairments
+from pytest_rmqha.procedures.campaign.schedule import Layer, Repertoire, Step
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Node
+from pytest_rmqha.stack.links import Link
 
 
 class _LinkFault(NamedTuple):

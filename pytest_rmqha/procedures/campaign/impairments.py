@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.links import Link, apply_in_parallel
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.links import Link, apply_in_parallel
 
 LATENCY = 200
 """Milliseconds that a slowed link adds in each direction."""

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.campaign.schedule import FAULTS, Repertoire, Schedule, Step
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_seconds
 from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.procedures.campaign.schedule import FAULTS, Repertoire, Schedule, Step
 
 MAX_BYTES = 64_000
 MAX_STEPS = 100

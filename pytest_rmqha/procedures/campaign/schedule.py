@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from pytest_rmqha.objectives import (
+from pytest_rmqha.model.objectives import (
     BALANCER_FAILOVER,
     BROKER_KILL,
     CLEAN_PARTITION,
@@ -14,7 +14,7 @@ from pytest_rmqha.objectives import (
     ISOLATED_BROKER,
     SILENT_PARTITION,
 )
-from pytest_rmqha.topology import HAPROXY, Topology
+from pytest_rmqha.model.topology import HAPROXY, Topology
 
 # Roles, by which a step names its targets. Other members are numbered: follower-1, proxy-1.
 LEADER = "leader"

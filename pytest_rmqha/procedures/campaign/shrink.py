@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.campaign.schedule import Schedule, Step
+from pytest_rmqha.procedures.campaign.schedule import Schedule, Step
 
 REPLAYS = 5
 SEARCH_SHARE = 0.6

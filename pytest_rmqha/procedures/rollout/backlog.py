@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.queues.plan import MESSAGE_BYTES
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.plan import MESSAGE_BYTES
+from pytest_rmqha.model.queues.queue import Queue
 
 
 def get_lifetime(queue: Queue) -> float:

@@ -9,13 +9,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.cluster import Cluster
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.rabbitmq.definitions import matches_queue
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.node import Node
-from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster
+from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 Entry = Mapping[str, Any]
 State = Mapping[str, Entry]

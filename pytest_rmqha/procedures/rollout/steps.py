@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile, Service
-from pytest_rmqha.location import Location
-from pytest_rmqha.topology import HAPROXY, BalancerSpec
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
 
 KEEPALIVED = "keepalived"
 

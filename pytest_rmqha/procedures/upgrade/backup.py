@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.config.diagnosis.rejections import explain_entry
-from pytest_rmqha.rollout.state import Entry, describe_entry, list_ends
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.procedures.rollout.state import Entry, describe_entry, list_ends
+from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.procedures.upgrade.sources import Sources
 
 WHOLE_EXPORT = "the export as a whole"
 CORRECT_ENTRY = (

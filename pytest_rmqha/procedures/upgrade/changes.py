@@ -7,14 +7,14 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
-from pytest_rmqha.expectations.series import parse_version
-from pytest_rmqha.location import Location
-from pytest_rmqha.node import Node
-from pytest_rmqha.queues.queue import Queue, describe
-from pytest_rmqha.rollout.state import SHOWN_VALUE, Entry, State, StateDifference, list_differences
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.procedures.rollout.state import SHOWN_VALUE, Entry, State, StateDifference, list_differences
+from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.procedures.upgrade.sources import Sources
+from pytest_rmqha.stack.node import Node
 
 # Erlang that prints base64-encoded JSON, with one row per quorum queue: [vhost, name, limit or "undefined"].
 # The limit is the one in the queue's state machine, which includes the broker's default.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.rollout.steps import DRAIN, is_container
+from pytest_rmqha.procedures.rollout.steps import DRAIN, is_container
 
 
 def format_on_broker(configuration: Configuration, broker: str, command: str) -> str:

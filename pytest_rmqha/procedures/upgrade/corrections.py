@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_rmqha.rollout.state import Entry
-from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.procedures.rollout.state import Entry
+from pytest_rmqha.procedures.upgrade.sources import Sources
 
 
 def find_outdated(old: Sources, new: Sources, queue_types: Mapping[str, str]) -> dict[str, Entry]:

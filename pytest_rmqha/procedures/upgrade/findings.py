@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from pytest_rmqha.location import Location
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.masking.known import clean
 
 
 class UpgradeImpact(StrEnum):

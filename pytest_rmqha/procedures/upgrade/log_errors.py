@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import truncate
 
 MAX_SUMMARY_LENGTH = 200
 WORDS_PER_KIND = 10

@@ -7,7 +7,7 @@ the channels send commands which the old state machine confirms and discards (ra
 
 from __future__ import annotations
 
-from pytest_rmqha.node import Node
+from pytest_rmqha.stack.node import Node
 
 _REQUIRE_CURRENT = (
     "IsCurrent = fun(Q) -> case ra:member_overview(amqqueue:get_pid(Q)) of "

@@ -8,14 +8,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
 
-from pytest_rmqha.config.deployment import collected, overrides
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.site_settings import locate_line
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
-from pytest_rmqha.location import Location
-from pytest_rmqha.rollout.state import NAMES, Entry, describe_entry
+from pytest_rmqha.deployment import collected, overrides
+from pytest_rmqha.procedures.rollout.state import NAMES, Entry, describe_entry
 
 SETTINGS_FILES = (".conf", ".config", "enabled_plugins")
 STATE_FILES = (overrides.FILE_NAME, collected.FILE_NAME)

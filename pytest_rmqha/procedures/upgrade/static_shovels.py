@@ -7,12 +7,12 @@ import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.site_settings import locate_line
 from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError, Term, parse_terms
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.location import Location
-from pytest_rmqha.node import Node
+from pytest_rmqha.stack.node import Node
 
 # The result is JSON in base64, such as {"orders": true}.
 READ_STATES = """

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from pytest_rmqha.expectations.series import KHEPRI, MNESIA, Series
-from pytest_rmqha.expectations.upgrades import find_upgrade_path
+from pytest_rmqha.model.expectations.series import KHEPRI, MNESIA, Series
+from pytest_rmqha.model.expectations.upgrades import find_upgrade_path
 
 MIGRATION_SERIES = "4.2"
 """The series in which Khepri is stable, and the last one that can run on Mnesia."""

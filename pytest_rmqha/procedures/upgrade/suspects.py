@@ -7,12 +7,12 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.location import Location
-from pytest_rmqha.queues.shovel import leads_outside
-from pytest_rmqha.rollout.state import NAMES, Entry
-from pytest_rmqha.upgrade.log_errors import LoggedError
-from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.static_shovels import find_static_shovels
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.model.queues.shovel import leads_outside
+from pytest_rmqha.procedures.rollout.state import NAMES, Entry
+from pytest_rmqha.procedures.upgrade.log_errors import LoggedError
+from pytest_rmqha.procedures.upgrade.sources import Sources
+from pytest_rmqha.procedures.upgrade.static_shovels import find_static_shovels
 
 CORRECT_OBJECT = "Correct it as the brokers' logs say, and rehearse the result with --new-config."
 LINK_WORDS = {"shovel": "shovel", "federation-upstream": "federation"}

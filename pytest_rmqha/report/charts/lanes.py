@@ -13,6 +13,7 @@ from functools import partial
 from itertools import cycle
 from typing import TypeVar
 
+from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.report.charts import svg
 from pytest_rmqha.results.metrics.events import (
     DISCONNECTS,
@@ -26,7 +27,6 @@ from pytest_rmqha.results.metrics.events import (
 )
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, find_fault_intervals
 from pytest_rmqha.results.metrics.phases import OutageMilestones, OutagePhase
-from pytest_rmqha.timeline import Event, EventKind
 
 # All sizes are in pixels. Vertical positions count from the top of a lane.
 HEIGHT = 22

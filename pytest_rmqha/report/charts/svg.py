@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from html import escape
 
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.masking.words import sanitise
 
 PUBLISH = "#0072b2"
 DELIVER = "#b06a00"

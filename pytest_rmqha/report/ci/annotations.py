@@ -10,12 +10,12 @@ from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from pytest_rmqha.catalogue import PROMISE, place
-from pytest_rmqha.location import Location
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report.upgrade import format_finding
 from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Error, Manifest, ScenarioRecord
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
+from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
 
 class AnnotationLevel(StrEnum):

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from pytest_rmqha.checkers.notes import summarise_notes
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.model.notes import summarise_notes
 from pytest_rmqha.report.caveats import collect_notes, list_substitutions
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.locales.translator import Words

@@ -23,7 +23,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     ServerHost,
 )
-from pytest_rmqha.runs.identity import PROGRAMS
+from pytest_rmqha.results.runs.identity import PROGRAMS
 
 PROGRAM_NAMES = {"rabbitmq": "RabbitMQ", "erlang": "Erlang", "haproxy": "HAProxy"}
 VERSION = re.compile(r"v?(\d+\.\d[\w.+~-]*)")

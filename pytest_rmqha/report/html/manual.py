@@ -8,7 +8,7 @@ from functools import cache
 from importlib import metadata
 from pathlib import Path
 
-from pytest_rmqha.adapters.commit import read_origin
+from pytest_rmqha.results.runs.commit import read_origin
 
 ROOT = Path(__file__).resolve().parents[3]
 _SSH_URL = re.compile(r"(?:ssh://)?[\w.-]+@(?P<host>[\w.-]+)[:/](?!\d+/)(?P<path>.+)")

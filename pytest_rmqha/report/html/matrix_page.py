@@ -10,9 +10,9 @@ from pytest_rmqha.report.document import SIGNS
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import quote_path, render
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.runs.compare.comparison import RunFolder
-from pytest_rmqha.runs.compare.matrix import Matrix
-from pytest_rmqha.runs.manifest import DOCUMENT
+from pytest_rmqha.results.compare.comparison import RunFolder
+from pytest_rmqha.results.compare.matrix import Matrix
+from pytest_rmqha.results.runs.manifest import DOCUMENT
 
 
 def write(matrix: Matrix, file: Path) -> None:

@@ -12,7 +12,7 @@ from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.rendering import quote_path, render
 from pytest_rmqha.report.upgrade import STEP_HEADS
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs.manifest import DOCUMENT
+from pytest_rmqha.results.runs.manifest import DOCUMENT
 
 
 def write(

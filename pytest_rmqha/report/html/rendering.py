@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.masking.words import sanitise
 
 if TYPE_CHECKING:
     import jinja2

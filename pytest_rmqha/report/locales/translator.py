@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from pytest_rmqha import catalogue
 from pytest_rmqha.report.locales import texts_en, texts_zh
+from pytest_rmqha.scenarios import catalogue
 
 
 @dataclass(frozen=True)

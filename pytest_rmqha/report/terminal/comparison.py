@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from pytest_rmqha.catalogue import DEMONSTRATION
-from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.base.text_layout import format_table, wrap
+from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import name_result
-from pytest_rmqha.report.terminal.layout import format_table, wrap
+from pytest_rmqha.results.compare.comparison import Comparison, ResultChange, RunFolder
+from pytest_rmqha.results.compare.matrix import Column, Matrix
+from pytest_rmqha.results.compare.outcomes import NOT_RUN, Result
+from pytest_rmqha.results.compare.times import RULE
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED
-from pytest_rmqha.runs.compare.comparison import Comparison, ResultChange, RunFolder
-from pytest_rmqha.runs.compare.matrix import Column, Matrix
-from pytest_rmqha.runs.compare.outcomes import NOT_RUN, Result
-from pytest_rmqha.runs.compare.times import RULE
-from pytest_rmqha.runs.identity import MAX_NAMED_FILES
+from pytest_rmqha.results.runs.identity import MAX_NAMED_FILES
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 
 MAX_DIFF_LINES = 20
 TITLE_WIDTH = 56

@@ -11,11 +11,10 @@ import textwrap
 from collections.abc import Sequence
 from pathlib import PurePath
 
-from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
+from pytest_rmqha.base.location import REJECTED_DEFINITION, Location
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
-from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.location import REJECTED_DEFINITION, Location
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.report.caveats import describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.upgrade import view_upgrade
@@ -25,6 +24,7 @@ from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 MAX_IDS = 8
 MAX_REASON = 140

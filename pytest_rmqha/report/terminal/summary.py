@@ -7,19 +7,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS, place
-from pytest_rmqha.checkers.notes import format_count, format_list, summarise_notes
-from pytest_rmqha.expectations.scenarios import describe_test
-from pytest_rmqha.location import MAX_SHOWN, Diagnosis, Location
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.masking.words import sanitise
-from pytest_rmqha.report.campaign import sum_coverage
-from pytest_rmqha.report.caveats import collect_notes
-from pytest_rmqha.report.document import describe_counts
-from pytest_rmqha.report.load import list_load_rows
-from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.report.terminal.layout import (
+from pytest_rmqha.base.location import MAX_SHOWN, Diagnosis, Location
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.base.text_layout import (
     COLUMN_SEPARATOR,
     format_outage,
     format_table,
@@ -27,6 +18,14 @@ from pytest_rmqha.report.terminal.layout import (
     wrap,
     wrap_all,
 )
+from pytest_rmqha.model.expectations.scenarios import describe_test
+from pytest_rmqha.model.notes import format_count, format_list, summarise_notes
+from pytest_rmqha.report.campaign import sum_coverage
+from pytest_rmqha.report.caveats import collect_notes
+from pytest_rmqha.report.document import describe_counts
+from pytest_rmqha.report.load import list_load_rows
+from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
 from pytest_rmqha.results.causes import list_changes, list_problems
 from pytest_rmqha.results.experiments import Experiment, group_experiments, is_demonstration, list_ids
@@ -46,6 +45,7 @@ from pytest_rmqha.results.model import (
     worst,
 )
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, place
 
 WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
 """The situations of the scenarios that inject no fault."""

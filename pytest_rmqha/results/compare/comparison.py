@@ -6,14 +6,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
+from pytest_rmqha.results.compare import files, times
+from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
+from pytest_rmqha.results.compare.times import PhaseChange, Time
 from pytest_rmqha.results.model import FAILED, SUCCESSFUL, FileChange, Manifest
 from pytest_rmqha.results.overall import OverallResult, overall_result
-from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.compare import files, times
-from pytest_rmqha.runs.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
-from pytest_rmqha.runs.compare.times import PhaseChange, Time
-from pytest_rmqha.runs.identity import SAME_SETTINGS, Aspect, compare_stacks
+from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.identity import SAME_SETTINGS, Aspect, compare_stacks
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "config", "app", "agreement")
 """The seed is omitted, because every run draws its own."""

@@ -10,13 +10,13 @@ from difflib import unified_diff
 from pathlib import Path
 from typing import NamedTuple
 
+from pytest_rmqha.base.masking.words import redact
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
 from pytest_rmqha.config.source.comments import strip_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.masking.words import redact
 from pytest_rmqha.results.model import FileChange, Manifest
-from pytest_rmqha.runs.saved_config import IMPORTED, masked, read_saved_text
+from pytest_rmqha.results.runs.saved_config import IMPORTED, masked, read_saved_text
 
 # The values of ``FileChange.what``, which manifests store.
 CHANGED = "changed"

@@ -9,13 +9,13 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha import catalogue
-from pytest_rmqha.expectations.series import SERIES, Series, parse_version
+from pytest_rmqha.model.expectations.series import SERIES, Series, parse_version
+from pytest_rmqha.results.compare.comparison import RunFolder
+from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
 from pytest_rmqha.results.model import UNDECIDED, Manifest
 from pytest_rmqha.results.overall import OverallResult, RunState, overall_result
-from pytest_rmqha.runs.compare.comparison import RunFolder
-from pytest_rmqha.runs.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
-from pytest_rmqha.runs.merge import merge
+from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.scenarios import catalogue
 
 
 @dataclass(frozen=True)

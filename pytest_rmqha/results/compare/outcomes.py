@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from pytest_rmqha import catalogue
-from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.results.model import (
     FAILED,
     PASSED,
@@ -18,6 +16,8 @@ from pytest_rmqha.results.model import (
     name_outcome,
 )
 from pytest_rmqha.results.overall import OPEN_BY_REASON
+from pytest_rmqha.scenarios import catalogue
+from pytest_rmqha.scenarios.catalogue import PROMISE
 
 NOT_RUN = "not_run"
 

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, replace
 
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.results.compare.files import ADDED, CHANGED, GONE
 from pytest_rmqha.results.model import FileChange
-from pytest_rmqha.runs.compare.files import ADDED, CHANGED, GONE
 
 SERVICE = "the service"
 HOST = "the host"

@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.results.model import STALL_CHECKS, FaultOutage, Manifest, ScenarioRecord
+from pytest_rmqha.scenarios.catalogue import PROMISE
 
 NOISE_SECONDS = 1.0
 """A time must move by more than this, because brokers and balancers are polled once a second."""

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable
 from enum import StrEnum
 
-from pytest_rmqha.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import Event, EventKind
 
 AUXILIARY_PROXY = re.compile(r"manage?ment|mgmt|stat(istic)?s|admin", re.IGNORECASE)
 """Matches the name of an HAProxy section that the workload does not use, such as ``rabbitmq_management``."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
-from pytest_rmqha.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.workload.history import History
 
 

@@ -9,11 +9,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.results.metrics.gaps import merge_gaps, worst_gap
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, MILLISECONDS_PER_SECOND, latencies
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import OutageMilestones, describe_longest_phase
-from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History, TrafficKind
 
 

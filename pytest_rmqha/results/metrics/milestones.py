@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 
+from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.results.metrics.events import (
     UNANSWERED,
     find_first,
@@ -27,7 +28,6 @@ from pytest_rmqha.results.metrics.events import (
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at, find_fault_intervals
 from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes, StallInterval
-from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 WATCHED = (EventKind.BACKEND, EventKind.VIP, EventKind.PEER)

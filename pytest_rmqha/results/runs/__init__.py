@@ -1,1 +1,1 @@
-"""The settings and the folder of a run, and how runs are sharded, resumed, merged and compared."""
+"""The folder and the manifest of a run, and how runs are sharded, resumed and merged."""

@@ -14,13 +14,13 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest_rmqha
-from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.deployment import Deployment, Service
-from pytest_rmqha.runs.identity import DISTRIBUTION
-from pytest_rmqha.runs.manifest import file_sha256
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.deployment.application import read_application
+from pytest_rmqha.results.runs.identity import DISTRIBUTION
+from pytest_rmqha.results.runs.manifest import file_sha256
+from pytest_rmqha.settings.settings import Settings
 
 INSTALLATION_FOLDERS = frozenset({"site-packages", "dist-packages"})
 

@@ -13,10 +13,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.model import Manifest, StackIdentity
-from pytest_rmqha.runs.manifest import installed_version
-from pytest_rmqha.runs.settings import Settings, list_image_specs
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.results.runs.manifest import installed_version
+from pytest_rmqha.settings.settings import Settings, list_image_specs
 
 DISTRIBUTION = "pytest-rmqha"
 SAME_SETTINGS = (

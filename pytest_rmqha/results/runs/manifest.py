@@ -18,15 +18,15 @@ from typing import Any
 
 from pydantic import ConfigDict, ValidationError
 
-from pytest_rmqha.catalogue import list_promises
+from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import mask_file, masked_data
 from pytest_rmqha.results import former_names, legacy
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, ScenarioRecord
-from pytest_rmqha.runs.folder import MANIFEST
-from pytest_rmqha.runs.parsers import EXPECTED_RUN
-from pytest_rmqha.runs.records import Run
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.results.runs.folder import MANIFEST
+from pytest_rmqha.results.runs.records import Run
+from pytest_rmqha.scenarios.catalogue import list_promises
+from pytest_rmqha.settings.parsers import EXPECTED_RUN
+from pytest_rmqha.settings.settings import Settings
 
 PACKAGES = ("pytest-rmqha", "pytest", "testcontainers", "docker", "pika", "toxiproxy-python", "allure-pytest")
 SUMS = "SHA256SUMS"

@@ -18,8 +18,8 @@ from dataclasses import replace
 from itertools import combinations
 from typing import Any
 
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -33,8 +33,8 @@ from pytest_rmqha.results.model import (
     ServerDifference,
     ServersReport,
 )
-from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.merge_gaps import MergedRuns, StackKey, get_record_stack, list_merged_runs
+from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.merge_gaps import MergedRuns, StackKey, get_record_stack, list_merged_runs
 
 ASKED_BY = "rmqha report merge"
 VERDICTS = (FAILED, ACCEPTED, PASSED)

@@ -28,7 +28,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
 )
 from pytest_rmqha.results.overall import describe_unexplained_exit
-from pytest_rmqha.runs import shards
+from pytest_rmqha.results.runs import shards
 
 
 class StackKey(NamedTuple):

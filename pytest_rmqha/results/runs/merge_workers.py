@@ -8,15 +8,15 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.model import (
     SUCCESSFUL,
     Manifest,
     ScenarioRecord,
 )
-from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.folder import MANIFEST
-from pytest_rmqha.runs.merge import describe_differences, merge_outages, select_worst_per_test
+from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.folder import MANIFEST
+from pytest_rmqha.results.runs.merge import describe_differences, merge_outages, select_worst_per_test
 
 CONTROLLER_FIELDS = frozenset(
     {

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypedDict
 
-from pytest_rmqha.config.deployment.describe import Description
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.deployment.describe import Description
 from pytest_rmqha.results import model
 from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord, requires_profile

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, Reason, StackIdentity
-from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.folder import find_run_folder
-from pytest_rmqha.runs.identity import Aspect, our_version
-from pytest_rmqha.runs.manifest import read_unaltered
-from pytest_rmqha.runs.settings import DEFAULT, Settings
+from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.folder import find_run_folder
+from pytest_rmqha.results.runs.identity import Aspect, our_version
+from pytest_rmqha.results.runs.manifest import read_unaltered
+from pytest_rmqha.settings.settings import DEFAULT, Settings
 
 OPTION = "--rmq-resume"
 

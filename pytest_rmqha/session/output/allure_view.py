@@ -8,17 +8,17 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from pytest_rmqha.adapters import allure
-from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.report import allure
 from pytest_rmqha.report.caveats import describe_audit
 from pytest_rmqha.report.html import content, manual
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.upgrade import STEP_HEADS, format_step_row
 from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport, name_outcome
+from pytest_rmqha.results.runs.shards import ON_EVERY_STACK
 from pytest_rmqha.results.upgrade import JudgedStep, list_repeating_checks, omit_upgrade_findings
-from pytest_rmqha.runs.shards import ON_EVERY_STACK
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS
 from pytest_rmqha.session import recorder
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import RUN, SETTINGS

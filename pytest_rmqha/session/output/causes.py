@@ -8,8 +8,8 @@ from typing import TypedDict
 
 import pytest
 
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.report.terminal.layout import get_width, wrap
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text_layout import get_width, wrap
 from pytest_rmqha.report.terminal.summary import describe_problem
 from pytest_rmqha.results.causes import list_problems
 from pytest_rmqha.results.model import ScenarioRecord, name_outcome

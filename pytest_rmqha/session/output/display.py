@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pytest_rmqha.clock import now
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.session.output.status import Status
 
 REDRAW_INTERVAL = 0.5

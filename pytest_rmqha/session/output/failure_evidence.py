@@ -9,9 +9,9 @@ import contextlib
 import traceback
 from pathlib import Path
 
-from pytest_rmqha.adapters import allure
 from pytest_rmqha.backends.protocol import ManagedStack
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.report import allure
 
 MAX_LINES = 200
 MAX_CHARACTERS = 60_000

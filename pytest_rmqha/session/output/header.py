@@ -5,12 +5,11 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend
-from pytest_rmqha.config.deployment.describe import format_description
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.support import describe_asked_patch
-from pytest_rmqha.masking.known import clean
-from pytest_rmqha.runs.settings import OF_IMAGE, Settings, list_compose_images
+from pytest_rmqha.deployment.describe import format_description
+from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.session import config_base, new_config
 from pytest_rmqha.session.notes import describe_series_assumptions
 from pytest_rmqha.session.stash import (
@@ -20,6 +19,7 @@ from pytest_rmqha.session.stash import (
     SETTINGS,
 )
 from pytest_rmqha.session.upgrade import format_steps
+from pytest_rmqha.settings.settings import OF_IMAGE, Settings, list_compose_images
 
 
 def describe_tested_stack(config: pytest.Config) -> list[str]:

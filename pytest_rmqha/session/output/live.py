@@ -9,13 +9,13 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from pytest_rmqha.runs.estimates import Estimates
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.results.runs.estimates import Estimates
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output.causes import CausePrinter
 from pytest_rmqha.session.output.display import Display, StatusSender, WorkersDisplay, is_terminal
 from pytest_rmqha.session.output.status import MessageRates, PlannedTest, Status, WorkerProgress, WorkersStatus
-from pytest_rmqha.timeline import Timeline
 
 QUIET = -1  # the verbosity of -q
 OUTPUT: pytest.StashKey[int] = pytest.StashKey()

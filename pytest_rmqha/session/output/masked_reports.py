@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 
 import pytest
 
-from pytest_rmqha.adapters import allure
-from pytest_rmqha.masking.known import learn_environment, mask_within, masked
+from pytest_rmqha.base.masking.known import learn_environment, mask_within, masked
+from pytest_rmqha.report import allure
 
 PYTEST_MODULES = "_pytest."
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)

@@ -9,24 +9,24 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.config.deployment.application import read_application
+from pytest_rmqha.base.text_layout import get_width, wrap
 from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import Finding, format_findings, select_errors
-from pytest_rmqha.expectations.scenarios import describe_expectations
-from pytest_rmqha.report.terminal.layout import get_width, wrap
+from pytest_rmqha.deployment.application import read_application
+from pytest_rmqha.model.expectations.scenarios import describe_expectations
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
-from pytest_rmqha.runs import shards
-from pytest_rmqha.runs.estimates import Estimate, Estimates, minutes
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.results.runs import shards
+from pytest_rmqha.results.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.parallel import sizing
 from pytest_rmqha.session.selection import preview_shards
 from pytest_rmqha.session.stash import SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings
+from pytest_rmqha.settings.settings import Settings
 
 MIN_SAVING = 30.0
 """The seconds that each further worker must save to be advised."""

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import NamedTuple
 
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.clock import now
-from pytest_rmqha.timeline import Event, EventKind
-from pytest_rmqha.waiting import ActiveWait, get_current_wait
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.waiting import ActiveWait, get_current_wait
+from pytest_rmqha.model.notes import format_count
 
 OVERDUE = 10.0  # seconds beyond its estimate, after which an experiment makes the remaining time a lower bound
 BRING_UP = "bring-up: "

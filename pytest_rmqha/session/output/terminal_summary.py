@@ -7,14 +7,14 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text_layout import get_width
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.report.terminal.layout import get_width
 from pytest_rmqha.report.terminal.summary import count_deselected, format_deselected, format_summary
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import RunVerdict, overall_result
-from pytest_rmqha.runs.manifest import DOCUMENT
+from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.session import ending, inapplicable, redundancy, resumed_run
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS

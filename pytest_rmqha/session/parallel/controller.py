@@ -14,15 +14,13 @@ from typing import Any, NoReturn, cast
 
 import pytest
 
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import Gap, Manifest
-from pytest_rmqha.runs import shards
-from pytest_rmqha.runs.merge_workers import compare_with_worker, merge_workers, move_evidence
-from pytest_rmqha.runs.parsers import ShardSelection
-from pytest_rmqha.runs.records import Facts
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.results.runs import shards
+from pytest_rmqha.results.runs.merge_workers import compare_with_worker, merge_workers, move_evidence
+from pytest_rmqha.results.runs.records import Facts
 from pytest_rmqha.session import ending, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.output import live
@@ -33,6 +31,8 @@ from pytest_rmqha.session.parallel.peer import STOP_TIMEOUT, Peer
 from pytest_rmqha.session.parallel.scheduling import ShardScheduling
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, DESELECTED, RECORDS, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.settings.parsers import ShardSelection
+from pytest_rmqha.settings.settings import Settings
 
 SAME_FILES_REMEDY = "install the same pytest-rmqha there, and copy your files to the folder of //chdir="
 

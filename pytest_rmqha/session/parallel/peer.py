@@ -10,12 +10,12 @@ from typing import Any, NoReturn
 import pytest
 
 from pytest_rmqha.backends.choice import remove_worker_stack
+from pytest_rmqha.base.masking.known import clean, learn
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import clean, learn
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs import mirror
-from pytest_rmqha.runs.manifest import parse_manifest, read_manifest
-from pytest_rmqha.runs.records import Run
+from pytest_rmqha.results.runs import mirror
+from pytest_rmqha.results.runs.manifest import parse_manifest, read_manifest
+from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.session.parallel import remote
 from pytest_rmqha.session.parallel.messages import ALLURE, RESULTS, WorkerMessage
 

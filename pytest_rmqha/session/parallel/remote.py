@@ -19,9 +19,9 @@ import pytest
 import pytest_rmqha
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.identity import DISTRIBUTION, our_version
-from pytest_rmqha.runs.settings import OPTIONS
+from pytest_rmqha.results.runs.identity import DISTRIBUTION, our_version
 from pytest_rmqha.session.clean_stop import SIGNALS
+from pytest_rmqha.settings.settings import OPTIONS
 
 TIMEOUT = 120.0
 EXCEPTION_NAME = re.compile(r"^[\w.]+(Error|Failed): ")  # "pytest_rmqha.errors.ToolFailed: "
@@ -32,7 +32,7 @@ import os
 try:
     import pytest_rmqha
     from pytest_rmqha.config.source.shipped import suites_folder
-    from pytest_rmqha.runs.identity import our_version
+    from pytest_rmqha.results.runs.identity import our_version
 except ImportError as error:
     channel.send((f"no usable installation ({error})", []))
 else:

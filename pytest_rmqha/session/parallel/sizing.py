@@ -14,7 +14,7 @@ from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.settings.settings import Settings
 
 MEMORY_PER_STACK = 1.5 * 2**30
 MEMORY_OF_SYSTEM = 2**30

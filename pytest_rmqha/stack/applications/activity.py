@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.node import Node
-from pytest_rmqha.waiting import truncate
+from pytest_rmqha.stack.node import Node
 
 USER_PREFIX = "rmqha-app-"
 """The start of the user name that the run gives to each service."""

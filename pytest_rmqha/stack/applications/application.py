@@ -13,28 +13,28 @@ from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.applications.activity import (
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
+from pytest_rmqha.stack.applications.activity import (
     PUBLISH,
     Activity,
 )
-from pytest_rmqha.applications.arrival import LOGGED_WITHIN, await_arrival, find_silent_senders
-from pytest_rmqha.applications.learning import CONNECT_WITHIN, LONGEST_WATCH, learn_profile
-from pytest_rmqha.applications.observer import ApplicationContainers, ApplicationObserver
-from pytest_rmqha.applications.output import (
+from pytest_rmqha.stack.applications.arrival import LOGGED_WITHIN, await_arrival, find_silent_senders
+from pytest_rmqha.stack.applications.learning import CONNECT_WITHIN, LONGEST_WATCH, learn_profile
+from pytest_rmqha.stack.applications.observer import ApplicationContainers, ApplicationObserver
+from pytest_rmqha.stack.applications.output import (
     SENT,
     check_loss,
     explain_missing,
     report_unmeasured,
 )
-from pytest_rmqha.applications.profile import SUBSCRIBE, ActivitySample, Profile
-from pytest_rmqha.applications.recovery import Recovery
-from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
-from pytest_rmqha.checkers.observed import observed
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
-from pytest_rmqha.clock import now
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.waiting import Budget, seconds
+from pytest_rmqha.stack.applications.profile import SUBSCRIBE, ActivitySample, Profile
+from pytest_rmqha.stack.applications.recovery import Recovery
+from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.workload.history import History
 
 __all__ = ["CONNECT_WITHIN", "Application", "ApplicationContainers"]

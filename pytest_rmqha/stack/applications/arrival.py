@@ -7,17 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from pytest_rmqha.applications.activity import (
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.model.protocols import BrokerApi
+from pytest_rmqha.stack.applications.activity import (
     OWN_USER,
 )
-from pytest_rmqha.applications.observer import STATISTICS_LAG, ApplicationObserver
-from pytest_rmqha.applications.output import (
+from pytest_rmqha.stack.applications.observer import STATISTICS_LAG, ApplicationObserver
+from pytest_rmqha.stack.applications.output import (
     SENT,
 )
-from pytest_rmqha.applications.profile import Profile
-from pytest_rmqha.clock import now
-from pytest_rmqha.outside import BrokerApi
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.applications.profile import Profile
 
 LOGGED_WITHIN = seconds(40)
 DRAINED_WITHIN = seconds(90)

@@ -6,7 +6,10 @@ import contextlib
 from collections.abc import Mapping
 from typing import Any
 
-from pytest_rmqha.applications.activity import (
+from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.stack.applications.activity import (
     ACK,
     AUTO_ACK,
     OWN_USER,
@@ -14,14 +17,11 @@ from pytest_rmqha.applications.activity import (
     Activity,
     QueueName,
 )
-from pytest_rmqha.applications.observer import STATISTICS_LAG, ApplicationObserver
-from pytest_rmqha.applications.output import (
+from pytest_rmqha.stack.applications.observer import STATISTICS_LAG, ApplicationObserver
+from pytest_rmqha.stack.applications.output import (
     RECEIVED,
 )
-from pytest_rmqha.applications.profile import ActivitySample, Profile, build_profile, has_settled, is_judged
-from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.applications.profile import ActivitySample, Profile, build_profile, has_settled, is_judged
 
 CONNECT_WITHIN = seconds(60)
 BEGUN_WITHIN = seconds(30)

@@ -9,21 +9,21 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from pytest_rmqha.applications.activity import (
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import Budget, await_match
+from pytest_rmqha.checkers.verdict import MOST_EVIDENCE, Outcome, Verdict
+from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.stack.applications.activity import (
     OWN_USER,
     Activity,
     read_activity,
 )
-from pytest_rmqha.applications.output import (
+from pytest_rmqha.stack.applications.output import (
     RECEIVED,
     OutputLedger,
 )
-from pytest_rmqha.applications.profile import ActivitySample, is_judged
-from pytest_rmqha.checkers.verdict import MOST_EVIDENCE, Outcome, Verdict
-from pytest_rmqha.clock import now
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import BudgetSpent, ToolFailed
-from pytest_rmqha.waiting import Budget, await_match
+from pytest_rmqha.stack.applications.profile import ActivitySample, is_judged
+from pytest_rmqha.stack.cluster import Cluster, Node
 
 POLL_INTERVAL = 0.5  # seconds
 STATISTICS_LAG = 6.0

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import pairwise
 
-from pytest_rmqha.applications.activity import (
+from pytest_rmqha.model.notes import KNOWN_RISK, NOT_TESTED, Note, NoteKind
+from pytest_rmqha.stack.applications.activity import (
     ACK,
     AUTO_ACK,
     CONFIRM,
@@ -26,7 +27,6 @@ from pytest_rmqha.applications.activity import (
     ObservedConsumer,
     QueueName,
 )
-from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, NoteKind
 
 STEADY_FOR = 3.0
 """Work that ends within these seconds, such as a burst at start-up, is not expected again."""

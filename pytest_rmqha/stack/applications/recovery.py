@@ -15,8 +15,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from pytest_rmqha.applications.activity import ACK, AUTO_ACK, Activity
-from pytest_rmqha.applications.profile import (
+from pytest_rmqha.base.waiting import Budget, with_grace
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.stack.applications.activity import ACK, AUTO_ACK, Activity
+from pytest_rmqha.stack.applications.profile import (
     LISTEN,
     PROCESS,
     SUBSCRIBE,
@@ -26,9 +29,6 @@ from pytest_rmqha.applications.profile import (
     count_work,
     list_subscriptions,
 )
-from pytest_rmqha.checkers.observed import observed
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.waiting import Budget, with_grace
 
 NEVER = math.inf
 """The recovery time of a duty that has not resumed. It exceeds every limit."""

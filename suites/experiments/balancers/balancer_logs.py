@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from experiments.events import list_events
-from pytest_rmqha.clock import RemoteClock
+from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.testing import Balancer, Event, EventKind, History, clock, poll_until, seconds
 from pytest_rmqha.workload.history import PROBER, Connect
 

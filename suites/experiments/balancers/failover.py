@@ -14,7 +14,7 @@ from experiments.waits import await_stable, count_confirms, makes_progress
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.keepalived.vrrp import read_vrrp
-from pytest_rmqha.expectations.problems import blaming
+from pytest_rmqha.model.expectations.problems import blaming
 from pytest_rmqha.testing import (
     Balancer,
     Budget,

@@ -17,7 +17,7 @@ from experiments.balancers.failover import takeover_time
 from experiments.events import find_last_injection, get_end_time
 from experiments.probes.backup_servers import backup_brokers
 from experiments.probes.logins import Login, probe_login
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
 from pytest_rmqha.config.loading.origin import SECONDS
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.testing import (

@@ -17,8 +17,8 @@ from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
 from pytest_rmqha.config.haproxy.parser import split_words
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
-from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.protocols import ClientWire
+from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
     Note,
     Stage,

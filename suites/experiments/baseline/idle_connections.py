@@ -25,7 +25,7 @@ from pytest_rmqha.checkers.patience import (
     scale_idle_time,
     silent_client_is_noticed,
 )
-from pytest_rmqha.lease import LOAD_USER
+from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.testing import (
     Budget,
     HarnessError,

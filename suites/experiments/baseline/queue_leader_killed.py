@@ -38,8 +38,8 @@ from experiments.workloads.user_queues import (
     user_queues,
 )
 from pytest_rmqha.errors import NoAnswer
-from pytest_rmqha.queues.plan import ABSENCE, Plan, Target, limits_in_reach
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.plan import ABSENCE, Plan, Target, limits_in_reach
+from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Budget,

@@ -22,11 +22,11 @@ from experiments.workloads.user_queues import (
     load_access,
     unwrap_binary,
 )
-from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.queues.passages import Passage, ShovelRouter
-from pytest_rmqha.queues.plan import Inventory
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.queues.shovel import Shovel, read_shovels
+from pytest_rmqha.model.queues.passages import Passage, ShovelRouter
+from pytest_rmqha.model.queues.plan import Inventory
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.queues.shovel import Shovel, read_shovels
+from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,

@@ -23,10 +23,11 @@ from experiments.maintenance.traffic import (
 )
 from experiments.workloads.queue_load import QueueLoad
 from pytest_rmqha.backends.protocol import Release
-from pytest_rmqha.objectives import LATEST
-from pytest_rmqha.rollout.state import State, StateComparison, compare_states, find_temporary
-from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start, plan_steps
-from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
+from pytest_rmqha.model.objectives import LATEST
+from pytest_rmqha.model.topology import HAPROXY
+from pytest_rmqha.procedures.rollout.state import State, StateComparison, compare_states, find_temporary
+from pytest_rmqha.procedures.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start, plan_steps
+from pytest_rmqha.procedures.rollout.timers import time_health_checks, time_vrrp
 from pytest_rmqha.testing import (
     Balancer,
     Event,
@@ -47,7 +48,6 @@ from pytest_rmqha.testing import (
     together,
     watch_for,
 )
-from pytest_rmqha.topology import HAPROXY
 
 # The seconds for which the mixed state after a step is held, so that its timers can fire.
 MIN_HOLD = 3.0

@@ -15,9 +15,9 @@ from experiments.workloads.user_queues import (
     user_queues,
     with_policies,
 )
-from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
+from pytest_rmqha.model.queues.plan import MESSAGE_BYTES, Target
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.procedures.rollout.backlog import get_lifetime, may_drop
 from pytest_rmqha.testing import (
     NOT_TESTED,
     HarnessError,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pytest_rmqha.faults.membership import COOKIE
-from pytest_rmqha.outside import CommandResult
+from pytest_rmqha.model.protocols import CommandResult
 from pytest_rmqha.testing import (
     BudgetSpent,
     Cluster,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from pytest_rmqha.expectations import expect_promotion
-from pytest_rmqha.expectations.queues import QueueOutcome
-from pytest_rmqha.expectations.scenarios import MIRRORED
+from pytest_rmqha.model.expectations import expect_promotion
+from pytest_rmqha.model.expectations.queues import QueueOutcome
+from pytest_rmqha.model.expectations.scenarios import MIRRORED
 from pytest_rmqha.testing import (
     Budget,
     Cluster,

@@ -20,8 +20,8 @@ from experiments.probes import unreplicated_queues
 from experiments.probes.backup_servers import sole_active_broker
 from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
 from experiments.waits import await_counter
-from pytest_rmqha.experiment import Companion, Steps
-from pytest_rmqha.faults.sharing import run_alone
+from pytest_rmqha.scenarios.experiment import Companion, Steps
+from pytest_rmqha.scenarios.sharing import run_alone
 from pytest_rmqha.testing import (
     Cluster,
     EventKind,

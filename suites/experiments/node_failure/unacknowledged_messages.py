@@ -17,7 +17,7 @@ from experiments.events import list_client_events
 from experiments.node_failure.failover import Failover, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
 from experiments.waits import await_connected, await_delivered, count_delivered, read_counter
-from pytest_rmqha.expectations.series import QUORUM_MEMBERS
+from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
 from pytest_rmqha.testing import (
     Cluster,
     Fault,

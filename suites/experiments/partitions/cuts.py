@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from experiments.waits import time_match
-from pytest_rmqha import dialling
-from pytest_rmqha.objectives import LATEST
+from pytest_rmqha.base import dialling
+from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.testing import (
     Balancer,
     Budget,

@@ -16,6 +16,7 @@ from pytest_rmqha.config.haproxy.parser import list_backends, read_sections
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, read_listeners
+from pytest_rmqha.model.topology import ServiceEndpoint
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Balancer,
@@ -37,7 +38,6 @@ from pytest_rmqha.testing import (
     ports_closed,
     seconds,
 )
-from pytest_rmqha.topology import ServiceEndpoint
 
 FIX = "Give this port a server for every broker, on every balancer."
 # tcp-request connection reject if !office

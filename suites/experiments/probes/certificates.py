@@ -13,7 +13,7 @@ from datetime import datetime
 from pathlib import PurePosixPath
 
 from experiments.probes.amqp_ports import list_binds, list_listeners
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
 from pytest_rmqha.checkers.certificates import Certificate, format_date, read_chain
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.config.haproxy.binds import Bind

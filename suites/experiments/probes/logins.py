@@ -9,10 +9,10 @@ import http.client
 import math
 from dataclasses import dataclass
 
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
 from pytest_rmqha.client.tls import create_unverified_context
+from pytest_rmqha.model.topology import ServiceEndpoint
 from pytest_rmqha.testing import HarnessError, Stage, clock, matches_in_time, seconds
-from pytest_rmqha.topology import ServiceEndpoint
 
 IN_A_ROW = 4  # the first login, and one more per broker
 LOGIN_WITHIN = seconds(20)  # longer than any limit on the first login

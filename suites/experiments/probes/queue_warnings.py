@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
-from pytest_rmqha.queues.queue import Queue, describe
+from pytest_rmqha.model.queues.queue import Queue, describe
 from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, Node, Note
 
 

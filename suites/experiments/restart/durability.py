@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from experiments.restart.whole_cluster import PERSISTENT, TRANSIENT, seconds_since_heal
 from experiments.waits import poll_for_last_answer
-from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.model.protocols import BrokerApi
 from pytest_rmqha.testing import (
     Cluster,
     Diagnosis,

@@ -23,10 +23,10 @@ from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import collect_affected_queues, load_access
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
-from pytest_rmqha.queues.plan import MAX_BACKLOG, Target
-from pytest_rmqha.queues.queue import Queue, RecoveryPoint, find_recovery_point
-from pytest_rmqha.queues.size import extend_for_queues
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.model.queues.plan import MAX_BACKLOG, Target
+from pytest_rmqha.model.queues.queue import Queue, RecoveryPoint, find_recovery_point
+from pytest_rmqha.model.queues.size import extend_for_queues
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
     Budget,
     Fault,

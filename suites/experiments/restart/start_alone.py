@@ -19,7 +19,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.node import find_awaited_peers
+from pytest_rmqha.stack.node import find_awaited_peers
 from pytest_rmqha.testing import (
     Budget,
     BudgetSpent,

@@ -16,10 +16,10 @@ from dataclasses import dataclass, replace
 from experiments.events import find_last_event, get_end_time, list_events
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
-from pytest_rmqha.expectations.series import parse_version
-from pytest_rmqha.experiment import Companion, Steps
-from pytest_rmqha.faults.sharing import run_alone
-from pytest_rmqha.node import read_partition_strategy
+from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.scenarios.experiment import Companion, Steps
+from pytest_rmqha.scenarios.sharing import run_alone
+from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     COLD_START,
     Budgets,

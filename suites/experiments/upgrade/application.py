@@ -8,7 +8,8 @@ from itertools import pairwise
 
 from experiments.application import check_recovery, shows_recovery
 from experiments.upgrade.record import StepRecord
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.testing import (
     BROKER_KILL,
     COLD_START,
@@ -22,7 +23,6 @@ from pytest_rmqha.testing import (
     blame,
     clock,
 )
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 
 CHANGE_APPLICATION = "Change what the application asks of the broker, or permit the deprecated feature that it uses."
 HARDEN_APPLICATION = "Make the application confirm its messages and reconnect promptly (docs/applications.md)."

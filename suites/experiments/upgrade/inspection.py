@@ -17,9 +17,15 @@ from experiments.upgrade.record import StepRecord
 from experiments.workloads.user_queues import EFFECTIVE_POLICY, list_shovels, with_policies
 from pytest_rmqha.backends.protocol import UpgradeControl
 from pytest_rmqha.execution.host_names import list_host_names
-from pytest_rmqha.queues.queue import Queue, describe
-from pytest_rmqha.rollout.state import find_temporary
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.procedures.rollout.state import find_temporary
+from pytest_rmqha.procedures.upgrade.backup import explain_rejected, omit_consequences
+from pytest_rmqha.procedures.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
+from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.procedures.upgrade.sources import Sources
+from pytest_rmqha.procedures.upgrade.static_shovels import find_static_shovels, read_running
+from pytest_rmqha.stack.features import is_permitted, read_deprecated_in_use
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,
@@ -32,12 +38,6 @@ from pytest_rmqha.testing import (
     require,
     seconds,
 )
-from pytest_rmqha.upgrade.backup import explain_rejected, omit_consequences
-from pytest_rmqha.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
-from pytest_rmqha.upgrade.features import is_permitted, read_deprecated_in_use
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.static_shovels import find_static_shovels, read_running
 
 MIRRORING = "classic_queue_mirroring"
 """The policies show this deprecated feature, and have findings of their own."""

@@ -13,18 +13,18 @@ from experiments.maintenance.step_checks import to_runbook
 from experiments.upgrade.record import StepRecord
 from experiments.workloads.queue_load import QueueLoad
 from pytest_rmqha.backends.protocol import UpgradeControl
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.source.findings import Finding
-from pytest_rmqha.expectations.series import KHEPRI, KHEPRI_FLAG
-from pytest_rmqha.location import Location
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.procedures.rollout.steps import DEFINITIONS, PROXIES, RolloutPhase, RolloutStep, plan_steps
+from pytest_rmqha.procedures.upgrade.commands import format_on_broker
+from pytest_rmqha.procedures.upgrade.corrections import find_outdated, plan_deletion
+from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.procedures.upgrade.sources import Sources
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.rollout.steps import DEFINITIONS, PROXIES, RolloutPhase, RolloutStep, plan_steps
+from pytest_rmqha.stack.features import read_enabled
 from pytest_rmqha.testing import ASSUMPTION, KNOWN_RISK, NOT_TESTED, InvariantNotUpheld, Note, Stage, require_testable
-from pytest_rmqha.upgrade.commands import format_on_broker
-from pytest_rmqha.upgrade.corrections import find_outdated, plan_deletion
-from pytest_rmqha.upgrade.features import read_enabled
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.sources import Sources
 
 REMOVE_SETTING = "Remove or replace the setting before this step, and rehearse the result with --new-config."
 BUILD_SECOND_CLUSTER = "Build a second cluster of the new version, and move the definitions and messages to it."

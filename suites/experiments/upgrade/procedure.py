@@ -16,11 +16,14 @@ from experiments.upgrade.record import StepRecord
 from pytest_rmqha.backends.protocol import UpgradeControl
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.series import KHEPRI_FLAG, find_series
 from pytest_rmqha.faults.upgrade import drained_and_upgraded, flags_enabled
+from pytest_rmqha.model.expectations.series import KHEPRI_FLAG, find_series
+from pytest_rmqha.procedures.rollout.steps import RolloutStep, plan_replacement
+from pytest_rmqha.procedures.rollout.timers import time_health_checks
+from pytest_rmqha.procedures.upgrade.commands import format_broker_upgrade, format_on_broker
+from pytest_rmqha.procedures.upgrade.machine_versions import CHECK_MACHINE_VERSIONS, describe_outdated_queues
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.rollout.steps import RolloutStep, plan_replacement
-from pytest_rmqha.rollout.timers import time_health_checks
+from pytest_rmqha.stack.features import list_pending, read_flags, would_migrate
 from pytest_rmqha.testing import (
     Fault,
     InvariantNotUpheld,
@@ -36,9 +39,6 @@ from pytest_rmqha.testing import (
     seconds,
     watch_for,
 )
-from pytest_rmqha.upgrade.commands import format_broker_upgrade, format_on_broker
-from pytest_rmqha.upgrade.features import list_pending, read_flags, would_migrate
-from pytest_rmqha.upgrade.machine_versions import CHECK_MACHINE_VERSIONS, describe_outdated_queues
 
 MAX_WORKAROUNDS = 2
 SERVED_WITHIN = seconds(30)

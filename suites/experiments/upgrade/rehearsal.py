@@ -26,11 +26,15 @@ from experiments.upgrade.procedure import Procedure
 from experiments.upgrade.record import Rehearsal, StepRecord, summarise
 from experiments.workloads.queue_load import to_target
 from pytest_rmqha.backends.protocol import UpgradeControl
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.waiting import is_timeout
 from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.execution.failure_causes import add_diagnosis
 from pytest_rmqha.execution.overload import explain_overload
-from pytest_rmqha.location import Location
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.procedures.upgrade.sources import Sources
+from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.testing import (
     ASSUMPTION,
     InvariantNotUpheld,
@@ -42,10 +46,6 @@ from pytest_rmqha.testing import (
     experiment,
     seconds,
 )
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.steps import StepKind
-from pytest_rmqha.waiting import is_timeout
 
 UNREPLICATED = "classic.backlog"
 CHANGE_CHECK = "Use a health check that both versions pass, and rehearse it with --new-config."

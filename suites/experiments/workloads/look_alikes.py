@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from urllib.parse import quote
 
-from pytest_rmqha.outside import BrokerApi
-from pytest_rmqha.queues.plan import Inventory, Plan, make_plan
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.queues.routing import Entry
+from pytest_rmqha.model.protocols import BrokerApi
+from pytest_rmqha.model.queues.plan import Inventory, Plan, make_plan
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.queues.routing import Entry
 from pytest_rmqha.testing import NOT_TESTED, TESTED, Note, Stage
 
 TIMEOUT = 30

@@ -16,9 +16,9 @@ from typing import Any
 from experiments.waits import makes_progress
 from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import plan_load
-from pytest_rmqha.node import count_unacknowledged
-from pytest_rmqha.queues.plan import MESSAGE_BYTES, Inventory, Target, make_plan
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.plan import MESSAGE_BYTES, Inventory, Target, make_plan
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.stack.node import count_unacknowledged
 from pytest_rmqha.testing import (
     NOT_TESTED,
     TESTED,

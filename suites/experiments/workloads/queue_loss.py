@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.config.diagnosis.replication import advise_replication
-from pytest_rmqha.queues.overflow import MESSAGE_SIZES
-from pytest_rmqha.queues.plan import LONG_TIMER, Target, limits_in_reach
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.queues.overflow import MESSAGE_SIZES
+from pytest_rmqha.model.queues.plan import LONG_TIMER, Target, limits_in_reach
+from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
     History,
     LeasedStack,

@@ -17,10 +17,10 @@ from pytest_rmqha.checkers.delivery import LOSS
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.node import count_unacknowledged
-from pytest_rmqha.queues.passages import Passage
-from pytest_rmqha.queues.plan import MESSAGE_BYTES
-from pytest_rmqha.queues.queue import Queue, describe
+from pytest_rmqha.model.queues.passages import Passage
+from pytest_rmqha.model.queues.plan import MESSAGE_BYTES
+from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.stack.node import count_unacknowledged
 from pytest_rmqha.testing import (
     Budget,
     HarnessError,

@@ -23,13 +23,13 @@ from experiments.baseline.declared_resources import list_section, self_deleting_
 from experiments.workloads.look_alikes import declare_look_alikes
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.execution.host_names import list_host_names
-from pytest_rmqha.lease import LOAD_USER
-from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
-from pytest_rmqha.queues.passages import Passage, ShovelRouter
-from pytest_rmqha.queues.plan import Inventory, Plan, Target, make_plan
-from pytest_rmqha.queues.queue import Queue, describe
-from pytest_rmqha.queues.shovel import Shovel, read_shovels
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.model.queues.assumed import EXPLANATION, assumed_definitions
+from pytest_rmqha.model.queues.passages import Passage, ShovelRouter
+from pytest_rmqha.model.queues.plan import Inventory, Plan, Target, make_plan
+from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.model.queues.shovel import Shovel, read_shovels
+from pytest_rmqha.scenarios.stage import LOAD_USER
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.testing import ASSUMPTION, Cluster, HarnessError, Node, Note, Stage, ToolFailed, poll_until, seconds
 
 REPORTED_WITHIN = seconds(10)

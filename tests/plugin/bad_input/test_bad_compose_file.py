@@ -6,7 +6,7 @@ import textwrap
 
 import pytest
 
-from pytest_rmqha.backends.common.image_spec import image_specs
+from pytest_rmqha.settings.image_spec import image_specs
 from tests.plugin.bad_input.conftest import World
 
 GOOD = """

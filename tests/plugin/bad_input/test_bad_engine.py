@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters import engine_check
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.settings.image_spec import image_specs
 from tests.plugin.bad_input import machine
 from tests.plugin.bad_input.conftest import World
 

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from pytest_rmqha.runs import folder
+from pytest_rmqha.results.runs import folder
 from tests.plugin.bad_input import machine
 from tests.plugin.bad_input.conftest import World
 

@@ -12,7 +12,7 @@ from importlib import metadata
 
 from pytest_rmqha.report.html import rendering
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs import digests, manifest
+from pytest_rmqha.results.runs import digests, manifest
 
 
 def compile_templates() -> None:

@@ -21,12 +21,12 @@ import test_9_campaign as shipped
 from test_9_campaign import pytest_generate_tests, stream, test_random_combinations_of_faults_lose_nothing
 from test_9_campaign import test_the_replay_of_a_schedule_loses_nothing
 
-from pytest_rmqha.campaign.analysis import Injection
+from pytest_rmqha.procedures.campaign.analysis import Injection
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
-from pytest_rmqha.lease import Stage
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session import episodes as module
 from pytest_rmqha.session.stash import TOPOLOGY
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.base.timeline import Timeline
 
 LOSS = Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 confirmed messages were lost")
 LATE = Verdict(Outcome.BROKEN, "the_stack_recovers", "not within 60 s", depends_on_timing=True)

@@ -15,7 +15,7 @@ from tests.support.session_scenarios import UNORDERED_SCENARIOS
 from tests.support.small_deployments import DEPLOYED, write_files
 
 MEASURED = """
-from pytest_rmqha.experiment import experiment
+from pytest_rmqha.scenarios.experiment import experiment
 
 @pytest.mark.rmq_scenario("P2")
 @experiment(symptoms=["partition"])

@@ -12,14 +12,14 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.containers import stack as container_stack
-from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.results.compare.comparison import compare_setups
 from pytest_rmqha.results.model import Manifest, StackIdentity
-from pytest_rmqha.runs.compare.comparison import compare_setups
-from pytest_rmqha.runs.identity import compare_stacks
-from pytest_rmqha.runs.manifest import read_manifest
-from pytest_rmqha.runs.merge import merge
+from pytest_rmqha.results.runs.identity import compare_stacks
+from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.merge import merge
 from tests.plugin.conftest import Session, in_session
 from tests.support.small_deployments import write_files
 

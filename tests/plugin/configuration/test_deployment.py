@@ -11,17 +11,17 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
-from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.location import Location
 from pytest_rmqha.report.ci.annotations import Checkout
+from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import Manifest, StackIdentity
-from pytest_rmqha.runs.compare.services import compare_services
-from pytest_rmqha.runs.estimates import Estimates
-from pytest_rmqha.runs.identity import compare_stacks
-from pytest_rmqha.runs.manifest import read_manifest
-from pytest_rmqha.runs.merge import merge
-from pytest_rmqha.runs.settings import resolve
+from pytest_rmqha.results.runs.estimates import Estimates
+from pytest_rmqha.results.runs.identity import compare_stacks
+from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.settings.settings import resolve
 from tests.plugin.conftest import Session
 from tests.support.manifests import validate
 from tests.support.session_scenarios import PASSING_SCENARIO

@@ -13,7 +13,7 @@ from unittest.mock import MagicMock
 from pytest_rmqha.session import stack_fixture
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.base.timeline import Timeline
 
 def make_stack(settings, files, *_):
     stack = MagicMock(timeline=Timeline(), configuration=files, describe_files=dict, run_preflight=lambda _: [])

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from pytest_rmqha.config.source.findings import Finding, refuse
 from pytest_rmqha.session import stack_fixture
 from pytest_rmqha.backends.containers import backend as from_settings
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.base.timeline import Timeline
 
 def checked(settings):
     refuse([Finding(f"{settings.config}/haproxy.cfg", 3, "error", "unknown keyword 'blance'", "haproxy"),

@@ -9,12 +9,12 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.backends.containers import machine
-from pytest_rmqha.checkers.notes import KNOWN_RISK
 from pytest_rmqha.commands.verify import parse_settings
-from pytest_rmqha.expectations.series import SERIES
-from pytest_rmqha.expectations.support import END_OF_SUPPORT
-from pytest_rmqha.runs.settings import resolve
+from pytest_rmqha.model.expectations.series import SERIES
+from pytest_rmqha.model.expectations.support import END_OF_SUPPORT
+from pytest_rmqha.model.notes import KNOWN_RISK
 from pytest_rmqha.session.notes import list_series_notes
+from pytest_rmqha.settings.settings import resolve
 
 SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
 REFUSAL = "*RabbitMQ version (*): got 5.0; expected *name an image of RabbitMQ 5.0 with --rmq-image*"

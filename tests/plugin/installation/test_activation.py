@@ -73,7 +73,7 @@ def test_activation_rewrites_only_tests_and_leaves_garbage_collection_on(pyteste
         def test(rmq_settings):
             assert gc.isenabled()
             assert "@pytest_ar" in globals()
-            assert "@pytest_ar" not in vars(sys.modules["pytest_rmqha.lease"])
+            assert "@pytest_ar" not in vars(sys.modules["pytest_rmqha.scenarios.stage"])
     """)
 
     result = pytester.runpytest_subprocess(*(() if installed() else ("-p", "pytest_rmqha.plugin")))

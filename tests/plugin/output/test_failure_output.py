@@ -4,14 +4,14 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.fallback import COMPARE, FIX_CHECK, REVIEW
 from pytest_rmqha.results.causes import list_changes
-from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.mutation.edits import OwnCopy, Replaced
 from tests.mutation.mutant import write_reference
 from tests.plugin.conftest import HEAD, in_session
 
 FAILS = """
-from pytest_rmqha.location import Location
-from pytest_rmqha.masking.known import learn_environment
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.masking.known import learn_environment
 
 def fail():
     learn_environment({"BROKER_PASSWORD": "tulip-9-orchard"}, [])

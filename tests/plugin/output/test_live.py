@@ -16,8 +16,8 @@ SLOW = '''
 import time
 from pytest_rmqha.session.output import live
 from pytest_rmqha.session.output.status import MessageRates
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import await_match, seconds
 
 @pytest.mark.rmq_scenario("N1")
 def test_it(request, monkeypatch):

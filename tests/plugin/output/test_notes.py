@@ -9,7 +9,7 @@ import pytest
 from tests.support.manifests import validate
 
 NOTED = """
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note
+from pytest_rmqha.model.notes import NOT_TESTED, Note
 from pytest_rmqha.session.notes import add_notes
 
 @pytest.mark.rmq_scenario("G4")

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.catalogue import CATALOGUE
-from pytest_rmqha.runs.manifest import SCHEMA
+from pytest_rmqha.results.runs.manifest import SCHEMA
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from tests.plugin.conftest import Session
 from tests.support.manifests import validate
 
@@ -72,7 +72,7 @@ def test_failure_to_write_the_document_keeps_the_verdict(session: Session, pytes
 def test_user_scenario_is_shown_with_its_title(session: Session, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         own="""
-        from pytest_rmqha.catalogue import Scenario
+        from pytest_rmqha.scenarios.catalogue import Scenario
         def pytest_rmqha_scenarios(): return [Scenario("X1", 10, "our orders arrive")]
         """
     )

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs.manifest import read_evidence, read_manifest
+from pytest_rmqha.results.runs.manifest import read_evidence, read_manifest
 from tests.plugin.conftest import CONFTEST, HEAD, REQUIRE_NO_PROMISES, Session, in_session
 from tests.support import sshd
 from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
@@ -19,7 +19,7 @@ from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 BODY = """
 import os, signal, time
 from pathlib import Path
-from pytest_rmqha.masking.known import learn
+from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.session.stash import RUN, SETTINGS
 
 

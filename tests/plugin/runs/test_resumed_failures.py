@@ -7,7 +7,7 @@ import pytest
 from tests.support.session_results import list_passed_letters, read_newest_manifest
 from tests.support.session_scenarios import SCENARIOS_WITH_ENDINGS
 
-VERIFY = ("-p", "pytest_rmqha.session.verification")
+VERIFY = ("-p", "pytest_rmqha.commands.verification")
 
 
 @pytest.mark.parametrize("narrowed", [("-k", "test_d"), ("test_scenarios.py::test_d",)])

@@ -194,7 +194,7 @@ import os
 from types import SimpleNamespace
 from pytest_rmqha.session import stack_fixture as session_stack
 from pytest_rmqha.backends.containers import backend as readiness
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.base.timeline import Timeline
 
 readiness.validate_machine = lambda settings, topology: None
 session_stack.lifecycle.leave_or_keep = lambda *_, **__: None

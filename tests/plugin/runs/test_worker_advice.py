@@ -10,7 +10,7 @@ SCENARIOS = """
 import time
 from pytest_rmqha.backends.containers import backend
 from pytest_rmqha.backends.protocol import MachineSize
-from pytest_rmqha.experiment import experiment
+from pytest_rmqha.scenarios.experiment import experiment
 
 backend.measure_machine = lambda: {engine}
 

@@ -3,7 +3,7 @@
 import pytest
 
 BODY = """
-from pytest_rmqha.experiment import Companion, experiment
+from pytest_rmqha.scenarios.experiment import Companion, experiment
 
 
 def observe_kill(stage):

@@ -8,15 +8,15 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.campaign import schedule
+from pytest_rmqha.procedures.campaign import schedule
 from pytest_rmqha.results import former_names
 from pytest_rmqha.results.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
-from pytest_rmqha.runs.manifest import read_manifest, write
+from pytest_rmqha.results.runs.manifest import read_manifest, write
 from pytest_rmqha.session.recorder import properties
 from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).parents[3]
-STORED = ROOT / "tests/unit/runs/old_runs/format-3"
+STORED = ROOT / "tests/unit/results/runs/old_runs/format-3"
 FORMER = "suites/test_0_promises.py::test_the_remaining_brokers_carry_everybody"
 PRESENT = to_present_nodeid(FORMER)
 SOURCE = "\n".join(path.read_text() for path in (ROOT / "suites").rglob("*.py"))

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.results.overall import overall_result
-from pytest_rmqha.runs.manifest import read_manifest
-from pytest_rmqha.runs.merge import merge
+from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.merge import merge
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 

@@ -6,9 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.stash import SETTINGS
 from tests.support.small_deployments import MINORITY, run_in_checkout, write_deployment

@@ -143,7 +143,7 @@ def test_hooks_add_user_scenarios_and_capabilities(session: Session, pytester: p
     conftest.write_text(
         conftest.read_text()
         + """
-from pytest_rmqha.catalogue import Scenario
+from pytest_rmqha.scenarios.catalogue import Scenario
 
 def pytest_rmqha_scenarios(config):
     return [Scenario("X1", 10, "our own")]

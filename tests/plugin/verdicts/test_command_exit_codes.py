@@ -39,7 +39,7 @@ OPTIONS_WITH_VALUES = ("--version", "--reports", "--junitxml", "--seed", "--scen
 STRAY_WORDS = (
     *("", " ", "-", "--", "-V", "-VV", "-xV", "-xh", "-host", "--vers", "--hel", "--help=", "--pla", "--plan="),
     *("--setup-plan", "--setup-only", "--fixture", "--marker", "--cache-show", "--collect", "@arguments", "--lf"),
-    *("-pno:rmqha", "-pno:python", "-pno:runner", "-pno:main", "-pno:pytest_rmqha.session.verification"),
+    *("-pno:rmqha", "-pno:python", "-pno:runner", "-pno:main", "-pno:pytest_rmqha.commands.verification"),
 )
 HARMLESS_WORDS = ("-q", "-v", "-x", "-s", "-rA", "--tb=no")
 """With these, only a variable can keep the scenario from running."""

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.manifest import read_manifest
 
 BODY = """
 from unittest.mock import Mock
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.experiment import Companion, experiment
+from pytest_rmqha.scenarios.experiment import Companion, experiment
 from pytest_rmqha.session import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from tests.support.fakes import FakeClient, FakeStack, World

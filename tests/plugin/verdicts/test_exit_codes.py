@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
 from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session
 
-VERIFY = ("-p", "pytest_rmqha.session.verification")
+VERIFY = ("-p", "pytest_rmqha.commands.verification")
 TWO = """
 {whole}
 

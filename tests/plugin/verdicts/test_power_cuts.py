@@ -10,8 +10,8 @@ from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.comparison import format_comparison
-from pytest_rmqha.runs.compare.comparison import RunFolder, compare
-from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
+from pytest_rmqha.results.compare.comparison import RunFolder, compare
+from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.session.output.allure_view import render_scenario
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 

@@ -9,8 +9,8 @@ from pytest_rmqha.config.source.shipped import suites_folder
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.overall import OpenItem, overall_result
-from pytest_rmqha.runs.manifest import read_manifest
-from pytest_rmqha.runs.merge import merge
+from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.merge import merge
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES, in_session
 
 BODY = """

@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.results.model import HARNESS
-from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.manifest import read_manifest
 
 BODY = """
 import contextlib
@@ -14,11 +14,11 @@ from unittest.mock import Mock
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import FaultNotInjected, NoVerdict, ToolFailed
 from pytest_rmqha.execution import leasing, overload, stated_load
-from pytest_rmqha.experiment import experiment
+from pytest_rmqha.scenarios.experiment import experiment
 from pytest_rmqha.session import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.session.stash import RUN
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.fakes import FakeClient, FakeStack, World
 from tests.support.fake_publishing import publish

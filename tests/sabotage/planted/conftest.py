@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends.containers.adapters.engine import FileToPut
+from pytest_rmqha.base import clock
 from pytest_rmqha.client import sabotage
 from pytest_rmqha.config.source import shipped
 

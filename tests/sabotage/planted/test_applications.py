@@ -6,11 +6,11 @@ import pytest
 import test_10_application as shipped
 from experiments.baseline.queue_leader_killed import TAKE_LEADERSHIP
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.faults.network import isolated
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.scenarios.stage import Stage
 from tests.support.applications import PIKA, PLANTED, build_pika_image, consumers_broker_killed
 
 

@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from conftest import replaced
-from pytest_rmqha import clock
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.ordering import order_is_kept
@@ -19,8 +20,7 @@ from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.client import sabotage
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 from tests.support import planted_defects as defects
 

@@ -10,12 +10,12 @@ import pytest
 
 from pytest_rmqha.backends import cpu, machine
 from pytest_rmqha.backends.slow_boot import BootExtender
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.base.waiting import Budget, ExtensionRequest, await_match, seconds
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.timeline import EventKind, Timeline
-from pytest_rmqha.waiting import Budget, ExtensionRequest, await_match, seconds
 
 BEGUN = "[notice] <0.239.0> Logging: configured log handlers are now ACTIVE"
 STEP = "[info] <0.239.0> Running boot step database defined by app rabbit"

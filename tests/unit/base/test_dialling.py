@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters import http
+from pytest_rmqha.backends.adapters import http
+from pytest_rmqha.base import dialling
 from pytest_rmqha.errors import ToolFailed
 
 SEALED = "198.18.77.10"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pytest_rmqha import clock
-from pytest_rmqha.clock import RemoteClock
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.clock import RemoteClock
 from tests.support.clock_readings import EPOCH, add_reading
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha import clock
-from pytest_rmqha.timeline import Event, Timeline
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.timeline import Event, Timeline
 
 SET = timedelta(seconds=1)
 """The wall clock may have been set a little since the process began."""

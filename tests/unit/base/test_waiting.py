@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.base.waiting import Budget, await_match, scale_budgets, seconds
 from pytest_rmqha.errors import BudgetSpent, NoVerdict, ToolFailed, UserInputError
-from pytest_rmqha.waiting import Budget, await_match, scale_budgets, seconds
 
 
 class ManualClock:

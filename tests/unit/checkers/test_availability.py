@@ -7,6 +7,7 @@ import math
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.availability import (
     delivery_stalls_for_at_most,
     gaps_under_load,
@@ -17,7 +18,6 @@ from pytest_rmqha.checkers.availability import (
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client import meter
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import MOST_GAPS, Connect, History, Interval, Stream, TrafficGap
 
 END = 60.0

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.containers.certificate import generate_pem
+from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.patience import Wait, idle_client_survives, silent_client_is_noticed, spells
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import seconds
 from tests.support.fake_handshake import HandshakeBroker
 
 NOW = 1000.0

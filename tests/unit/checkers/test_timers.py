@@ -7,13 +7,13 @@ import math
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers import verdict as verdicts
 from pytest_rmqha.checkers.availability import delivery_stalls_for_at_most, publishing_stalls_for_at_most
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Acceptance, Outcome, Verdict
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.client.meter import Meter
-from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History, Interval, Stream, TrafficGap
 
 STALL, TIMER = TrafficGap("p", "publish", 10, 22), Interval("p", "timer", 18, 21.9)

@@ -6,6 +6,7 @@ import math
 
 import pytest
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers.verdict import (
     Acceptance,
     Checker,
@@ -20,7 +21,6 @@ from pytest_rmqha.checkers.verdict import (
     verify,
 )
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
-from pytest_rmqha.location import Location
 from pytest_rmqha.workload.history import History
 
 EMPTY = History(())

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.checkers.vip import holder_moved, interruptions, one_holder_outside_transitions, stretches
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import seconds
 
 VIP = "198.18.40.100"
 

@@ -7,9 +7,9 @@ import threading
 
 import pytest
 
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.client import crowd as crowds
 from pytest_rmqha.client.connection import ConnectionTarget
-from pytest_rmqha.waiting import await_match, seconds
 from tests.support.fake_amqp import FakeAmqp
 
 

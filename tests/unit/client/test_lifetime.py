@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.client.session import Session
-from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.workload.workload import Access, Workload
 from tests.support.fake_amqp import FakeAmqp
 

@@ -12,13 +12,13 @@ import time
 import pytest
 from pika import frame
 
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.availability import new_connections_are_served_within, publishing_stalls_for_at_most
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import consumer, publisher, watchdog
 from pytest_rmqha.client.connection import BACK_OFF, CONNECT, HANDSHAKE
 from pytest_rmqha.client.session import Session
-from pytest_rmqha.objectives import FAULT_ELSEWHERE, Objectives
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.model.objectives import FAULT_ELSEWHERE, Objectives
 from pytest_rmqha.workload.history import History
 from tests.support.fake_amqp import FakeAmqp
 

@@ -8,11 +8,12 @@ from importlib import metadata
 
 import pytest
 
-from pytest_rmqha import catalogue, cli
+from pytest_rmqha import cli
 from pytest_rmqha.commands import run, verify
-from pytest_rmqha.expectations import series
-from pytest_rmqha.runs import options
-from pytest_rmqha.runs.settings import NEVER_EMPTY
+from pytest_rmqha.model.expectations import series
+from pytest_rmqha.scenarios import catalogue
+from pytest_rmqha.settings import options
+from pytest_rmqha.settings.settings import NEVER_EMPTY
 
 FILES = "stack/compose.yaml other/rabbitmq.conf tests/test_a.py both/compose.yaml both/tests/test_a.py"
 

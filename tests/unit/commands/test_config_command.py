@@ -15,12 +15,12 @@ import yaml
 from pytest_rmqha import cli
 from pytest_rmqha.backends.containers.preflight import ESCRIPT, preflight, read, script, sections
 from pytest_rmqha.commands import config
-from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.deployment.compose_file.reader import from_compose
+from pytest_rmqha.model.topology import Topology
 from tests.support.fake_preflight import engine as engine
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")

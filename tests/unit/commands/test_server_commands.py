@@ -8,7 +8,7 @@ import pytest
 from pytest_rmqha import cli
 from pytest_rmqha.backends.servers import cleaning
 from pytest_rmqha.commands import collect, verify
-from pytest_rmqha.runs.options import OPTIONS
+from pytest_rmqha.settings.options import OPTIONS
 from tests.support.fake_servers import RECORD, install_program
 from tests.support.run_folders import old_manifest, write_run
 

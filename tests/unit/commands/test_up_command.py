@@ -13,9 +13,9 @@ import pytest
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import kept
 from pytest_rmqha.backends.containers import stack as container_stack
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.commands import up
 from pytest_rmqha.execution import lifecycle
-from pytest_rmqha.waiting import await_match, seconds
 
 
 class Stack:

@@ -5,15 +5,15 @@ import time
 
 import pytest
 
-from pytest_rmqha.agreement.reader import read_agreement, read_load
-from pytest_rmqha.config.compose.interpolation import InterpolationError, interpolate
-from pytest_rmqha.config.deployment.compose.syntax import load_file
+from pytest_rmqha.base.masking.values import Values
+from pytest_rmqha.base.masking.words import redact
+from pytest_rmqha.config.agreement.reader import read_agreement, read_load
 from pytest_rmqha.config.lint.definitions import check_policies
 from pytest_rmqha.config.rabbitmq.definitions import parse_lenient_json
 from pytest_rmqha.config.source.config_file import read_file
+from pytest_rmqha.deployment.compose.syntax import load_file
+from pytest_rmqha.deployment.compose_file.interpolation import InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.values import Values
-from pytest_rmqha.masking.words import redact
 from tests.support.member_files import make_config_file
 from tests.support.read_folders import read as read_folder
 from tests.support.upgrades import define_policy, define_queue, load_files, write_cluster

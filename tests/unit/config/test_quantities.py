@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes, parse_seconds
-from pytest_rmqha.runs import parsers
+from pytest_rmqha.settings import parsers
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from pytest_rmqha.config.deployment.application import EXAMPLE_VARIABLES, MAX_SERVICES, read_application
+from pytest_rmqha.deployment.application import EXAMPLE_VARIABLES, MAX_SERVICES, read_application
 from pytest_rmqha.errors import UserInputError
 
 WORKER = {"image": "shop/worker", "labels": {"rmqha.role": "app"}}

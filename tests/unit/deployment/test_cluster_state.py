@@ -7,8 +7,8 @@ import pytest
 from pytest_rmqha.backends.common.files import load_configuration, resolve_store
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.backends.servers.collect import write_folder
-from pytest_rmqha.config.deployment.cluster_state import refuse_unknown_flags
-from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.deployment.cluster_state import refuse_unknown_flags
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.collected_servers import read_fake_servers
 from tests.support.run_settings import make_settings

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.cli import main
-from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, HostOverride, Overrides, read_overrides
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.overrides import FILE_NAME, HostOverride, Overrides, read_overrides
 from pytest_rmqha.errors import UserInputError
 
 TEXT = (

@@ -5,16 +5,16 @@ from functools import partial
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution import companion as running
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.execution.observation import Observed
-from pytest_rmqha.experiment import Companion
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.sharing import run_alone
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.scenarios.experiment import Companion
+from pytest_rmqha.scenarios.sharing import run_alone
 from tests.support.fake_publishing import publish
 from tests.support.fakes import FakeClient, FakeStack, World
 from tests.support.leases import open_lease

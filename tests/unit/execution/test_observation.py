@@ -10,16 +10,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.execution.observation import Observations, Observed, present
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.runs.records import Measured, Run
+from pytest_rmqha.results.runs.records import Measured, Run
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.observations import report_observation
 from pytest_rmqha.session.stash import MEASURED, RUN
-from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.fakes import FakeClient, FakeStack, World
 

@@ -5,7 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha import clock
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.delivery import LOSS, PHANTOM
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import ONE_HOLDER, TRANSITION, one_holder_outside_transitions, vip_is_not_held_twice
@@ -14,11 +16,9 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.execution.leasing import explain_by_known_bugs, lease
 from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.execution.safety import check_safety
-from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.location import Location
-from pytest_rmqha.queues.queue import LossyQueues
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.workload.history import Stream
 from tests.support.fake_publishing import publish
 from tests.support.fakes import FakeClient, FakeStack, World

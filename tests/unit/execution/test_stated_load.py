@@ -11,14 +11,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution import overload, stated_load
 from pytest_rmqha.execution.stated_load import carry_load, describe_shortfall, judge_load
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import DEFAULT_SERVICES
+from pytest_rmqha.model.topology import DEFAULT_SERVICES
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load, LoadRun
 from tests.support.fake_amqp import FakeAmqp

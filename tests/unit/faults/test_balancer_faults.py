@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.balancers import BOOT_SCRIPT, DEFAULT_COMMANDS, SIGNAL_SCRIPT
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults import Fault, vip
+from pytest_rmqha.stack.balancers import BOOT_SCRIPT, DEFAULT_COMMANDS, SIGNAL_SCRIPT
 from tests.support.fakes import Answer, World
 
 

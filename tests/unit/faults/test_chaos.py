@@ -8,11 +8,11 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed, ToolFailed, UserInputError
 from pytest_rmqha.faults import Fault, in_turn, together
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import seconds
 
 
 class World:

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_rmqha.dialling import AMQP_HEADER
+from pytest_rmqha.base.dialling import AMQP_HEADER
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults import detour as faults
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.links import Detour
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.links import Detour
 from tests.support.fakes import FakeProxies, FakeRedirect, FakeStack, World
 
 

@@ -5,10 +5,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import FaultNotInjected, ToolFailed, UnsupportedSetting
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.disk import MEGABYTE, disk_filled, disk_stalled, power_cut, power_cut_everywhere
+from pytest_rmqha.stack.cluster import Cluster
 from tests.support.fakes import FakeClock, World
 
 

@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
 from pytest_rmqha.faults import Fault, cluster, node
+from pytest_rmqha.stack.cluster import Node
 from tests.support.fakes import FakeClock, World
 
 

@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.membership import grow_replicas, join_by_hand, left_by_reset, running_by_itself
-from pytest_rmqha.links import Link, apply_in_parallel
+from pytest_rmqha.stack.cluster import Node
+from pytest_rmqha.stack.links import Link, apply_in_parallel
 from tests.support.fakes import Answer, FakeClock, World
 
 GROW = "rmq1: rabbitmq-queues grow rabbit@host3 all"

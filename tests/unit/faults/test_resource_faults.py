@@ -6,11 +6,11 @@ import dataclasses
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.resource import LOW_WATERMARK, memory_alarm
-from pytest_rmqha.waiting import seconds
 from tests.support.fakes import Answer, World
 
 LIMIT = 1_000_000_000

@@ -6,14 +6,14 @@ import dataclasses
 
 import pytest
 
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, ToolFailed
 from pytest_rmqha.faults import Fault, vip
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.network import narrowed, slowed
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import seconds
 from tests.support.fakes import World
 
 

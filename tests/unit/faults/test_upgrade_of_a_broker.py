@@ -9,12 +9,12 @@ import pytest
 
 from pytest_rmqha.backends.common.member_logs import between
 from pytest_rmqha.backends.containers.project import DATA, add_data_volume
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.leasing import lease
-from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.stack.cluster import Node
 from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.budgets import Budgets
 
 
 def test_a_stated_budget_wins_and_the_others_keep_their_default() -> None:

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import testing
+from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.session import fixtures, hookspecs
-from pytest_rmqha.waiting import Budget
 from tests.support.doc_blocks import DOCS
 
 PAGE = (DOCS / "api.md").read_text(encoding="utf-8")

@@ -17,7 +17,7 @@ from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 from scripts.bench import __main__ as bench
 from scripts.bench import bare_client, bare_stack, bring_up, ledger, rates, share
 from scripts.bench.row import AT_LEAST, AT_MOST, Row, table, write

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
 from tests.mutation import judging
 from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, classify_first_suspect
 from tests.mutation.expiry import fingerprint, is_current

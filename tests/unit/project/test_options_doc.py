@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.runs import parsers as values
-from pytest_rmqha.runs.settings import CONSENT, OPTIONS, Option
+from pytest_rmqha.settings import parsers as values
+from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option
 from scripts import options
 
 OPTION = Option("how_much", "1", values.factor, "A|B", "how much it is")

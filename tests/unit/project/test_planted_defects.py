@@ -11,9 +11,9 @@ from toxiproxy.api import APIConsumer
 
 from pytest_rmqha.backends.common.watchers import Watch
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import await_match, seconds
 from tests.support import planted_defects as defects
 
 

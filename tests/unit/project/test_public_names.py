@@ -18,18 +18,18 @@ import pytest
 from pytest_rmqha import cli, testing
 from pytest_rmqha.backends.containers import parts
 from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.words import expand_short_options
-from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.results import exit_code
 from pytest_rmqha.results.former_names import to_present_nodeid
-from pytest_rmqha.runs.settings import OPTIONS
 from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.settings.settings import OPTIONS
 from pytest_rmqha.workload.workload import Access, Workload
 from tests.support.small_deployments import write_deployment
 
@@ -137,7 +137,7 @@ def test_the_fakes_that_the_manual_imported_stay() -> None:
 
 def test_attributes_of_the_stack_stay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(parts, "Engine", lambda run: Mock(run=run, image_config=lambda _tag: {}))
-    monkeypatch.setattr("pytest_rmqha.dialling.seal", Mock())  # a seal would outlast this test
+    monkeypatch.setattr("pytest_rmqha.base.dialling.seal", Mock())  # a seal would outlast this test
     configuration = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, brokers=3)))
 
     stack = Stack(

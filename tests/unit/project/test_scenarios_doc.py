@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha import catalogue
+from pytest_rmqha.scenarios import catalogue
 from scripts import scenarios
 
 pytestmark = pytest.mark.xdist_group("scenarios")  # the page is generated once

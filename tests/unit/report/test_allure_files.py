@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters import allure
 from pytest_rmqha.errors import HarnessError, NotHealed, NoVerdict, StackNotUp, ToolFailed
+from pytest_rmqha.report import allure
 from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -21,7 +21,7 @@ SESSION = """
 import threading
 from pathlib import Path
 import pytest
-from pytest_rmqha.adapters import allure
+from pytest_rmqha.report import allure
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, StackNotUp
 
 def test_green(tmp_path):

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
-from pytest_rmqha.config.deployment.describe import Description
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.deployment.describe import Description
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page

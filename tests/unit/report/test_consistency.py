@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.catalogue import DEMONSTRATION
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import content, page
 from pytest_rmqha.results.model import Check, Error, Manifest, ScenarioRecord
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.summaries import LOSS, make_failed_record, make_record, summarise
 
 NO_LOSS = Check("nothing_confirmed_is_lost", "passed", "", 0, "messages", 0, total=90)

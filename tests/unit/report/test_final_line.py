@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, list_promises
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import FAILED, HARNESS, PASSED, Deselected, Manifest, Measured, ScenarioRecord
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE, list_promises
 from tests.support.manifests import NOT_CHOSEN, manifest, parse
 
 NOT_UP = "this configuration does not come up"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.report.terminal.ledger import format_ledger
-from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History, Sample, Stream, TrafficGap
 
 STREAMS = (

@@ -6,16 +6,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.commands import verification
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.results.compare.comparison import compare_setups
 from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.model import ScenarioRecord
-from pytest_rmqha.runs.compare.comparison import compare_setups
-from pytest_rmqha.runs.merge import merge
-from pytest_rmqha.session import verification
+from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.session.stash import RUN, SETTINGS
 from tests.support.manifests import manifest, parse, validate
 

@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.checkers.notes import Note
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.model.notes import Note
 from pytest_rmqha.report.document import AcceptedFailure
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import TEMPLATES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
-from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest
+from pytest_rmqha.results.runs.manifest import DOCUMENT, parse_manifest
 from pytest_rmqha.session.output.allure_view import render_scenario
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.manifests import left_out, scenario

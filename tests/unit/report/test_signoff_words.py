@@ -8,8 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha import catalogue
-from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report.charts.outage_chart import GROUPS
 from pytest_rmqha.report.html.content import TRANSLATED_REASONS, translate_reason
 from pytest_rmqha.report.locales import texts_en, texts_zh
@@ -17,10 +16,11 @@ from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import RESULTS, Deselected, Reason
 from pytest_rmqha.results.overall import OpenReason
-from pytest_rmqha.runs import records, shards
-from pytest_rmqha.runs.settings import LANGUAGES as SETTING
+from pytest_rmqha.results.runs import records, shards
+from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.session.markers import Marks
 from pytest_rmqha.session.selection import explain_deselection
+from pytest_rmqha.settings.settings import LANGUAGES as SETTING
 
 CHINESE = re.compile(r"[\u4e00-\u9fff]")
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.catalogue import DEMONSTRATION
 from pytest_rmqha.results.model import Deselected, Error
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.summaries import LIMIT, LOSS, make_failed_record, make_record, summarise
 
 

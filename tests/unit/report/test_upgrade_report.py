@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.procedures.upgrade.findings import CHECK_NAMES, UpgradeFinding, UpgradeImpact, UpgradeStepReport
 from pytest_rmqha.report.ci.annotations import Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, RunbookStep, Setting
-from pytest_rmqha.runs.merge import merge
+from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.session.upgrade import NOT_UPGRADED
-from pytest_rmqha.upgrade.findings import CHECK_NAMES, UpgradeFinding, UpgradeImpact, UpgradeStepReport
 from tests.support.summaries import LOSS, make_failed_record, make_record
 
 LINE = Location("rabbitmq.conf", 7, "old_key = 1", fix="Remove the old key.")

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.catalogue import DEMONSTRATION
-from pytest_rmqha.location import Location
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.report.document import AcceptedFailure, build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.results.causes import READ_EVIDENCE, REVIEW, UPGRADE, Change, list_changes, rank_causes
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.summaries import make_failed_record, make_record, summarise
 
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.runs.compare.times import RULE, Time
-from pytest_rmqha.runs.manifest import parse_manifest
+from pytest_rmqha.results.compare.times import RULE, Time
+from pytest_rmqha.results.runs.manifest import parse_manifest
 from tests.support.manifests import left_out, merge, scenario
 from tests.support.run_folders import EXPERIMENT, LOST, STACK_FACTS, STALL, measured, old_manifest, write_run
 

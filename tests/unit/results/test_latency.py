@@ -9,9 +9,9 @@ from collections import Counter
 
 import pytest
 
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.client.meter import Latencies
 from pytest_rmqha.results.metrics.latency import latencies, milliseconds, percentiles
-from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
 
 OFF = 0.032

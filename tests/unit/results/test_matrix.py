@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.model.expectations.series import Series
 from scripts import matrix as series
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.manifests import left_out, scenario

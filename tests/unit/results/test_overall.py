@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import catalogue
 from pytest_rmqha.results.overall import OverallResult, overall_result
-from pytest_rmqha.runs.settings import PROFILES
+from pytest_rmqha.scenarios import catalogue
+from pytest_rmqha.settings.settings import PROFILES
 from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse, scenario
 from tests.support.run_folders import measured, old_manifest
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.results.metrics.figures import measurements, properties
 from pytest_rmqha.results.metrics.milestones import changes, outages
@@ -17,7 +18,6 @@ from pytest_rmqha.results.metrics.phases import (
     describe_longest_phase,
     worst,
 )
-from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Connect, History, Interval, Stream, TrafficGap
 
 KILL = "rmq2 killed"

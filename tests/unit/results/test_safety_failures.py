@@ -14,8 +14,8 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.exit_code import NO_VERDICT, UNSAFE, get_exit_code
 from pytest_rmqha.results.model import SAFETY_CHECKS, Check
 from pytest_rmqha.results.overall import overall_result
-from pytest_rmqha.runs.merge import merge
-from pytest_rmqha.runs.merge_workers import merge_workers
+from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.results.runs.merge_workers import merge_workers
 from tests.support.manifests import manifest, parse, scenario
 
 

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.execution.observation import to_fault_outages
 from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.legacy import parse_ledger
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.model import FaultOutage, Phase
-from pytest_rmqha.runs.manifest import read_manifest
-from pytest_rmqha.runs.merge import merge
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.run_folders import EXPERIMENT, LEDGER, old_manifest, write_run
 

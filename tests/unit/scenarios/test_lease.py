@@ -9,14 +9,14 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NotHealed, NoVerdict, StackNotUp, ToolFailed
 from pytest_rmqha.execution.leasing import lease
-from pytest_rmqha.expectations.problems import Symptom, blaming
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.location import Location
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.problems import Symptom, blaming
 from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.support.leases import VHOST, open_lease
 

@@ -7,10 +7,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends import machine
 from pytest_rmqha.backends.containers import backend
 from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.base import clock
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.execution import overload
 from pytest_rmqha.session.parallel import sizing

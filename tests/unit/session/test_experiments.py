@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.catalogue import CATALOGUE
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
+from pytest_rmqha.scenarios.experiment import experiment
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session import code_inspection
 from pytest_rmqha.session.code_inspection import find_experiments, find_faults, is_experiment
 from pytest_rmqha.session.experiments import group_by_experiment

@@ -27,7 +27,7 @@ def report(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     def attach_text(text: str, name: str) -> None:
         attachments[name] = text
 
-    monkeypatch.setattr("pytest_rmqha.adapters.allure.attach_text", attach_text)
+    monkeypatch.setattr("pytest_rmqha.report.allure.attach_text", attach_text)
     return attachments
 
 

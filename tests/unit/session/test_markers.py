@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import catalogue
-from pytest_rmqha.expectations import Series
+from pytest_rmqha.model.expectations import Series
+from pytest_rmqha.model.topology import BrokerSpec, Topology
+from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.session.capabilities import CAPABILITIES, explain_missing
 from pytest_rmqha.session.markers import MARKERS, Marks, read
-from pytest_rmqha.topology import BrokerSpec, Topology
 
 
 class Carrier:

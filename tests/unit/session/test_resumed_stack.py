@@ -12,14 +12,14 @@ import pytest
 
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.records import Facts, Run
-from pytest_rmqha.runs.settings import resolve
+from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.records import Facts, Run
 from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.resumed_run import EARLIER, refuse_another_stack
 from pytest_rmqha.session.stash import RUN
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.settings.settings import resolve
 from tests.support import manifests
 
 THREE = Topology("three", (), (), None, "10.0.0.0/24", "10.0.0.1", "stack")

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.session.clean_stop import CleanStop
-from pytest_rmqha.waiting import await_match, seconds
 from tests.support.waits import WAIT_TIMEOUT
 
 NUMBERS = (signal.SIGTERM, signal.SIGINT)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.settings import OPTIONS, Settings, configuration_folders, resolve
+from pytest_rmqha.settings.settings import OPTIONS, Settings, configuration_folders, resolve
 
 
 def settled(

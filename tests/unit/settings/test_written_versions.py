@@ -5,11 +5,11 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.backends.containers.images.store import default_series
-from pytest_rmqha.config.deployment.overrides import read_overrides
+from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.session import notes
 from pytest_rmqha.session.stash import RUN, SETTINGS
+from pytest_rmqha.settings.settings import resolve
 from tests.support.run_settings import make_settings
 
 

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from pytest_rmqha.cluster import FIND_RA_NAME
+from pytest_rmqha.stack.cluster import FIND_RA_NAME
 
 
 @pytest.mark.parametrize("tools", ["system", "busybox"])

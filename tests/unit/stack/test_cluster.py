@@ -8,10 +8,10 @@ import threading
 
 import pytest
 
-from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.stack.cluster import Cluster, Node
 from tests.support.fakes import Answer, FakeClock, World
 from tests.support.waits import WAIT_TIMEOUT
 

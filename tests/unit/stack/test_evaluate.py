@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.clock import now, uptime_to_monotonic
-from pytest_rmqha.node import ERL_CALL_SCRIPT, EVALUATED
+from pytest_rmqha.base.clock import now, uptime_to_monotonic
+from pytest_rmqha.stack.node import ERL_CALL_SCRIPT, EVALUATED
 from tests.support.fakes import Answer, World
 
 

@@ -6,7 +6,7 @@ import json
 import os
 from pathlib import Path
 
-from pytest_rmqha.timeline import JOURNAL, Journal, Timeline
+from pytest_rmqha.base.timeline import JOURNAL, Journal, Timeline
 
 
 def lines(folder: Path) -> list[dict[str, object]]:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.links import Link, apply_in_parallel
+from pytest_rmqha.stack.links import Link, apply_in_parallel
 from tests.support.fakes import World
 from tests.support.waits import WAIT_TIMEOUT
 

@@ -6,7 +6,7 @@ import base64
 
 import pytest
 
-from pytest_rmqha.node import find_awaited_peers, list_connections
+from pytest_rmqha.stack.node import find_awaited_peers, list_connections
 
 CLIENTS = ((b"p.ha load", "rabbit@rmq1"), (b'say "hi"', "rabbit@rmq2"), (b"", "rabbit@rmq3"))
 

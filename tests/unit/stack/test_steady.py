@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.stack.steady import SteadyState
+from pytest_rmqha.stack.vip import Vip
 from tests.support.fakes import Answer, FakeClock, World
 
 A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"

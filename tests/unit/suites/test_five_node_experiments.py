@@ -12,17 +12,17 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.expectations.series import Series
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import slowed
-from pytest_rmqha.node import EVALUATED
-from pytest_rmqha.objectives import Objectives
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.stack.cluster import Cluster
+from pytest_rmqha.stack.node import EVALUATED
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, World
 

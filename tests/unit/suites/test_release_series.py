@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.queue_depth import QueueTimeout
+from pytest_rmqha.backends.adapters.queue_depth import QueueTimeout
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations import Series
-from pytest_rmqha.node import read_partition_strategy
+from pytest_rmqha.model.expectations import Series
+from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
 from tests.mutation.scenarios import SUITES
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import BudgetSpent
-from pytest_rmqha.waiting import seconds
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock
 

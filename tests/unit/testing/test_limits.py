@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.overload import excuse_time_limit
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.location import Diagnosis, Location
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.queues.queue import Queue
 from tests.mutation.mutant import write_reference
 from tests.mutation.scenarios import SUITES
 from tests.support.read_folders import read

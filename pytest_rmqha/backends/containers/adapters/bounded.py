@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 import docker.errors
 import requests
 
-from pytest_rmqha.adapters.commands import ExecResult
-from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR
+from pytest_rmqha.backends.adapters.commands import ExecResult
+from pytest_rmqha.backends.adapters.frames import FRAME_HEADER, STDERR
 from pytest_rmqha.backends.containers.adapters.streams import close_stream
 from pytest_rmqha.errors import ToolFailed
 

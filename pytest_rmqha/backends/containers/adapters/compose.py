@@ -18,15 +18,15 @@ from typing import Any
 
 from testcontainers.compose import DockerCompose
 
-from pytest_rmqha.adapters.debug_log import log_command
-from pytest_rmqha.adapters.deferred_signals import defer_signals
+from pytest_rmqha.backends.adapters.debug_log import log_command
+from pytest_rmqha.backends.adapters.deferred_signals import defer_signals
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.engine_check import require_client, require_compose
-from pytest_rmqha.config.compose.container_settings import PROJECT
-from pytest_rmqha.config.compose.secrets import register_project_secrets
+from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.masking.words import find_secrets_in_data
+from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
+from pytest_rmqha.deployment.compose_file.secrets import register_project_secrets
 from pytest_rmqha.errors import StackNotUp, UserInputError
-from pytest_rmqha.masking.known import learn
-from pytest_rmqha.masking.words import find_secrets_in_data
 
 # Time limits of Compose's commands, in seconds.
 CONFIG_LIMIT = 30.0

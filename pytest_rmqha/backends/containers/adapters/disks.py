@@ -30,10 +30,10 @@ from docker.models.containers import Container
 
 from pytest_rmqha.backends.containers.adapters.engine import ROLE_LABEL, Engine, as_tool_failure
 from pytest_rmqha.backends.containers.adapters.leftovers import STALL_ROLE
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.waiting import await_match, seconds, truncate
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import await_match, seconds, truncate
+from pytest_rmqha.model.protocols import ServiceState
 
 FOLDER = "/disks"  # where a helper finds the disks
 SYNCED = ".rmqha-synced"

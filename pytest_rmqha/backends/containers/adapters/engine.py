@@ -16,18 +16,18 @@ import docker.errors
 import requests
 from docker.models.containers import Container
 
-from pytest_rmqha.adapters.commands import ExecResult, default_timeout
-from pytest_rmqha.adapters.debug_log import log_command
-from pytest_rmqha.adapters.run_owner import RUN_LABEL
+from pytest_rmqha.backends.adapters.commands import ExecResult, default_timeout
+from pytest_rmqha.backends.adapters.debug_log import log_command
+from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut as FileToPut  # public name
 from pytest_rmqha.backends.containers.adapters.archives import contains_file, extract_file, pack_files
 from pytest_rmqha.backends.containers.adapters.bounded import run_in_container
 from pytest_rmqha.backends.containers.adapters.persistent_shell import PersistentShell
 from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
-from pytest_rmqha.clock import RemoteClock, now
+from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.model.protocols import ServiceState
 
 SERVICE = "com.docker.compose.service"
 ROLE_LABEL = "rmqha.role"

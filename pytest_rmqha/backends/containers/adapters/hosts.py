@@ -22,14 +22,14 @@ from typing import Any
 import docker.errors
 from docker.types import IPAMConfig, IPAMPool
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters.frames import FramedSocket
-from pytest_rmqha.adapters.run_owner import RUN_LABEL
+from pytest_rmqha.backends.adapters.frames import FramedSocket
+from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE, Engine, as_tool_failure
 from pytest_rmqha.backends.containers.adapters.seal import REPORT, Namespace, require_sealed
+from pytest_rmqha.base import dialling
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.topology import HostSpec, Topology
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.topology import HostSpec, Topology
 
 SWITCH = "rmqha-switch"
 BRIDGE = "br0"

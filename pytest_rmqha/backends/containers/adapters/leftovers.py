@@ -11,7 +11,7 @@ from typing import Any
 import docker
 import docker.errors
 
-from pytest_rmqha.adapters.run_owner import RUN_LABEL, owner_is_alive
+from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL, owner_is_alive
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH

@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.adapters.commands import ExecResult
-from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR
+from pytest_rmqha.backends.adapters.commands import ExecResult
+from pytest_rmqha.backends.adapters.frames import FRAME_HEADER, STDERR
 from pytest_rmqha.backends.containers.adapters.streams import close_stream
 from pytest_rmqha.errors import ToolFailed
 

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 import docker
 
 from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
-from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.model.notes import format_list
 
 NAME = "rmqha-probe"
 REMEDY = "use Docker Engine 20.10 or later, on this machine or through DOCKER_HOST"

@@ -14,8 +14,8 @@ import requests
 from toxiproxy.api import APIConsumer
 from toxiproxy.exceptions import InvalidToxic, NotFound, ProxyExists
 
-from pytest_rmqha.adapters import http
-from pytest_rmqha.adapters.debug_log import log_request
+from pytest_rmqha.backends.adapters import http
+from pytest_rmqha.backends.adapters.debug_log import log_request
 from pytest_rmqha.errors import ToolFailed
 
 CLOSED = "closed:"  # prefix that ``close`` adds to the upstream of a disabled proxy, and ``enable`` removes

@@ -19,9 +19,9 @@ import docker
 import docker.errors
 import requests
 
-from pytest_rmqha.backends.common.image_spec import ImageSpec
 from pytest_rmqha.backends.containers.images.pulling import PROGRESS_INTERVAL, Log
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.settings.image_spec import ImageSpec
 
 TOOL_LIMIT = 600.0  # seconds
 CHUNKS_IN_ERROR = 15  # how much of a build's output an error quotes

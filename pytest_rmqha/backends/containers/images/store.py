@@ -12,14 +12,13 @@ import docker
 import docker.errors
 import requests
 
-from pytest_rmqha.backends.common.image_spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
 from pytest_rmqha.backends.containers.adapters import engine_check
 from pytest_rmqha.backends.containers.adapters.engine import run_once
 from pytest_rmqha.backends.containers.images.building import build, build_base, prepare_base
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.backends.containers.images.toxiproxy_source import toxiproxy_server
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.series import (
+from pytest_rmqha.model.expectations.series import (
     REFERENCE,
     SERIES,
     find_newest_series,
@@ -28,6 +27,7 @@ from pytest_rmqha.expectations.series import (
     normalise_version,
     remove_patch,
 )
+from pytest_rmqha.settings.image_spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
 
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
 PROGRAMS: Mapping[str, str] = {

@@ -9,10 +9,10 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from pytest_rmqha.backends.common.image_spec import TOXIPROXY, TOXIPROXY_IMAGE, TOXIPROXY_MODULE
 from pytest_rmqha.backends.containers.images.building import run_tool
 from pytest_rmqha.backends.containers.images.pulling import Log
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.settings.image_spec import TOXIPROXY, TOXIPROXY_IMAGE, TOXIPROXY_MODULE
 
 GO_FALLBACK = "/usr/local/go/bin/go"
 GO_REQUIRED = (1, 23)  # by Toxiproxy's go.mod

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.rule import DECLARED, MAIN_FILES, Rule
 from pytest_rmqha.config.diagnosis.rules import definitions, haproxy, keepalived, rabbitmq  # noqa: F401
-from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.model.expectations.problems import Symptom
 
 
 def _group_by_symptom() -> dict[str, list[Rule]]:

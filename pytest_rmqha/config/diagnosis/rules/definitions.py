@@ -17,8 +17,8 @@ from pytest_rmqha.config.rabbitmq.definitions import (
     matches_queue,
     parse_lenient_json,
 )
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.objectives import Objectives
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.objectives import Objectives
 
 # What a queue must keep while its consumers reconnect.
 _LONGEST_ABSENCE_SECONDS, _ = Objectives().longest_absence

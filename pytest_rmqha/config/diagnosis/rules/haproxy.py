@@ -15,7 +15,7 @@ from pytest_rmqha.config.haproxy.binds import NO_TCP_PORT, list_bind_addresses
 from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_met
 from pytest_rmqha.config.haproxy.parser import PROXIES, BackendServer, Section, get_word, parse_duration, split_words
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
-from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.model.expectations.problems import Symptom
 
 # HAProxy's defaults for a server. The interval is in seconds.
 DEFAULT_INTER = 2.0

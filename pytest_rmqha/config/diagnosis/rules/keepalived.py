@@ -13,7 +13,7 @@ from typing import NamedTuple
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, rule
 from pytest_rmqha.config.keepalived.vrrp import PASSWORD_LENGTH, VrrpInstance, normalise_address
-from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.model.expectations.problems import Symptom
 
 MAX_DETECTION_TIME = 10.0
 """Seconds: the default ``failover`` objective for a balancer."""

@@ -14,8 +14,8 @@ from pytest_rmqha.config.diagnosis.rule import START_SCRIPTS, rule
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
 from pytest_rmqha.config.lint.peers import CLASSIC
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.objectives import SHORT_TICK
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.objectives import SHORT_TICK
 
 MIN_HEARTBEAT = 5
 """Seconds. With a shorter heartbeat, busy clients are disconnected (rabbitmq.com/docs/heartbeats)."""

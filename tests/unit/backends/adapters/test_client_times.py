@@ -7,9 +7,9 @@ import time
 
 import pytest
 
-from pytest_rmqha.adapters.load_client import Wire, convert_times
+from pytest_rmqha.backends.adapters.load_client import Wire, convert_times
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.client.meter import Meter
-from pytest_rmqha.clock import now
 
 
 def list_numbers(value):

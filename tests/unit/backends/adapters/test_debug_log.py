@@ -10,17 +10,17 @@ from urllib.parse import quote, quote_plus
 import pytest
 import requests
 
-from pytest_rmqha.adapters import debug_log, http
-from pytest_rmqha.adapters.debug_log import log_command, log_request
-from pytest_rmqha.adapters.load_client import Wire
-from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.adapters import debug_log, http
+from pytest_rmqha.backends.adapters.debug_log import log_command, log_request
+from pytest_rmqha.backends.adapters.load_client import Wire
+from pytest_rmqha.backends.adapters.management import Management
 from pytest_rmqha.backends.containers.adapters import endpoint, engine
 from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.base.masking import known
+from pytest_rmqha.base.masking.values import Values
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.masking import known
-from pytest_rmqha.masking.values import Values
 
 SECRET = "zebra7's p@ss/quokka9"
 UNKNOWN_SECRET = "walrus-4711"

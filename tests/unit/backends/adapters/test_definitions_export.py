@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.adapters.management import Management
 
 EVENTS = {"vhost": "shop", "name": "events", "internal": False}
 ROUTER = {"vhost": "shop", "name": "router", "internal": True}

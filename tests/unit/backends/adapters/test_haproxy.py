@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from pytest_rmqha.adapters.haproxy import StatisticsPage, parse
+from pytest_rmqha.backends.adapters.haproxy import StatisticsPage, parse
 from pytest_rmqha.errors import ToolFailed
 
 CSV = """# pxname,svname,qcur,status,check_status,

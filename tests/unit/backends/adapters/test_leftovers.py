@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.adapters.run_owner import owner_is_alive, read_start_ticks
+from pytest_rmqha.backends.adapters.run_owner import owner_is_alive, read_start_ticks
 
 pytestmark = pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="owners are looked up in /proc")
 
@@ -70,7 +70,9 @@ def test_start_of_a_process_is_the_same_from_a_time_namespace():
     unshare = ["unshare", "--time", "--boottime=300", "--fork"]
     if not shutil.which("unshare") or subprocess.run([*unshare, "true"], capture_output=True).returncode:
         pytest.skip("time namespaces are unavailable")
-    code = f"from pytest_rmqha.adapters.run_owner import read_start_ticks; print(read_start_ticks({os.getpid()}))"
+    code = (
+        f"from pytest_rmqha.backends.adapters.run_owner import read_start_ticks; print(read_start_ticks({os.getpid()}))"
+    )
 
     output = subprocess.check_output([*unshare, sys.executable, "-c", code], text=True)
 

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.adapters import http
-from pytest_rmqha.adapters.management import Management, Rejected, extract_words
+from pytest_rmqha.backends.adapters import http
+from pytest_rmqha.backends.adapters.management import Management, Rejected, extract_words
 from pytest_rmqha.errors import ToolFailed
 
 API = Management("127.0.0.1", "admin", "secret")

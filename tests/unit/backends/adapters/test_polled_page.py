@@ -5,7 +5,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from pytest_rmqha.adapters.polled_page import PolledPage
+from pytest_rmqha.backends.adapters.polled_page import PolledPage
 
 
 class NumberingHandler(BaseHTTPRequestHandler):

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.adapters.haproxy import parse, render_stats_config
-from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.backends.adapters.haproxy import parse, render_stats_config
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.stack.balancers import Balancer
 from tests.support.fake_statistics import PageWithAddresses
 from tests.support.fakes import FakePage, World
 

@@ -12,9 +12,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha import dialling
-from pytest_rmqha.adapters import http, tunnel
-from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR
+from pytest_rmqha.backends.adapters import http, tunnel
+from pytest_rmqha.backends.adapters.frames import FRAME_HEADER, STDERR
+from pytest_rmqha.base import dialling
 from pytest_rmqha.client import proxy_header, relay
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import WAIT_TIMEOUT, wait_until

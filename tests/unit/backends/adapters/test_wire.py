@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.load_client import Wire
+from pytest_rmqha.backends.adapters.load_client import Wire
 from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import WAIT_TIMEOUT, wait_until

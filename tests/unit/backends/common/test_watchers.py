@@ -9,11 +9,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.adapters.frames import FRAME_HEADER, STDOUT
+from pytest_rmqha.backends.adapters.frames import FRAME_HEADER, STDOUT
 from pytest_rmqha.backends.common import watchers as watching
 from pytest_rmqha.backends.common.watchers import Watch
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import await_match, seconds
 from tests.support.waits import WAIT_TIMEOUT
 
 SOON = seconds(WAIT_TIMEOUT)

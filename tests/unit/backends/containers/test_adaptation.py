@@ -8,14 +8,14 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.adapters.management import NoAnswer, Rejected
+from pytest_rmqha.backends.adapters.management import NoAnswer, Rejected
 from pytest_rmqha.backends.containers import adaptation, bring_up, control
 from pytest_rmqha.backends.containers.composition import Composition
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.client import tls
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting
-from pytest_rmqha.timeline import Timeline
 from tests.support.compositions import ENGINE, IMAGES
 from tests.support.member_files import make_config_file
 from tests.support.production_settings import DNS, MQ1, MQ2, TLS, TOPOLOGY, make_members

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.addresses import Addresses, LinkAddress, allocate, list_names, render_hosts_file
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, HostSpec
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, HostSpec
 from tests.support.topologies import make_topology
 
 

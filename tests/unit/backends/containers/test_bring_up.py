@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.bring_up import parse_user_ids, require_statistics, select_metadata_store
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations import Series
+from pytest_rmqha.model.expectations import Series
 from tests.support.fakes import FakeClock
 
 

@@ -13,7 +13,7 @@ from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import read_settings
-from pytest_rmqha.runs.settings import list_image_specs
+from pytest_rmqha.settings.settings import list_image_specs
 
 OFFICIAL = "rabbitmq:4.3-management"
 DEBIAN = "rmqha/broker:4.3-"

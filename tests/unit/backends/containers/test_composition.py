@@ -16,12 +16,12 @@ from pytest_rmqha.backends.containers import bring_up, project, restart_loop
 from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.backends.containers.member_setup import PreflightContainer
-from pytest_rmqha.config.compose.container_settings import PROJECT
-from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.deployment.application import read_application
+from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations import Series
+from pytest_rmqha.model.expectations import Series
 from tests.support.compositions import ENGINE, IMAGES, LABELS, OFFICIAL, make_composition
 from tests.support.topologies import make_topology
 

@@ -10,9 +10,9 @@ import pytest
 from pytest_rmqha.backends.containers import kept
 from pytest_rmqha.backends.containers.kept import format_access_instructions
 from pytest_rmqha.backends.containers.parts import DIGEST
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.topology import DEFAULT_SERVICES
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.topology import DEFAULT_SERVICES
+from pytest_rmqha.stack.steady import SteadyState
 from tests.support.fakes import FakeStack, World
 
 

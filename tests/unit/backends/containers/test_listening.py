@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.containers import listening
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import await_match
 from pytest_rmqha.config.loading.endpoints import find_services
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.errors import DefinitionsRejected, StackNotUp, UserInputError
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
-from pytest_rmqha.waiting import await_match
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
 from tests.support.fakes import FakeClock
 from tests.support.rewritten import file
 

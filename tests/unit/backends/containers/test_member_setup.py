@@ -15,10 +15,10 @@ import pytest
 from pytest_rmqha.backends.containers.certificate import generate_pem
 from pytest_rmqha.backends.containers.member_setup import generate_certificates
 from pytest_rmqha.backends.containers.preflight import preflight
-from pytest_rmqha.config.compose.container_settings import list_read_only_mounts
 from pytest_rmqha.config.loading.certificates import find_missing_certificates
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.deployment.compose_file.container_settings import list_read_only_mounts
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
 TLS = "listen mq\n  bind :5671 ssl crt /etc/haproxy/tls/mq.pem\n  server a mq1:5672\n"

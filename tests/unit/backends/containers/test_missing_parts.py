@@ -10,8 +10,8 @@ from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, get_exit_code
-from pytest_rmqha.runs.manifest import DOCUMENT
-from pytest_rmqha.runs.merge_workers import merge_workers
+from pytest_rmqha.results.runs.manifest import DOCUMENT
+from pytest_rmqha.results.runs.merge_workers import merge_workers
 from tests.support.manifests import manifest, merge, parse, scenario
 from tests.support.member_files import make_config_file
 

@@ -11,16 +11,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.adapters.management import Unauthorised
+from pytest_rmqha.backends.adapters.management import Unauthorised
 from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.source.findings import WARNING, Finding
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
-from pytest_rmqha.expectations.problems import Problem, Symptom, blaming
-from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.model.expectations.problems import Problem, Symptom, blaming
 from pytest_rmqha.session.start_failure import blame_configuration
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.steady import SteadyState
 from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.edits import Edit, Replaced, write_edited
 from tests.mutation.harmless import HARMLESS

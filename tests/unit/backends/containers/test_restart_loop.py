@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.backends.containers import bring_up, restart_loop
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.logs import find_failed_boots
-from pytest_rmqha.timeline import Timeline
 
 OFFICIAL = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["rabbitmq-server"]}
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.node import Node
+from pytest_rmqha.stack.node import Node
 from tests.support.fakes import Answer, World
 
 IDLE = "sh /join.sh \n/usr/lib/erlang/erts/bin/beam.smp -W w -- -s rabbit boot \n\n"

@@ -9,8 +9,8 @@ from pytest_rmqha.backends.containers.next_version import BrokerVersion
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, Finding
 from pytest_rmqha.errors import HarnessError, NoVerdict
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade, select_broker_steps
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.upgrade.steps import Waypoint, plan_upgrade, select_broker_steps
 from tests.support.upgrades import load_files, write_cluster
 
 STEPS = plan_upgrade(Series("3.13"), [Waypoint("4.3")])

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.errors import StackNotUp
-from pytest_rmqha.timeline import Timeline
 from tests.support.fakes import FakeClock
 
 

@@ -7,9 +7,9 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.backends.servers import backend, stack, survey
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings
-from pytest_rmqha.waiting import seconds
 from tests.support.fake_servers import RECORD, FakeConnection
 from tests.support.fake_site import FakeSite
 

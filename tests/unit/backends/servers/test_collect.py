@@ -7,8 +7,8 @@ import pytest
 
 from pytest_rmqha.backends.servers import collect, remote_files
 from pytest_rmqha.backends.servers.ssh import SshConnection
-from pytest_rmqha.config.deployment.collected import SshAccess, read_transient_queues
-from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.deployment.collected import SshAccess, read_transient_queues
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.collected_servers import CONF, FILES, read_fake_servers
 from tests.support.fake_servers import BROKERS, encode, make_broker

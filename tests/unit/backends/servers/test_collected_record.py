@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-from pytest_rmqha.config.deployment.collected import read_collected, require_collected
+from pytest_rmqha.deployment.collected import read_collected, require_collected
 from pytest_rmqha.errors import UserInputError
 from tests.support.fake_servers import RECORD
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.adapters.management import hash_password
+from pytest_rmqha.backends.adapters.management import hash_password
 from pytest_rmqha.backends.servers.consent import require_no_traffic
 from pytest_rmqha.backends.servers.proposal import propose
 from pytest_rmqha.errors import UserInputError

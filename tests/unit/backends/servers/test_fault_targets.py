@@ -9,10 +9,10 @@ import pytest
 
 from pytest_rmqha.backends.servers import addresses, backend, drift, programs, ssh, survey
 from pytest_rmqha.backends.servers.proposal import propose
-from pytest_rmqha.config.deployment.collected import Collected, SshAccess
-from pytest_rmqha.config.deployment.loader import load_deployment
-from pytest_rmqha.config.deployment.overrides import read_overrides
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.deployment.collected import Collected, SshAccess
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings
 from tests.support.fake_servers import RECORD, install_program, make_broker

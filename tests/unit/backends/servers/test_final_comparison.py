@@ -4,7 +4,7 @@ import copy
 
 import pytest
 
-from pytest_rmqha.adapters.management import hash_password
+from pytest_rmqha.backends.adapters.management import hash_password
 from pytest_rmqha.backends.servers.comparison import compare
 from pytest_rmqha.backends.servers.foreign_state import parse_iptables, read_foreign_state
 from tests.support.fake_servers import NODES

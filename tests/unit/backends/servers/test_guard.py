@@ -8,6 +8,7 @@ import pytest
 from pytest_rmqha.backends.servers.guard import ServerGuard
 from pytest_rmqha.backends.servers.processes import PROCESSES_SCRIPT
 from pytest_rmqha.backends.servers.ssh import Unreachable
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed
 from pytest_rmqha.faults import cluster as cluster_faults
 from pytest_rmqha.faults import network, node, service
@@ -15,9 +16,8 @@ from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.outside import UnitDescription
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.vip import Vip
+from pytest_rmqha.model.protocols import UnitDescription
+from pytest_rmqha.stack.vip import Vip
 from tests.support.fake_servers import BROKERS, NODES
 from tests.support.fake_site import OTHER_VIP, VIP, FakeSite, format_instance, make_queue
 

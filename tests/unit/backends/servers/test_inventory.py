@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.backends.servers import ssh
 from pytest_rmqha.backends.servers.inventory import list_hosts
-from pytest_rmqha.config.deployment.collected import SshAccess
+from pytest_rmqha.deployment.collected import SshAccess
 from pytest_rmqha.errors import UserInputError
 from tests.support.fake_servers import install_program
 

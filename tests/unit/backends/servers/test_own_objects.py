@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.adapters.management import Management
 from pytest_rmqha.backends.servers.cleaning import is_same_cluster, remove_own_objects
 from pytest_rmqha.backends.servers.own_objects import RestrictedManagement
 from pytest_rmqha.errors import HarnessError, ToolFailed

@@ -5,11 +5,11 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.backends.servers.ssh import Unreachable
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.service import rebooted
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import seconds
 
 
 def test_silent_host_is_blamed_if_there_are_no_witnesses():

@@ -8,14 +8,14 @@ from datetime import UTC, timedelta
 
 import pytest
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends.servers import firewall
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.server import LIST_TIMERS
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerServices
 from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import seconds
 from tests.support.fake_servers import install_program, make_broker
 
 

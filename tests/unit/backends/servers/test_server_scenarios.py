@@ -7,18 +7,18 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends.servers.own_objects import OWN_PATH
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.ssh import Unreachable
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.service import crashed, rebooted
-from pytest_rmqha.outside import UnitDescription
-from pytest_rmqha.queues.plan import Inventory
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.protocols import UnitDescription
+from pytest_rmqha.model.queues.plan import Inventory
+from pytest_rmqha.model.queues.queue import Queue
 from tests.mutation.scenarios import SUITES
 
 SOON = seconds(0.05)

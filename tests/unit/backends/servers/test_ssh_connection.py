@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
-from pytest_rmqha.config.deployment.collected import SshAccess
+from pytest_rmqha.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed
 from tests.support.fake_servers import install_program
 

@@ -7,8 +7,8 @@ import pytest
 
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
-from pytest_rmqha.config.deployment.collected import SshAccess
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.deployment.collected import SshAccess
 from tests.support import sshd
 
 SETTINGS = """\

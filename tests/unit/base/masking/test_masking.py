@@ -13,10 +13,10 @@ from urllib.parse import quote, quote_plus
 
 import pytest
 
+from pytest_rmqha.base.masking import known
+from pytest_rmqha.base.masking.values import Values
+from pytest_rmqha.base.masking.words import find_secrets, find_secrets_in_data
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.masking import known
-from pytest_rmqha.masking.values import Values
-from pytest_rmqha.masking.words import find_secrets, find_secrets_in_data
 
 SECRET = """a"b'<é>& \\%/+9z"""
 

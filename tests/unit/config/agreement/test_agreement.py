@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.agreement import form
-from pytest_rmqha.agreement.reader import read_agreement
-from pytest_rmqha.agreement.terms import AgreementTerms, Deviation, apply_deviations
-from pytest_rmqha.catalogue import CATALOGUE
+from pytest_rmqha.base.waiting import scale_budgets
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.config.agreement import form
+from pytest_rmqha.config.agreement.reader import read_agreement
+from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation, apply_deviations
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.objectives import Objectives
-from pytest_rmqha.waiting import scale_budgets
+from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from scripts import options
 
 CLEAN = """objectives:

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from pytest_rmqha.agreement.reader import read_agreement
+from pytest_rmqha.config.agreement.reader import read_agreement
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.objectives import Objectives
+from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.workload.load import Load

@@ -5,12 +5,12 @@ from datetime import date
 
 import pytest
 
-from pytest_rmqha.agreement.reader import read_agreement, read_load
-from pytest_rmqha.agreement.terms import apply_deviations
 from pytest_rmqha.checkers.delivery import RECOVERY_POINT
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.config.agreement.reader import read_agreement, read_load
+from pytest_rmqha.config.agreement.terms import apply_deviations
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.queues.queue import RecoveryPoint
+from pytest_rmqha.model.queues.queue import RecoveryPoint
 
 AGREED = "recovery_points:\n- pattern: ^log\n  vhost: shop\n  seconds: 30\n  reason: replayed\n"
 DEVIATION = (

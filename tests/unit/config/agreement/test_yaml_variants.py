@@ -11,12 +11,12 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_rmqha.agreement.reader import read_agreement
-from pytest_rmqha.agreement.terms import Deviation
 from pytest_rmqha.backends.containers.backend import declared_topology
-from pytest_rmqha.catalogue import CATALOGUE
-from pytest_rmqha.runs.settings import resolve
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.config.agreement.reader import read_agreement
+from pytest_rmqha.config.agreement.terms import Deviation
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
+from pytest_rmqha.settings.settings import resolve
 from tests.support.file_variants import BLANKS, COMMENT_TEXT, ENCODINGS, QUICK
 
 AGREED = """

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.rule import DECLARED, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.folder import load_member_files
 from pytest_rmqha.config.source.config_file import MemberFiles, read_file
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.location import Location
-from pytest_rmqha.masking.known import clean
+from pytest_rmqha.model.expectations.problems import Symptom
 
 Files = dict[str, str]
 MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balancer", "lb2": "balancer"}

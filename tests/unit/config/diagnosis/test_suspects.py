@@ -12,7 +12,7 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.haproxy.parser import expand_words
 from pytest_rmqha.config.source.config_file import MemberFiles
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.model.expectations.series import Series
 from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.mutants import BY_ID
 from tests.support.rewritten import file, generate_variants

@@ -24,7 +24,7 @@ from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
-from pytest_rmqha.topology import BalancerSpec
+from pytest_rmqha.model.topology import BalancerSpec
 from tests.support.file_variants import QUICK, reformatted
 
 DEFAULTS = ("defaults", "mode tcp", "timeout client 5s", "timeout server 3h")

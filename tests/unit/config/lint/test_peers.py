@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.deployment.discovery import find_peers
 from pytest_rmqha.config.lint.peers import check_peers, check_preferred_nodes
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
+from pytest_rmqha.deployment.discovery import find_peers
 
 BACKEND = "cluster_formation.peer_discovery_backend = "
 

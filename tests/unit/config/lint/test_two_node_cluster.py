@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.model.expectations.series import Series
 from tests.support.rewritten import file
 
 CUT = "cluster_partition_handling"

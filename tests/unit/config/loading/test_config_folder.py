@@ -21,7 +21,7 @@ from pytest_rmqha.config.loading.origin import (
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.source.references import find_required_paths
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 
 
 def write(folder: Path, **files: str) -> None:

@@ -12,7 +12,7 @@ from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_
 from pytest_rmqha.config.rabbitmq.listeners import read_listeners
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import ServiceEndpoint, Services
+from pytest_rmqha.model.topology import ServiceEndpoint, Services
 from tests.support.member_files import make_config_file
 from tests.support.read_folders import read
 

@@ -10,13 +10,13 @@ import yaml
 from pytest_rmqha.backends.containers.addresses import allocate, list_names
 from pytest_rmqha.backends.containers.backend import validate_files
 from pytest_rmqha.backends.containers.project import find_broker_variables
-from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.faults.network import isolated, pair_cut
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.capabilities import explain_missing
 from tests.support.fakes import World
 

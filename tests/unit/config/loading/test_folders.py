@@ -12,7 +12,7 @@ from pytest_rmqha.config.loading.folder import check_folder, find_unused_files, 
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.source.patterns import expand_braces, matches
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 
 STACK = Topology(
     "stack",

@@ -11,10 +11,10 @@ import pytest
 from pytest_rmqha.backends.common import evidence
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.base.masking.words import redact
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.masking.words import redact
 from tests.support.rewritten import generate_variants
 
 REFERENCE = Path(__file__).resolve().parents[4] / "compose" / "reference"

@@ -19,7 +19,7 @@ from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BrokerSpec, Topology
+from pytest_rmqha.model.topology import BrokerSpec, Topology
 from tests.support.file_variants import ENCODINGS, QUICK, reformatted, separators
 
 

@@ -8,18 +8,18 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.checkers.notes import summarise_notes
-from pytest_rmqha.config.deployment.compose.project import import_compose
-from pytest_rmqha.config.deployment.compose.search import find_compose_files
-from pytest_rmqha.config.deployment.describe import describe
-from pytest_rmqha.config.deployment.overrides import Overrides
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment, ImageFile
+from pytest_rmqha.deployment.compose.project import import_compose
+from pytest_rmqha.deployment.compose.search import find_compose_files
+from pytest_rmqha.deployment.describe import describe
+from pytest_rmqha.deployment.overrides import Overrides
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.series import SERIES, Series
+from pytest_rmqha.model.expectations.series import SERIES, Series
+from pytest_rmqha.model.notes import summarise_notes
+from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT, HAPROXY
 from pytest_rmqha.session.notes import known_risks
-from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT, HAPROXY
 
 Body = dict[str, Any]
 IMAGE = "rabbitmq:3.12-management"

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pytest_rmqha.config.deployment import listing
-from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.deployment import listing
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import clean
 
 IMAGE = "rabbitmq:4.1-management"
 CONF = ["./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf"]

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.deployment.compose import mounts
-from pytest_rmqha.config.deployment.compose.dockerfile import read_dockerfile, replace_base
+from pytest_rmqha.base.masking.known import masked
 from pytest_rmqha.config.source.deployment import ImageFile, Service
+from pytest_rmqha.deployment.compose import mounts
+from pytest_rmqha.deployment.compose.dockerfile import read_dockerfile, replace_base
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.masking.known import masked
 from tests.support.service_copies import make_service_copy
 
 

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.containers.backend import declared_topology
-from pytest_rmqha.config.compose.env_files import derive_project_name, load_variables
-from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment.compose_file.env_files import derive_project_name, load_variables
+from pytest_rmqha.deployment.compose_file.interpolation import interpolate_tree
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.settings import resolve
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.settings.settings import resolve
 from tests.support.compose_variables import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
 from tests.support.rewritten import VARIANT_COUNT
 

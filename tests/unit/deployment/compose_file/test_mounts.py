@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.compose.container_settings import PROJECT, reject_unsafe_mounts
+from pytest_rmqha.deployment.compose_file.container_settings import PROJECT, reject_unsafe_mounts
 from pytest_rmqha.errors import UserInputError
 
 VOLUMES = {

@@ -10,11 +10,11 @@ import pytest
 import yaml
 
 from pytest_rmqha.backends.containers.backend import declared_topology
-from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.settings import Settings, resolve
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec
+from pytest_rmqha.settings.settings import Settings, resolve
 
 
 def member(role: str, host: int, **labels: str) -> dict[str, Any]:

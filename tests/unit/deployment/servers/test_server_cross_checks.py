@@ -8,7 +8,7 @@ import zipfile
 
 import pytest
 
-from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.server_folders import (
     BALANCER_PAIR,

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.deployment.describe import describe, format_description
-from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.describe import describe, format_description
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR
+from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR
 from tests.support.server_folders import (
     BALANCER_PAIR,
     BROKERS,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations import (
+from pytest_rmqha.model.expectations import (
     PartitionOutcome,
     QueueOutcome,
     Series,
@@ -13,8 +13,8 @@ from pytest_rmqha.expectations import (
     expect_partition,
     expect_promotion,
 )
-from pytest_rmqha.expectations.scenarios import describe_expectations
-from pytest_rmqha.expectations.series import SERIES, find_series
+from pytest_rmqha.model.expectations.scenarios import describe_expectations
+from pytest_rmqha.model.expectations.series import SERIES, find_series
 
 ALL = {"ha-mode": "all"}
 

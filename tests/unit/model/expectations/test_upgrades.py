@@ -12,14 +12,14 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers import next_version
 from pytest_rmqha.backends.containers.backend import resolve_series
 from pytest_rmqha.backends.containers.images import store
-from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.series import SERIES
-from pytest_rmqha.expectations.upgrades import PATHS, find_upgrade_path, refuse_upgrade
-from pytest_rmqha.runs.settings import Settings, resolve
-from pytest_rmqha.topology import Topology
+from pytest_rmqha.model.expectations.series import SERIES
+from pytest_rmqha.model.expectations.upgrades import PATHS, find_upgrade_path, refuse_upgrade
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.settings.settings import Settings, resolve
 
 OFFICIAL = "rabbitmq:{}-management"
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from pytest_rmqha.queues.passages import ShovelRouter
-from pytest_rmqha.queues.plan import make_plan
-from pytest_rmqha.queues.queue import LossyQueues
-from pytest_rmqha.queues.routing import Route
-from pytest_rmqha.queues.sample import find_surplus
-from pytest_rmqha.queues.shovel import read_shovels
+from pytest_rmqha.model.queues.passages import ShovelRouter
+from pytest_rmqha.model.queues.plan import make_plan
+from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.model.queues.routing import Route
+from pytest_rmqha.model.queues.sample import find_surplus
+from pytest_rmqha.model.queues.shovel import read_shovels
 from tests.support.definitions import bind, exchange, in_vhost, inventory, queue, shovel
 
 BASE = (queue("a"), queue("b"), exchange("in", "topic"), exchange("out"), bind("out", "b", "good"))

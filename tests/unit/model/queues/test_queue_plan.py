@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pytest_rmqha.checkers.notes import merge_notes
-from pytest_rmqha.queues.assumed import assumed_definitions, example_name
-from pytest_rmqha.queues.plan import MAX_KINDS, make_plan
-from pytest_rmqha.queues.queue import LossyQueues
-from pytest_rmqha.queues.routing import Route
+from pytest_rmqha.model.notes import merge_notes
+from pytest_rmqha.model.queues.assumed import assumed_definitions, example_name
+from pytest_rmqha.model.queues.plan import MAX_KINDS, make_plan
+from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.model.queues.routing import Route
 from tests.support.definitions import bind, exchange, export, inventory, policy, queue
 
 

@@ -4,12 +4,12 @@ import contextlib
 
 import pytest
 
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, StackNotUp
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.steady import SteadyState
 from tests.support.fakes import FakeClock, World
 
 

@@ -4,9 +4,15 @@ import math
 
 import pytest
 
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.campaign.analysis import Injection, check_availability, leaves_service, list_pairs, list_periods
 from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.model.budgets import Budgets
+from pytest_rmqha.procedures.campaign.analysis import (
+    Injection,
+    check_availability,
+    leaves_service,
+    list_pairs,
+    list_periods,
+)
 from pytest_rmqha.workload.history import History, TrafficGap
 from tests.support.schedules import THREE, step
 

@@ -7,8 +7,8 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.procedures.campaign.schedule import DISK_FAULTS, Repertoire
 from pytest_rmqha.session.episodes import Episodes
 from pytest_rmqha.session.stash import RUN, SETTINGS
 from tests.support.campaigns import BALANCERS, BROKERS, FULL_TOPOLOGY, draw

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.campaign.analysis import METRICS, Injection, get_limit, leaves_service, list_pairs
-from pytest_rmqha.campaign.schedule import DISK_FAULTS, FAULTS, Repertoire
-from pytest_rmqha.objectives import Objectives
+from pytest_rmqha.model.budgets import Budgets
+from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.procedures.campaign.analysis import METRICS, Injection, get_limit, leaves_service, list_pairs
+from pytest_rmqha.procedures.campaign.schedule import DISK_FAULTS, FAULTS, Repertoire
 from tests.support.campaigns import BALANCERS, BROKERS, FULL_TOPOLOGY, THREE, draw
 from tests.support.schedules import schedule, step
 

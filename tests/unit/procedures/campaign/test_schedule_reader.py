@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pytest_rmqha.campaign import analysis
-from pytest_rmqha.campaign.draw import draw_schedules
-from pytest_rmqha.campaign.reader import read_schedule
-from pytest_rmqha.campaign.schedule import CHECKS
 from pytest_rmqha.checkers import delivery, ordering, vip
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.procedures.campaign import analysis
+from pytest_rmqha.procedures.campaign.draw import draw_schedules
+from pytest_rmqha.procedures.campaign.reader import read_schedule
+from pytest_rmqha.procedures.campaign.schedule import CHECKS
 from pytest_rmqha.session import episodes
 from tests.support.schedules import THREE, schedule, step
 
@@ -48,7 +48,7 @@ def test_every_drawn_schedule_is_read_back_whatever_its_comments(tmp_path):
 
 
 def test_the_examples_are_valid():
-    files = list((Path(__file__).parents[3] / "examples/schedules").glob("*.yaml"))
+    files = list((Path(__file__).parents[4] / "examples/schedules").glob("*.yaml"))
 
     assert files
     assert all(read_schedule(file, THREE).steps for file in files)
@@ -128,7 +128,7 @@ def test_a_misspelt_check_is_refused_if_the_checks_are_known(tmp_path):
 
 
 def test_the_known_checks_are_those_that_an_episode_makes():
-    package = Path(__file__).parents[3] / "pytest_rmqha"
+    package = Path(__file__).parents[4] / "pytest_rmqha"
     application = "".join(file.read_text() for file in package.glob("applications/*.py"))
     made = {
         *re.findall(r'"(application_\w+)"', application),

@@ -2,7 +2,7 @@
 
 import itertools
 
-from pytest_rmqha.campaign.shrink import shrink
+from pytest_rmqha.procedures.campaign.shrink import shrink
 from tests.support.schedules import schedule, step
 
 CULPRITS = (step("kill", at=2), step("isolate", "follower-1", at=4, repeat=3))

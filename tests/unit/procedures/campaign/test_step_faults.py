@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.campaign import faults
-from pytest_rmqha.campaign.faults import StepFaults
+from pytest_rmqha.procedures.campaign import faults
+from pytest_rmqha.procedures.campaign.faults import StepFaults
 from tests.support.fakes import World
 from tests.support.schedules import THREE, step
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.rollout.state import (
+from pytest_rmqha.procedures.rollout.state import (
     LOGIN,
     compare_states,
     find_temporary,

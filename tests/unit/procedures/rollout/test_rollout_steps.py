@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.config.compose import reader
-from pytest_rmqha.config.deployment.compose.files import read_project
-from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.rollout.steps import list_obstacles, plan_steps
-from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
+from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose_file import reader
+from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.procedures.rollout.steps import list_obstacles, plan_steps
+from pytest_rmqha.procedures.rollout.timers import time_health_checks, time_vrrp
 
 REFERENCE = shipped.compose_folder() / "reference"
 PROJECT = """\

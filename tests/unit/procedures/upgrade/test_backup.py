@@ -8,8 +8,8 @@ import pytest
 from pytest_rmqha.backends.containers.restore import read_rejections
 from pytest_rmqha.backends.containers.upgrade import Upgrade
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.rollout.state import omit_harness
-from pytest_rmqha.upgrade.backup import RejectedEntry, explain_rejected, omit_consequences
+from pytest_rmqha.procedures.rollout.state import omit_harness
+from pytest_rmqha.procedures.upgrade.backup import RejectedEntry, explain_rejected, omit_consequences
 from tests.support.upgrades import define_policy, define_queue, make_sources, read_line
 
 LOCATOR = define_policy({"max-length": 5, "queue-master-locator": "min-masters"}, name="spread")

@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags, require_stated_flags_exist
 from pytest_rmqha.errors import InvariantNotUpheld, UnsupportedSetting
 from pytest_rmqha.faults.upgrade import flags_enabled
-from pytest_rmqha.upgrade.features import list_pending, read_deprecated_in_use, read_flags, would_migrate
+from pytest_rmqha.stack.features import list_pending, read_deprecated_in_use, read_flags, would_migrate
 from tests.support.fakes import Answer
 
 

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.rollout.state import list_definitions, read_settings
-from pytest_rmqha.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
-from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.procedures.rollout.state import list_definitions, read_settings
+from pytest_rmqha.procedures.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
+from pytest_rmqha.procedures.upgrade.sources import Sources
 from tests.support.upgrades import (
     ORDERS,
     define_exchange,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pytest_rmqha.upgrade.corrections import find_outdated, plan_deletion
-from pytest_rmqha.upgrade.omissions import omit_boot_definitions
+from pytest_rmqha.procedures.upgrade.corrections import find_outdated, plan_deletion
+from pytest_rmqha.procedures.upgrade.omissions import omit_boot_definitions
 from tests.support.upgrades import (
     ORDERS,
     define_exchange,

@@ -2,9 +2,9 @@
 
 import pytest
 
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.upgrade.commands import format_broker_upgrade
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.upgrade.commands import format_broker_upgrade
+from pytest_rmqha.procedures.upgrade.steps import Waypoint, plan_upgrade
 from tests.support.upgrades import load_files, write_cluster
 
 

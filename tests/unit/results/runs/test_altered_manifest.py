@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.runs.resume import read_earlier
+from pytest_rmqha.results.runs.resume import read_earlier
 from tests.support.run_folders import measured, old_manifest, write_run
 
 

@@ -10,9 +10,9 @@ from types import ModuleType
 import pytest
 
 from pytest_rmqha import plugin
-from pytest_rmqha.runs import digests
-from pytest_rmqha.runs.digests import compute_code_digests
-from pytest_rmqha.runs.identity import list_changed_files
+from pytest_rmqha.results.runs import digests
+from pytest_rmqha.results.runs.digests import compute_code_digests
+from pytest_rmqha.results.runs.identity import list_changed_files
 
 
 def loaded(file: Path, text: str = "") -> ModuleType:

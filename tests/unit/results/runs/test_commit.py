@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.adapters.commit import read_commit
+from pytest_rmqha.results.runs.commit import read_commit
 
 
 def git(folder: Path, *words: str) -> str:

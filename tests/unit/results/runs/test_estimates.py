@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.experiment import experiment, get_declaration
-from pytest_rmqha.runs.estimates import BRING_UP, BY_PROFILE, Estimate, Estimates, estimate_without_history, minutes
-from pytest_rmqha.runs.settings import PROFILES
+from pytest_rmqha.results.runs.estimates import (
+    BRING_UP,
+    BY_PROFILE,
+    Estimate,
+    Estimates,
+    estimate_without_history,
+    minutes,
+)
+from pytest_rmqha.scenarios.experiment import experiment, get_declaration
+from pytest_rmqha.settings.settings import PROFILES
 from tests.support.manifests import manifest, parse, scenario
 
 

@@ -12,11 +12,11 @@ import jsonschema
 import pytest
 
 from pytest_rmqha import cli
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.location import Location
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, Manifest, Measured, ScenarioRecord
-from pytest_rmqha.runs import manifest as manifests
+from pytest_rmqha.results.runs import manifest as manifests
 from tests.support.manifests import merge, parse, scenario, validate
 from tests.support.run_folders import old_manifest, write_run
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.runs import mirror
+from pytest_rmqha.results.runs import mirror
 
 
 def read(folder: Path) -> dict[str, bytes]:

@@ -12,11 +12,11 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Manifest, Reason
-from pytest_rmqha.runs import identity
-from pytest_rmqha.runs.digests import compute_config_digest
-from pytest_rmqha.runs.folder import find_run_folder
-from pytest_rmqha.runs.parsers import BadValue, read_run
-from pytest_rmqha.runs.resume import find_differences, inherit_seed, resume
+from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.digests import compute_config_digest
+from pytest_rmqha.results.runs.folder import find_run_folder
+from pytest_rmqha.results.runs.resume import find_differences, inherit_seed, resume
+from pytest_rmqha.settings.parsers import BadValue, read_run
 from tests.support import manifests
 from tests.support.manifests import CODE, left_out, scenario
 from tests.support.run_settings import make_settings

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.results.compare.comparison import compare_setups
 from pytest_rmqha.results.model import Setting
-from pytest_rmqha.runs.compare.comparison import compare_setups
-from pytest_rmqha.runs.manifest import read_manifest
-from pytest_rmqha.runs.resume import find_differences
+from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.resume import find_differences
 from tests.support.run_settings import make_settings
 
 

@@ -12,8 +12,8 @@ from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
-from pytest_rmqha.runs import saved_config
-from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.results.runs import saved_config
+from pytest_rmqha.settings.settings import Settings
 
 
 def file(name: str, text: str) -> ConfigFile:

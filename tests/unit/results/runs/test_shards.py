@@ -7,8 +7,14 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.results import model
-from pytest_rmqha.runs.parsers import BadValue, ShardSelection, read_shard
-from pytest_rmqha.runs.shards import assign_shards, describe_missing, digest, find_shards_for_check, why_elsewhere
+from pytest_rmqha.results.runs.shards import (
+    assign_shards,
+    describe_missing,
+    digest,
+    find_shards_for_check,
+    why_elsewhere,
+)
+from pytest_rmqha.settings.parsers import BadValue, ShardSelection, read_shard
 
 DURATIONS = {f"experiment_{number}": 1.0 + number * 17 % 73 for number in range(50)}
 

@@ -6,10 +6,10 @@ import threading
 
 import pytest
 
+from pytest_rmqha.base.timeline import Event, Timeline
+from pytest_rmqha.base.waiting import ActiveWait, await_match, get_current_wait, seconds
 from pytest_rmqha.errors import BudgetSpent
 from pytest_rmqha.session.output.status import LoadRates, MessageRates, PlannedTest, Status
-from pytest_rmqha.timeline import Event, Timeline
-from pytest_rmqha.waiting import ActiveWait, await_match, get_current_wait, seconds
 
 STEPS = [PlannedTest("a", "N1", "kill", 30), PlannedTest("b", "N5", "kill", 30), PlannedTest("c", "P2", "cut", 60)]
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.results.model import Manifest, ScenarioRecord
-from pytest_rmqha.runs.merge_workers import merge_workers
+from pytest_rmqha.results.runs.merge_workers import merge_workers
 from pytest_rmqha.session.output.status import WorkersStatus
 from pytest_rmqha.session.parallel.remote import translate
 from pytest_rmqha.session.parallel.sizing import count_stacks

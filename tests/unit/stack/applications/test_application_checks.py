@@ -12,15 +12,23 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.applications import application as module
-from pytest_rmqha.applications import arrival, observer
-from pytest_rmqha.applications.activity import ACK, CONFIRM, PUBLISH, Activity, Connection, Counter, ObservedConsumer
-from pytest_rmqha.applications.application import Application
-from pytest_rmqha.applications.output import OutputLedger
-from pytest_rmqha.applications.profile import Duty, Share
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.stack.applications import application as module
+from pytest_rmqha.stack.applications import arrival, observer
+from pytest_rmqha.stack.applications.activity import (
+    ACK,
+    CONFIRM,
+    PUBLISH,
+    Activity,
+    Connection,
+    Counter,
+    ObservedConsumer,
+)
+from pytest_rmqha.stack.applications.application import Application
+from pytest_rmqha.stack.applications.output import OutputLedger
+from pytest_rmqha.stack.applications.profile import Duty, Share
 
 ORDERS = ("vhost", "orders")
 LABELS = {("producer", "sent"): re.compile(r"^sent (\S+)"), ("consumer", "received"): re.compile(r"^received (\S+)")}

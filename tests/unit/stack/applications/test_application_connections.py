@@ -5,7 +5,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_rmqha.applications.activity import (
+from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.stack.applications.activity import (
     ACK,
     AUTO_ACK,
     PUBLISH,
@@ -15,10 +17,8 @@ from pytest_rmqha.applications.activity import (
     Counter,
     ObservedConsumer,
 )
-from pytest_rmqha.applications.profile import ActivitySample, build_profile
-from pytest_rmqha.applications.recovery import Recovery
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.applications.profile import ActivitySample, build_profile
+from pytest_rmqha.stack.applications.recovery import Recovery
 
 QUEUES = {("vhost", "orders"): 3, ("vhost", "audit"): 3, ("vhost", "unreplicated"): 1}
 

@@ -7,7 +7,9 @@ import tracemalloc
 
 import pytest
 
-from pytest_rmqha.applications.output import (
+from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.stack.applications.output import (
     KEPT_LINES,
     SHOWN_LENGTH,
     Missing,
@@ -15,8 +17,6 @@ from pytest_rmqha.applications.output import (
     check_loss,
     explain_missing,
 )
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.masking.known import learn
 
 
 def record(sent="", ledger=None, **received):

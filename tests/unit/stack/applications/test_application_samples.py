@@ -10,7 +10,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.applications.activity import (
+from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.stack.applications.activity import (
     ACK,
     CONFIRM,
     PUBLISH,
@@ -21,7 +24,7 @@ from pytest_rmqha.applications.activity import (
     parse_activity,
     read_activity,
 )
-from pytest_rmqha.applications.profile import (
+from pytest_rmqha.stack.applications.profile import (
     SUBSCRIBE,
     ActivitySample,
     Duty,
@@ -30,10 +33,7 @@ from pytest_rmqha.applications.profile import (
     count_work,
     has_settled,
 )
-from pytest_rmqha.applications.recovery import Recovery
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.applications.recovery import Recovery
 
 ORDERS = ("vhost", "orders")
 ONE, TWO = (Connection(name, name, "rabbit@rmq1", "198.18.0.2", 5) for name in ("one", "two"))

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.applications.activity import OWN_USER
-from pytest_rmqha.applications.arrival import find_silent_senders
+from pytest_rmqha.stack.applications.activity import OWN_USER
+from pytest_rmqha.stack.applications.arrival import find_silent_senders
 
 
 @pytest.mark.parametrize(("logging", "silent"), [([], ["api-1", "api-2"]), (["api-2"], [])])

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.lease import Stage
+from pytest_rmqha.scenarios.stage import Stage
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import World
 from tests.support.rewritten import file

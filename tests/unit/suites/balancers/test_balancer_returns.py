@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import Services
+from pytest_rmqha.model.topology import Services
 from tests.mutation.mutant import REFERENCE
 from tests.mutation.mutants import BY_ID
 from tests.mutation.scenarios import SUITES
@@ -91,7 +91,7 @@ def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     found, module = FakeClock(), experiment("baseline.balancer_failover")
     found.at = 110.0
     found.hold(monkeypatch, "waiting")
-    monkeypatch.setattr(module, "await_match", importlib.import_module("pytest_rmqha.waiting").await_match)
+    monkeypatch.setattr(module, "await_match", importlib.import_module("pytest_rmqha.base.waiting").await_match)
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=found.now))
     return found
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import clock, waiting
+from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.workload.history import Connect, History
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock

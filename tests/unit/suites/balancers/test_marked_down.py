@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import waiting
+from pytest_rmqha.base import waiting
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.timeline import Event
 from tests.mutation.scenarios import SUITES
 from tests.support.fake_statistics import PageWithAddresses
 from tests.support.fakes import FakeClock, World

@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import waiting
+from pytest_rmqha.base import waiting
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint
+from pytest_rmqha.model.topology import DEFAULT_SERVICES, ServiceEndpoint
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, FakeClock, World
 

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import vip as vips
-from pytest_rmqha import waiting
+from pytest_rmqha.base import waiting
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.topology import HostSpec
+from pytest_rmqha.model.topology import HostSpec
+from pytest_rmqha.stack import vip as vips
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, FakeClock, World
 

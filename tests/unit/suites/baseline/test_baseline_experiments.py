@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.model.queues.queue import LossyQueues
 from tests.mutation.scenarios import SUITES
 from tests.support.definitions import bind, export, policy, queue
 from tests.support.fakes import World

@@ -13,13 +13,13 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import waiting
-from pytest_rmqha.agreement.terms import AgreementTerms, Deviation, apply_deviations
+from pytest_rmqha.base import waiting
+from pytest_rmqha.base.timeline import Event, Timeline
 from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation, apply_deviations
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.timeline import Event, Timeline
-from pytest_rmqha.topology import ServiceEndpoint, Services
+from pytest_rmqha.model.topology import ServiceEndpoint, Services
+from pytest_rmqha.scenarios.stage import Stage
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock, World
 
@@ -31,7 +31,7 @@ def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     fake_clock = FakeClock()
     waits = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
-    monkeypatch.setattr("pytest_rmqha.waiting.await_match", waits)
+    monkeypatch.setattr("pytest_rmqha.base.waiting.await_match", waits)
     monkeypatch.setattr("pytest_rmqha.faults.vip.proxy_killed", lambda proxy, _served: proxy, raising=False)
     return importlib.import_module
 

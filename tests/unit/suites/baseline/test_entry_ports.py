@@ -14,16 +14,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha import dialling
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.certificates import read_chain
 from pytest_rmqha.checkers.verdict import Outcome, recording
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.listeners import ports_closed
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import DEFAULT_SERVICES
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.topology import DEFAULT_SERVICES
 from pytest_rmqha.workload.workload import Access
 from tests.mutation.scenarios import SUITES
 from tests.support.certificates import make_pem

@@ -5,8 +5,8 @@ import json
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
-from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.base.clock import RemoteClock
+from pytest_rmqha.base.waiting import seconds
 from tests.mutation.scenarios import SUITES
 from tests.support.clock_readings import add_reading
 

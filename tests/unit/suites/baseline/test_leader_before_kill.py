@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.base.waiting import await_match
 from pytest_rmqha.errors import NoAnswer, NoVerdict
-from pytest_rmqha.waiting import await_match
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock
 

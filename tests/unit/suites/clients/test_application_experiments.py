@@ -5,13 +5,13 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.applications.activity import PUBLISH, Activity, Connection, Counter
-from pytest_rmqha.applications.profile import LISTEN, SUBSCRIBE, Duty, Profile
+from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.objectives import Objectives
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.stack.applications.activity import PUBLISH, Activity, Connection, Counter
+from pytest_rmqha.stack.applications.profile import LISTEN, SUBSCRIBE, Duty, Profile
 
 ORDERS = ("vhost", "orders")
 

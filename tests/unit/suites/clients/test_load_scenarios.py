@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.base.waiting import seconds
 from tests.mutation.scenarios import SUITES
 
 

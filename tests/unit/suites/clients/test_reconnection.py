@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha import waiting
+from pytest_rmqha.base import waiting
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock, World
 

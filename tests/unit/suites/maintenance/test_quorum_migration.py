@@ -14,7 +14,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome, recording
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
-from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.workload.history import History, Stream
 from tests.mutation.scenarios import SUITES
 from tests.support.fake_containers import Answer

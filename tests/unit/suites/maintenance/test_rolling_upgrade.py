@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.stack.steady import SteadyState
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, FakeClock, World
 

@@ -13,16 +13,16 @@ from pytest_rmqha.backends.containers.rollout import Rollout
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.config.compose import reader
-from pytest_rmqha.config.deployment.compose.files import read_project
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose_file import reader
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.queues.plan import Inventory, make_plan
-from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.rollout.state import compare_states
-from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
+from pytest_rmqha.model.queues.plan import Inventory, make_plan
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.procedures.rollout.state import compare_states
+from pytest_rmqha.procedures.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import World

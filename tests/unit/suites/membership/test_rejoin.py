@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.base.waiting import matches_in_time
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import matches_in_time
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock, World
 

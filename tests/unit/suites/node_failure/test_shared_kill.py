@@ -5,9 +5,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha import clock, waiting
+from pytest_rmqha.base import clock, waiting
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.timeline import EventKind
 from tests.mutation.scenarios import SUITES
 
 CONFIRMED_AT = 100.0

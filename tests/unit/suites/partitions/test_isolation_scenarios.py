@@ -7,9 +7,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.workload.history import History
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, World

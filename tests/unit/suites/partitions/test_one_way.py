@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.base.waiting import await_match, seconds
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock, World
 
@@ -26,12 +26,12 @@ class Cut:
         self.watch = importlib.import_module("test_3_partitions").WATCH_AFTER_FIRST_PAUSE
         waits = functools.partial(await_match, clock=self.hands.now, sleep=self.hands.sleep)
         patch.setattr(self.partitions, "await_match", waits)
-        patch.setattr("pytest_rmqha.waiting.await_match", waits)
+        patch.setattr("pytest_rmqha.base.waiting.await_match", waits)
         patch.setattr(self.partitions, "clock", SimpleNamespace(now=self.hands.now))
         self.cluster = World().cluster
         nodes = {node.address: node for node in self.cluster.nodes}
         patch.setattr(
-            "pytest_rmqha.dialling.probe", lambda at, _: "open" if self.takes_clients(nodes[at]) else "refused"
+            "pytest_rmqha.base.dialling.probe", lambda at, _: "open" if self.takes_clients(nodes[at]) else "refused"
         )
 
     def watch_paused(self) -> frozenset[str]:

@@ -15,9 +15,9 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.queues.overflow import EXCESS, list_bounded, plan_fills
-from pytest_rmqha.queues.plan import make_plan
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.queues.overflow import EXCESS, list_bounded, plan_fills
+from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load
 from tests.mutation.scenarios import SUITES

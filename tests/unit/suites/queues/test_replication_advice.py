@@ -9,8 +9,8 @@ import pytest
 
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.queues.queue import Queue
 
 PRIORITY = {"arguments": {"x-max-priority": 5}}
 MIRRORS = {"slave_nodes": ["b"], "synchronised_slave_nodes": ["b"]}

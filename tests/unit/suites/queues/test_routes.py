@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.adapters.management import NoAnswer
+from pytest_rmqha.backends.adapters.management import NoAnswer
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.queues.plan import build_routers
+from pytest_rmqha.model.queues.plan import build_routers
 from tests.mutation.scenarios import SUITES
 from tests.support.definitions import bind, exchange, inventory, queue
 

@@ -10,8 +10,8 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.queues.passages import ShovelRouter
-from pytest_rmqha.queues.shovel import read_shovels
+from pytest_rmqha.model.queues.passages import ShovelRouter
+from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.workload.history import History, Stream
 from tests.mutation.scenarios import SUITES
 from tests.support.definitions import bind, exchange, export, inventory, queue, shovel

@@ -11,7 +11,7 @@ from pytest_rmqha.client import message
 from pytest_rmqha.client.consumer import OFFSET, Consumer
 from pytest_rmqha.client.ledger import Ledger
 from pytest_rmqha.client.meter import Meter
-from pytest_rmqha.queues.plan import limits_in_reach, make_plan
+from pytest_rmqha.model.queues.plan import limits_in_reach, make_plan
 from tests.mutation.scenarios import SUITES
 from tests.support.definitions import inventory, queue
 

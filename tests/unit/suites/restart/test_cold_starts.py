@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.waiting import matches_in_time
+from pytest_rmqha.base.waiting import matches_in_time
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock, World
 

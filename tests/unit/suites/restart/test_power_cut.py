@@ -12,16 +12,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.agreement.terms import AgreementTerms, apply_deviations
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.checkers.verdict import HOOKS, Outcome, install_hook, judge, recording
 from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution.safety import check_safety
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.queues.plan import make_plan
-from pytest_rmqha.queues.queue import RecoveryPoint
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.model.queues.plan import make_plan
+from pytest_rmqha.model.queues.queue import RecoveryPoint
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History, Stream
 from tests.mutation.scenarios import SUITES
 from tests.support.definitions import inventory, queue

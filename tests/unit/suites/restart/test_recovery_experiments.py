@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.base.waiting import await_match, matches_in_time
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.waiting import await_match, matches_in_time
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock, World
 from tests.support.listening_ports import CLUSTER_PORTS, make_listening_answer

@@ -9,8 +9,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pytest_rmqha.base.waiting import poll_until
 from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
-from pytest_rmqha.waiting import poll_until
 from tests.mutation.scenarios import SUITES
 from tests.support.upgrades import make_sources, read_line
 

@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
-from pytest_rmqha.expectations.series import Series
-from pytest_rmqha.location import Location
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.procedures.upgrade.steps import Waypoint, plan_upgrade
 from pytest_rmqha.testing import Budgets, Outcome, check
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.mutation.scenarios import SUITES
 

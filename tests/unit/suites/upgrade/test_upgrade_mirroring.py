@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 from tests.mutation.scenarios import SUITES
 from tests.support.upgrades import define_policy, make_sources, read_line, report_queue
 

@@ -7,10 +7,10 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.expectations.series import Series
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.upgrade.machine_versions import CHECK_MACHINE_VERSIONS
+from pytest_rmqha.procedures.upgrade.steps import Waypoint, plan_upgrade
 from pytest_rmqha.testing import seconds
-from pytest_rmqha.upgrade.machine_versions import CHECK_MACHINE_VERSIONS
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
 from tests.mutation.scenarios import SUITES
 
 

@@ -3,7 +3,7 @@
 import importlib
 from unittest.mock import MagicMock
 
-from pytest_rmqha.queues.shovel import read_shovels
+from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.testing import NOT_TESTED, Note
 from tests.mutation.scenarios import SUITES
 

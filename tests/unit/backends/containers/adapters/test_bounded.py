@@ -19,7 +19,7 @@ import docker
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters.commands import LIMIT, TOOLS_LIMIT, ExecResult, default_timeout
+from pytest_rmqha.backends.adapters.commands import LIMIT, TOOLS_LIMIT, ExecResult, default_timeout
 from pytest_rmqha.backends.containers.adapters.bounded import KILL_SCRIPT, MARKER_VARIABLE, run_in_container
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import WAIT_TIMEOUT

@@ -5,8 +5,8 @@ from __future__ import annotations
 import docker
 import pytest
 
-from pytest_rmqha.adapters.load_client import Wire
-from pytest_rmqha.adapters.tunnel import Tunnel
+from pytest_rmqha.backends.adapters.load_client import Wire
+from pytest_rmqha.backends.adapters.tunnel import Tunnel
 from pytest_rmqha.backends.containers.adapters.bounded import run_in_container
 from pytest_rmqha.backends.containers.adapters.persistent_shell import PersistentShell
 from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket

@@ -8,7 +8,7 @@ import docker.errors
 import pytest
 
 from pytest_rmqha.backends.containers.adapters.engine import PAUSE_ATTEMPTS, Engine
-from pytest_rmqha.clock import now
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.errors import ToolFailed
 
 BUSY = "Cannot pause container 1: OCI runtime pause failed: unable to freeze: unknown"

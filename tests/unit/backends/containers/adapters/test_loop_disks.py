@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters import run_owner
-from pytest_rmqha.adapters.commands import ExecResult
+from pytest_rmqha.backends.adapters import run_owner
+from pytest_rmqha.backends.adapters.commands import ExecResult
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.disks import LOAD, RESERVE, SYNCED, UNSYNCED, LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import ROLE_LABEL

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_rmqha.adapters.commands import ExecResult
+from pytest_rmqha.backends.adapters.commands import ExecResult
 from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.netfilter import PacketFilter
 from pytest_rmqha.errors import ToolFailed

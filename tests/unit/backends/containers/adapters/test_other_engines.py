@@ -10,7 +10,6 @@ from types import SimpleNamespace
 import pytest
 from docker.auth import encode_header
 
-from pytest_rmqha.backends.common.image_spec import ImageSpec
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check
 from pytest_rmqha.backends.containers.building import build_images
 from pytest_rmqha.backends.containers.images import pulling
@@ -18,6 +17,7 @@ from pytest_rmqha.backends.containers.images.building import build
 from pytest_rmqha.backends.containers.parts import digest
 from pytest_rmqha.config.source.deployment import Build
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.settings.image_spec import ImageSpec
 from tests.plugin.bad_input.conftest import engine, place  # noqa: F401 - fixtures
 from tests.plugin.bad_input.fake_engine import FakeEngine
 

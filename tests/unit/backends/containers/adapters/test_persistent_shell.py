@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.adapters.frames import FRAME_HEADER
+from pytest_rmqha.backends.adapters.frames import FRAME_HEADER
 from pytest_rmqha.backends.containers.adapters import persistent_shell
 from pytest_rmqha.backends.containers.adapters.persistent_shell import PersistentShell
 from pytest_rmqha.errors import ToolFailed

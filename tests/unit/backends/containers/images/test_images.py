@@ -15,8 +15,6 @@ import docker
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.backends.common import image_spec as spec
-from pytest_rmqha.backends.common.image_spec import PACKAGED, ROLES, image_specs
 from pytest_rmqha.backends.containers.images import building
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.images.pulling import (
@@ -28,6 +26,8 @@ from pytest_rmqha.backends.containers.images.pulling import (
 )
 from pytest_rmqha.commands import images
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.settings import image_spec as spec
+from pytest_rmqha.settings.image_spec import PACKAGED, ROLES, image_specs
 
 NO_HOST = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io: no such host'
 
@@ -95,7 +95,7 @@ def test_the_client_image_holds_the_program_and_the_installed_library() -> None:
 
 
 def test_a_library_without_a_list_of_files_is_an_error_not_an_empty_image(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_rmqha.backends.common.client_files.files", lambda _name: None)
+    monkeypatch.setattr("pytest_rmqha.settings.client_files.files", lambda _name: None)
     with pytest.raises(ToolFailed, match="pika"):
         image_specs("3.10", {})
 

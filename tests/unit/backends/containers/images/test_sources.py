@@ -6,9 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.images import building, pulling, store, toxiproxy_source
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.settings.image_spec import image_specs
 from tests.support.scripted_engine import run_engine
 
 UNAVAILABLE = "received unexpected HTTP status: 503 Service Unavailable"

@@ -1,0 +1,106 @@
+"""Keeps the import paths of earlier releases working.
+
+A former path yields the very module of the present path, not a copy, so ``monkeypatch`` and ``isinstance`` work across
+both.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from importlib import import_module, util
+from importlib.abc import Loader
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+
+PREFIX = "pytest_rmqha."
+FORMER_PATHS = {
+    "adapters": "backends.adapters",
+    "adapters.allure": "report.allure",
+    "adapters.commit": "results.runs.commit",
+    "adapters.engine": "backends.containers.adapters.archives",
+    "agreement": "config.agreement",
+    "applications": "stack.applications",
+    "backends.common.client_files": "settings.client_files",
+    "backends.common.image_spec": "settings.image_spec",
+    "backends.member": "stack.member",
+    "balancers": "stack.balancers",
+    "budgets": "model.budgets",
+    "campaign": "procedures.campaign",
+    "capabilities": "session.capabilities",
+    "catalogue": "scenarios.catalogue",
+    "checkers.notes": "model.notes",
+    "clock": "base.clock",
+    "cluster": "stack.cluster",
+    "config.compose": "deployment.compose_file",
+    "config.deployment": "deployment",
+    "config.listens": "config.haproxy.binds",
+    "config.origin": "config.loading.origin",
+    "config.suspects": "config.diagnosis.suspects",
+    "dialling": "base.dialling",
+    "expectations": "model.expectations",
+    "experiment": "scenarios.experiment",
+    "faults.sharing": "scenarios.sharing",
+    "lease": "scenarios.stage",
+    "links": "stack.links",
+    "location": "base.location",
+    "masking": "base.masking",
+    "node": "stack.node",
+    "objectives": "model.objectives",
+    "outside": "model.protocols",
+    "queues": "model.queues",
+    "replicas": "model.replicas",
+    "report.terminal.layout": "base.text_layout",
+    "rollout": "procedures.rollout",
+    "runs": "results.runs",
+    "runs.compare": "results.compare",
+    "runs.options": "settings.options",
+    "runs.parsers": "settings.parsers",
+    "runs.paths": "settings.paths",
+    "runs.settings": "settings.settings",
+    "session.verification": "commands.verification",
+    "session_report": "results.model",
+    "steady": "stack.steady",
+    "timeline": "base.timeline",
+    "topology": "model.topology",
+    "upgrade": "procedures.upgrade",
+    "upgrade.features": "stack.features",
+    "vip": "stack.vip",
+    "waiting": "base.waiting",
+}
+"""The present path for each former one. A package's row also covers those of its modules that have no row."""
+
+
+def find_present_name(name: str) -> str | None:
+    """Return the present name of a module that has moved, or None for any other name."""
+    if not name.startswith(PREFIX):
+        return None
+    path = name.removeprefix(PREFIX)
+    moved = path
+    while moved:
+        if moved in FORMER_PATHS:
+            return PREFIX + FORMER_PATHS[moved] + path.removeprefix(moved)
+        moved, _, _ = moved.rpartition(".")
+    return None
+
+
+class _AliasLoader(Loader):
+    def __init__(self, present_name: str) -> None:
+        self._present_name = present_name
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Replace the empty module. An import returns whatever its loader has left in ``sys.modules``."""
+        sys.modules[module.__name__] = import_module(self._present_name)
+
+
+class _FormerPathFinder:
+    def find_spec(self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None) -> ModuleSpec | None:
+        present_name = find_present_name(name)
+        if present_name is None or util.find_spec(present_name) is None:
+            return None
+        return ModuleSpec(name, _AliasLoader(present_name))
+
+
+def install() -> None:
+    """Put the finder first, because Python's own would load the modules of a moved package a second time."""
+    sys.meta_path.insert(0, _FormerPathFinder())

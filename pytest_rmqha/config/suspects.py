@@ -1,5 +1,0 @@
-"""Public import path for ``config.diagnosis.suspects``."""
-
-from pytest_rmqha.config.diagnosis.suspects import suspects
-
-__all__ = ["suspects"]

@@ -1,0 +1,1 @@
+"""Queries and operates a running stack: its brokers, balancers, VIP, links, applications and steady state."""

@@ -78,9 +78,10 @@ timed-%:
 	 trap 'printf "%6d s  %s\n" $$SECONDS "$*$$outcome" >>"$$STEP_TIMES"' EXIT; \
 	 $(MAKE) $(addprefix --old-file=,$(filter-out $*,$(SETUP))) $* && outcome=""
 
-lint: environment  ## run ruff and mypy
+lint: environment  ## run ruff, import-linter and mypy
 	.venv/bin/ruff check .
 	.venv/bin/ruff format --check .
+	.venv/bin/lint-imports --no-cache
 	.venv/bin/mypy
 	.venv/bin/mypy suites/conftest.py
 

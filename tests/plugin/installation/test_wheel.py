@@ -2,15 +2,42 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
 
 from tests.plugin.conftest import CONFTEST
-from tests.support.installed import COPIED_SCENARIOS, copy_scenarios, install_wheel, run_installed
+from tests.support.installed import COPIED_SCENARIOS, ROOT, copy_scenarios, install_wheel, run_installed
 
 pytestmark = pytest.mark.xdist_group("wheel")  # one worker builds the wheel for all tests
 SCENARIOS = ("N1", "S1", "P3", "B7", "C9", "V12", "K1")
+EARLIER_PROJECT = """
+import pkgutil
+from pathlib import Path
+
+from pytest_rmqha import dialling, testing
+from pytest_rmqha.waiting import Budget
+
+
+def test_every_released_path_can_be_imported():
+    for line in Path("public_signatures.txt").read_text().splitlines():
+        module, _, name = line.split()[0].partition(":")
+        pkgutil.resolve_name(f"pytest_rmqha.{module}:{name.partition('.')[0]}")
+    assert isinstance(testing.seconds(1), Budget)
+
+
+def test_patch_reaches_the_package(monkeypatch):
+    ports = []
+
+    def refuse(address, port, *arguments, **options):
+        ports.append(port)
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr("pytest_rmqha.dialling.connect", refuse)
+    assert dialling.probe("127.0.0.1", 1) is not testing.PortState.OPEN
+    assert ports == [1]
+"""
 NO_ENGINE = """
 
 def pytest_itemcollected(item):
@@ -44,6 +71,13 @@ def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: 
         fresh / "python", "-m", "pytest", places[1], "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path
     )
     assert [name for name in SCENARIOS if name not in plan] == []
+
+
+def test_project_with_former_import_paths_passes(fresh: Path, tmp_path: Path) -> None:
+    shutil.copy(ROOT / "tests/unit/project/public_signatures.txt", tmp_path)
+    (tmp_path / "test_earlier.py").write_text(EARLIER_PROJECT)
+
+    assert "2 passed" in run_installed(fresh / "python", "-m", "pytest", cwd=tmp_path)
 
 
 def test_the_installed_command_plans_from_an_empty_folder(fresh: Path, tmp_path: Path) -> None:

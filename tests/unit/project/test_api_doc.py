@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import testing
+from pytest_rmqha.base.former_paths import PREFIX, find_present_name
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.session import fixtures, hookspecs
 from tests.support.doc_blocks import DOCS
@@ -35,6 +36,12 @@ def resolve(path: str) -> object:
     if "." not in path:
         return getattr(testing, path)
     return pkgutil.resolve_name(f"pytest_rmqha.{path}")
+
+
+def to_present_path(frozen_name: str) -> str:
+    """Return ``stack.vip.Vip`` for ``vip:Vip``."""
+    name = PREFIX + frozen_name.replace(":", ".")
+    return (find_present_name(name) or name).removeprefix(PREFIX)
 
 
 def format_default(value: object) -> str:
@@ -69,7 +76,7 @@ ENTRIES = list(find_entries())
 def test_a_name_is_public_and_has_the_documented_signature(entry: str) -> None:
     path, bracket, rest = entry.partition("(")
     owner, _, name = path.rpartition(".")
-    frozen = {words[0].replace(":", "."): words[1:] for words in map(str.split, SIGNATURES)}
+    frozen = {to_present_path(words[0]): words[1:] for words in map(str.split, SIGNATURES)}
 
     is_public = path in testing.__all__ or path in frozen or name in frozen.get(owner, ())
     assert is_public, "add the name to public_signatures.txt"

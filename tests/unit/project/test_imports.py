@@ -1,7 +1,6 @@
-"""Enforces the directions of imports. The layers are read from docs/architecture.md.
+"""Restricts who may import a library or a back end. The layers are import-linter's job; see pyproject.toml.
 
-A module that the document does not name belongs to the last layer, so no earlier one may import it. Imports are found
-by parsing, so those inside functions and under TYPE_CHECKING count too.
+Imports are found by parsing, so those inside functions and under TYPE_CHECKING count too.
 
 Modules are named by their path in the package, such as ``checkers/verdict``.
 """
@@ -11,7 +10,6 @@ from __future__ import annotations
 import ast
 import graphlib
 import importlib.util
-import re
 import sys
 from collections import defaultdict
 from functools import cache
@@ -25,46 +23,14 @@ PACKAGE_FILES = [path for path in sorted(PACKAGE.rglob("*.py")) if not path.is_r
 SUITE_FILES = sorted((ROOT / "suites").rglob("*.py"))
 MODULES = {path.relative_to(PACKAGE).with_suffix("").as_posix(): path for path in PACKAGE_FILES}
 
-LAYER = re.compile(r"^(\d+)\. ([^—]*)", re.MULTILINE)  # "5. `adapters` ", up to the dash
-QUOTED_NAME = re.compile(r"`([\w/]+)`")  # "`checkers/verdict`"
-
 NETWORK_LIBRARIES = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
-MAY_USE_NETWORK = ("adapters/", "backends/common/", "backends/containers/", "client/")
+MAY_USE_NETWORK = ("report/allure", "backends/adapters/", "backends/common/", "backends/containers/", "client/")
 PYTEST = {"pytest", "_pytest", "pluggy"}
+MAY_USE_PYTEST = ("testing/", "session/", "commands/", "plugin")
 INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
-CONFIG_ORDER = ("source", "compose", "rabbitmq", "haproxy", "keepalived", "loading", "lint", "deployment", "diagnosis")
 
 BACK_ENDS = ("backends/containers", "backends/servers")
 MAY_USE_BACK_ENDS = ("backends/choice", "commands/")
-ALLOWED_BACK_END_IMPORTS = {
-    ("adapters/engine", "backends/containers/adapters/archives"),  # the released name FileToPut
-}
-
-
-def read_layers() -> dict[str, int]:
-    """Return the layer of each module or folder that the document names."""
-    document = (ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")
-    section = document.partition("\n## Layers")[2].partition("\n## ")[0]
-    layers: dict[str, int] = {}
-    for number, names in LAYER.findall(section):
-        for name in QUOTED_NAME.findall(names):
-            layers.setdefault(name.rstrip("/"), int(number))
-    assert layers, "docs/architecture.md has no list under ## Layers"
-    return layers
-
-
-LAYERS = read_layers()
-LAST = max(LAYERS.values())
-
-
-def layer_of(module: str) -> int:
-    """Return the layer of the most specific name in the document. The package itself comes before all layers."""
-    if module == "__init__":
-        return 0
-    name = module
-    while name and name not in LAYERS:
-        name = name.rpartition("/")[0]
-    return LAYERS.get(name, LAST)
 
 
 @cache
@@ -117,26 +83,6 @@ def list_importers(packages: set[str]) -> list[str]:
     return [module for module, path in MODULES.items() if imported_packages(path) & packages]
 
 
-def test_the_document_names_layers() -> None:
-    assert LAYERS["errors"] == 1
-    assert LAYERS["checkers/verdict"] == 2
-    assert LAYERS["faults"] == 3
-    assert LAYERS["adapters"] < LAYERS["backends/containers"] < LAYERS["plugin"] == LAST
-    assert layer_of("checkers/delivery") == 3
-
-
-def test_unlisted_module_belongs_to_the_last_layer() -> None:
-    assert layer_of("a_new_module") == LAST
-
-
-def test_every_name_in_the_layers_exists() -> None:
-    assert [name for name in LAYERS if not (PACKAGE / name).is_dir() and name not in MODULES] == []
-
-
-def test_no_module_imports_from_a_later_layer() -> None:
-    assert [(module, target) for module, target in list_edges() if layer_of(target) > layer_of(module)] == []
-
-
 def test_only_adapters_back_ends_and_the_client_import_network_libraries() -> None:
     assert [module for module in list_importers(NETWORK_LIBRARIES) if not module.startswith(MAY_USE_NETWORK)] == []
 
@@ -148,8 +94,8 @@ def test_the_client_imports_only_itself_and_pika() -> None:
             assert all(target.startswith("client") for target in own_imports(path)), module
 
 
-def test_only_the_last_layer_imports_pytest() -> None:
-    assert [module for module in list_importers(PYTEST) if layer_of(module) < LAST] == []
+def test_only_the_top_layers_import_pytest() -> None:
+    assert [module for module in list_importers(PYTEST) if not module.startswith(MAY_USE_PYTEST)] == []
 
 
 def test_faults_workload_and_checkers_never_import_one_another() -> None:
@@ -167,11 +113,11 @@ def test_only_the_choice_and_the_commands_import_a_back_end(back_end: str) -> No
     for module, target in list_edges():
         if target.startswith(back_end) and not module.startswith((back_end, *MAY_USE_BACK_ENDS)):
             forbidden.add((module, target))
-    assert forbidden - ALLOWED_BACK_END_IMPORTS == set()
+    assert forbidden == set()
 
 
 def test_the_suites_do_not_know_the_back_end() -> None:
-    forbidden = (*BACK_ENDS, "backends/common", "backends/choice", "adapters")
+    forbidden = (*BACK_ENDS, "backends/common", "backends/choice", "backends/adapters")
     assert SUITE_FILES
     for path in SUITE_FILES:
         attributes = {node.attr for node in list_nodes(path) if isinstance(node, ast.Attribute)}
@@ -189,9 +135,9 @@ def test_no_class_name_is_defined_twice() -> None:
     assert {name: where for name, where in places.items() if len(where) > 1} == {}
 
 
-def test_the_first_layer_imports_only_the_standard_library() -> None:
+def test_the_lowest_layer_imports_only_the_standard_library() -> None:
     for module, path in MODULES.items():
-        if layer_of(module) == 1:
+        if module.startswith(("base/", "errors")):
             assert imported_packages(path) - sys.stdlib_module_names <= {"pytest_rmqha"}, module
 
 
@@ -200,17 +146,6 @@ def test_imports_have_no_cycle() -> None:
     graphlib.TopologicalSorter(graph).prepare()  # raises CycleError, which names the modules
 
 
-def test_the_package_root_has_at_most_25_modules() -> None:
-    assert len([module for module in MODULES if "/" not in module]) <= 25
-
-
-@pytest.mark.parametrize("folder", CONFIG_ORDER)
-def test_config_folders_import_only_earlier_ones(folder: str) -> None:
-    allowed = CONFIG_ORDER[: CONFIG_ORDER.index(folder) + 1]
-    for module, target in list_edges():
-        if module.startswith(f"config/{folder}/") and target.startswith("config/"):
-            assert target.split("/")[1] in allowed, f"{module} imports {target}"
-
-
-def test_every_config_folder_has_a_place_in_the_order() -> None:
-    assert {path.parent.name for path in PACKAGE.glob("config/*/__init__.py")} == set(CONFIG_ORDER)
+@pytest.mark.parametrize("module", [module for module in MODULES if module.split("/")[1:] == ["__init__"]])
+def test_every_layer_says_what_it_is_for(module: str) -> None:
+    assert ast.get_docstring(ast.parse(MODULES[module].read_text(encoding="utf-8")))

@@ -54,7 +54,8 @@ def _list_vip_candidates(members: Members, network: ServerNetwork) -> dict[str, 
                 instances[vip] = statement.block[0]
 
     vips = [vip for vip in network.all_vips if is_ipv4(vip)]
-    if amqp_hosts.isdisjoint(WILDCARD_HOSTS):
+    # A wildcard, or a name that no file resolves, may stand for any of the VIPs.
+    if all(is_ipv4(host) and host not in WILDCARD_HOSTS for host in amqp_hosts):
         vips = [vip for vip in vips if vip in amqp_hosts] or vips
     return {vip: instances[vip] for vip in vips}
 

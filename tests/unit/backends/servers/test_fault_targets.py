@@ -37,7 +37,15 @@ def follow_advice(folder, beginning):
     return load_deployment(folder, is_copy=False)
 
 
-@pytest.mark.parametrize("bind", ["*:5672", f"{OWN_VIP}:5672,{DATABASE_VIP}:5672", f"*:5672,{DATABASE_VIP}:5673"])
+@pytest.mark.parametrize(
+    "bind",
+    [
+        "*:5672",
+        f"{OWN_VIP}:5672,{DATABASE_VIP}:5672",
+        f"*:5672,{DATABASE_VIP}:5673",
+        f"bus.test:5672,{DATABASE_VIP}:5673",
+    ],
+)
 def test_one_of_several_vips_must_be_stated(tmp_path, bind):
     copy = write_and_load(tmp_path, STACK | TWO_VIPS | {"haproxy.cfg": make_haproxy(bind=bind)})
 

@@ -1,4 +1,4 @@
-"""``python -m scripts.scenarios [FILE]`` generates docs/scenarios.md from the catalogue and the tests in suites/.
+"""``python -m scripts.scenarios [FOLDER]`` generates the catalogue and docs/scenarios.md from the tests in suites/.
 
 pytest collects the tests, so their markers are read exactly as in a run. Docker is not needed.
 """
@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import contextlib
 import io
+import json
+import re
 import sys
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import fields, replace
 from itertools import product
 from pathlib import Path
 from typing import NamedTuple
@@ -20,10 +22,11 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, format_series
 from pytest_rmqha.model.expectations.upgrades import PATHS
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks
+from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, rmq_scenario
 from pytest_rmqha.session.selection import explain_deselection
 from pytest_rmqha.settings.settings import PROFILES, Settings, resolve
 
@@ -47,6 +50,7 @@ conditions; `--scenario=ID --plan -v` lists those tests.
 TABLE_HEADER = """| id | title | kind | profile | topology | RabbitMQ | servers |
 |---|---|---|---|---|---|---|"""
 
+CHAPTER_OF_FILE = re.compile(r"test_(\d+)_")  # test_3_partitions.py
 ON_REQUEST = ("campaign", "replay", "rollout")
 """Requirements that an option meets, whatever the stack."""
 
@@ -59,13 +63,38 @@ class ReferenceStack(NamedTuple):
 
 
 class Collector:
-    """A pytest plugin that records all tests before any is deselected."""
+    """A pytest plugin that records all tests before any is deselected, and the scenarios that they declare."""
 
     def __init__(self) -> None:
         self.items: list[pytest.Item] = []
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         self.items = list(items)
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_rmqha_scenarios(self) -> list[catalogue.Scenario]:
+        """Let the declarations take the place of the catalogue, which may be out of date."""
+        return read_declarations(self.items)
+
+
+def read_declarations(tests: Sequence[pytest.Item]) -> list[catalogue.Scenario]:
+    """Return the scenarios that the tests declare. Raise UsageError if two declarations of an id differ."""
+    scenarios: dict[str, catalogue.Scenario] = {}
+    for test in tests:
+        for scenario in find_declared(test):
+            if scenarios.setdefault(scenario.id, scenario) != scenario:
+                raise pytest.UsageError(f"{test.nodeid} declares {scenario.id} again: use another id, or only the id")
+    return list(scenarios.values())
+
+
+def find_declared(test: pytest.Item) -> Iterator[catalogue.Scenario]:
+    """Yield the scenarios that a test declares. Their chapter is that of the file, unless they state one."""
+    match = CHAPTER_OF_FILE.match(test.path.name)
+    defaults = {"chapter": int(match[1])} if match else {}
+    for mark in test.iter_markers("rmq_scenario"):
+        if mark.kwargs.get("title"):
+            with contextlib.suppress(UserInputError, TypeError):  # the plugin reports an invalid marker
+                yield rmq_scenario(*mark.args, **(defaults | mark.kwargs)).declared
 
 
 def collect_tests() -> list[pytest.Item]:
@@ -77,6 +106,38 @@ def collect_tests() -> list[pytest.Item]:
     if code != pytest.ExitCode.OK:
         raise RuntimeError(f"pytest could not collect the scenarios:\n{output.getvalue()}")
     return collector.items
+
+
+def derive_catalogue(tests: Sequence[pytest.Item]) -> list[catalogue.Scenario]:
+    """Return the declared scenarios with their profiles: by chapter, then by the first use of the id's letter."""
+    scenarios = read_declarations(tests)
+    letters = [catalogue.order(scenario.id)[0] for scenario in scenarios]
+
+    def rank(scenario: catalogue.Scenario) -> tuple[int, int, int]:
+        letter, number = catalogue.order(scenario.id)
+        return scenario.chapter, letters.index(letter), number
+
+    return [replace(scenario, profile=find_profile(scenario, tests)) for scenario in sorted(scenarios, key=rank)]
+
+
+def find_profile(scenario: catalogue.Scenario, tests: Sequence[pytest.Item]) -> str | None:
+    """Return the smallest profile that checks the scenario as a promise. A campaign or replay is in no profile."""
+    profiles = []
+    for test in tests:
+        marks = test.stash[MARKS]
+        if scenario.id in marks.ids and marks.kind == catalogue.PROMISE and not marks.schedule_option:
+            profiles.append(marks.profile)
+    return min(profiles, key=PROFILES.index, default=None)
+
+
+def format_record(scenario: catalogue.Scenario) -> str:
+    """Format a line of the catalogue's file, without the fields that have their default."""
+    stated = {}
+    for field in fields(scenario):
+        value = getattr(scenario, field.name)
+        if value != field.default:
+            stated[field.name] = value
+    return json.dumps(stated) + "\n"
 
 
 def load_reference_stack(topology: str, series: str) -> ReferenceStack:
@@ -143,9 +204,11 @@ def format_rows(
             yield f"| {scenario.id} |  | {cells} |"
 
 
-def format_page(tests: Sequence[pytest.Item], stacks: Sequence[ReferenceStack]) -> str:
+def format_page(
+    declared: Sequence[catalogue.Scenario], tests: Sequence[pytest.Item], stacks: Sequence[ReferenceStack]
+) -> str:
     marks = [test.stash[MARKS] for test in tests]
-    scenarios = sorted(catalogue.SHIPPED, key=lambda scenario: catalogue.order(scenario.id))
+    scenarios = sorted(declared, key=lambda scenario: catalogue.order(scenario.id))
 
     lines = [INTRODUCTION]
     for chapter, title in catalogue.CHAPTERS.items():
@@ -157,10 +220,17 @@ def format_page(tests: Sequence[pytest.Item], stacks: Sequence[ReferenceStack]) 
 
 
 def main(arguments: Sequence[str]) -> int:
-    file = Path(arguments[0]) if arguments else FILE
+    tests = collect_tests()
+    declared = derive_catalogue(tests)
     stacks = [load_reference_stack(topology, series) for topology, series in product(shipped.topologies(), SERIES)]
-    file.write_text(format_page(collect_tests(), stacks), encoding="utf-8")
-    print(f"scenarios: {file} written")
+    texts = {
+        catalogue.SHIPPED_FILE: "".join(map(format_record, declared)),
+        FILE: format_page(declared, tests, stacks),
+    }
+    for file, text in texts.items():
+        target = Path(arguments[0], file.name) if arguments else file
+        target.write_text(text, encoding="utf-8")
+        print(f"scenarios: {target} written")
     return 0
 
 

@@ -6,12 +6,10 @@ from typing import Any
 import pytest
 from experiments.baseline.idle_connections import IDLE_FOR, RUNNING_CLIENTS
 
-from pytest_rmqha.scenarios.catalogue import SHIPPED
+from pytest_rmqha.scenarios.catalogue import SHIPPED, Trait
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CHOSEN
 from pytest_rmqha.testing import Budgets, Diagnoser, Series, Stage
-
-CLUSTER_RESTARTS = frozenset({"G20", "B1", "B3", "B7"})
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -26,7 +24,7 @@ def _spare_idle_clients(request: pytest.FixtureRequest) -> None:
     """Delay a restart of the cluster if G1 is nearly proven. Otherwise G1 would wait for its full time at the end."""
     stash = request.config.stash
     marks = request.node.stash.get(MARKS, None)
-    if RUNNING_CLIENTS not in stash or marks is None or CLUSTER_RESTARTS.isdisjoint(marks.ids):
+    if RUNNING_CLIENTS not in stash or marks is None or not marks.has(Trait.RESTARTS_CLUSTER):
         return
     if any("G1" in item.stash[MARKS].ids for item in stash[CHOSEN]):
         stash[RUNNING_CLIENTS].await_if_nearly_proven(IDLE_FOR)

@@ -136,7 +136,12 @@ def resources(
     return declared
 
 
-@pytest.mark.rmq_scenario("G10")
+@pytest.mark.rmq_scenario(
+    "G10",
+    title="every node has the declared members, users, policies and definitions",
+    situation="no fault (start of the run)",
+    traits=["before_faults", "every_shard", "no_fault"],
+)
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
 def test_declared_objects_exist_on_every_node(resources, idle_clients, rmq_diagnose):
@@ -144,7 +149,9 @@ def test_declared_objects_exist_on_every_node(resources, idle_clients, rmq_diagn
     judge_resources(resources, rmq_diagnose)
 
 
-@pytest.mark.rmq_scenario("G3")
+@pytest.mark.rmq_scenario(
+    "G3", title="each durable queue has enough replicas, all synchronised", situation="no fault", traits=["no_fault"]
+)
 @pytest.mark.rmq_on_servers
 def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, queues, rmq_note):
     """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
@@ -155,7 +162,12 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, qu
     judge(queues.check_replicas(baseline.queues, len(baseline.nodes)))
 
 
-@pytest.mark.rmq_scenario("G6")
+@pytest.mark.rmq_scenario(
+    "G6",
+    title="connections to the entry point are served and spread across the brokers",
+    situation="no fault",
+    traits=["no_fault"],
+)
 @pytest.mark.rmq_requires("proxy_amqp")
 @pytest.mark.rmq_on_servers
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(rmq_observe, rmq_diagnose):
@@ -193,7 +205,12 @@ def check_connections_spread(baseline: HealthyStack, diagnose: Diagnoser) -> Ver
     return check("connections_are_spread", not imbalance, reason, diagnosis, timed=True)
 
 
-@pytest.mark.rmq_scenario("G9")
+@pytest.mark.rmq_scenario(
+    "G9",
+    title="the entry point exposes no default login and no open management or statistics page",
+    situation="no fault",
+    traits=["no_fault"],
+)
 @pytest.mark.rmq_on_servers
 def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diagnose):
     """AMQP and the management API must refuse guest:guest; the API and HAProxy's statistics must require a login."""
@@ -219,7 +236,9 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
     require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
 
 
-@pytest.mark.rmq_scenario("G15")
+@pytest.mark.rmq_scenario(
+    "G15", title="every route works through every broker", situation="no fault", traits=["no_fault"]
+)
 @experiment(seconds=2)
 def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     """One message is published on each of the user's bindings through each broker. The brokers must route it alike.
@@ -235,7 +254,12 @@ def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     judge(check_exchange_types(missing_types, rmq_stage.stack), check_routes(results), *shovels.verdicts)
 
 
-@pytest.mark.rmq_scenario("G17")
+@pytest.mark.rmq_scenario(
+    "G17",
+    title="the certificates of every balancer and broker are within their validity period",
+    situation="no fault",
+    traits=["no_fault"],
+)
 @pytest.mark.rmq_on_servers
 def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq_note):
     """The certificate and intermediates on each TLS port of the proxies and brokers must be valid now."""
@@ -248,7 +272,11 @@ def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq
     judge(check_certificates(ports, now))
 
 
-@pytest.mark.rmq_scenario("G18")
+@pytest.mark.rmq_scenario(
+    "G18",
+    title="a full queue behaves as defined, and its length limit outlasts a failover",
+    situation="queues filled to their length limit",
+)
 @experiment(seconds=2)
 def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, rmq_note):
     """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so."""
@@ -323,7 +351,12 @@ def list_fill_coverage(
             yield Note(NOT_TESTED, "what happens at its length limit, which the workload does not reach", (str(queue),))
 
 
-@pytest.mark.rmq_scenario("G16")
+@pytest.mark.rmq_scenario(
+    "G16",
+    title="every AMQP port of the entry point serves clients while any one broker is down",
+    situation="each broker's ports closed in turn",
+    runs_with="balancers",
+)
 @experiment(seconds=11, symptoms=[Symptom.CONNECTIONS_SERVED])
 def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq_note):
     """Each broker is taken down in turn, while a client logs in at every AMQP port of the entry point."""
@@ -353,7 +386,9 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq
     judge(check_ports(working, broken, needed_brokers, within))
 
 
-@pytest.mark.rmq_scenario("G4")
+@pytest.mark.rmq_scenario(
+    "G4", title="each durable queue survives the loss of its home node", situation="queue's home node killed"
+)
 @pytest.mark.rmq_on_servers
 def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_diagnose, queues, rmq_note):
     """The node that leads one of each kind of the user's queues gets SIGKILL under load, and is started again.
@@ -371,7 +406,11 @@ def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_
     require_every_kind(kills)
 
 
-@pytest.mark.rmq_scenario("G12")
+@pytest.mark.rmq_scenario(
+    "G12",
+    title="confirmed messages are kept for as long as a failover may take",
+    situation="consumers absent during a failover",
+)
 @pytest.mark.rmq_on_servers
 def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queues, rmq_note):
     """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
@@ -388,7 +427,9 @@ def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queu
     require_every_kind(kills)
 
 
-@pytest.mark.rmq_scenario("G5")
+@pytest.mark.rmq_scenario(
+    "G5", title="the remaining brokers can serve all clients when one is down", situation="one broker down"
+)
 @pytest.mark.rmq_on_servers
 def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagnose, queues):
     """The leader of the user's queues gets SIGKILL. Publishers must get confirms and 24 new clients connect."""
@@ -424,7 +465,12 @@ def require_every_kind(kills: LeaderKills) -> None:
     require_testable(kills.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
 
 
-@pytest.mark.rmq_scenario("G7")
+@pytest.mark.rmq_scenario(
+    "G7",
+    title="each balancer can carry the load when it holds the VIP",
+    situation="VIP moved to each balancer in turn",
+    runs_with="balancers",
+)
 @pytest.mark.rmq_requires("vip", "two_balancers")
 def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_budget, rmq_diagnose):
     """The VIP holder's host is killed, then HAProxy is frozen on each holder. The other balancer must take over."""
@@ -456,7 +502,9 @@ def judge_takeover(takeover: Takeover, limit: Budget, diagnose: Diagnoser) -> No
     judge(check("its_clients_are_served", takeover.served, reason, diagnosis, timed=True))
 
 
-@pytest.mark.rmq_scenario("G8")
+@pytest.mark.rmq_scenario(
+    "G8", title="a returning balancer causes no further outage", situation="balancer returning", runs_with="balancers"
+)
 @pytest.mark.rmq_requires("vip", "two_balancers")
 def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose):
     """The VIP holder's host is killed and booted again. It must not take the VIP back from its successor."""
@@ -474,7 +522,12 @@ def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose
     judge(check("the_return_interrupts_nobody", not interruptions, reason, diagnosis, count, timed=True))
 
 
-@pytest.mark.rmq_scenario("G13")
+@pytest.mark.rmq_scenario(
+    "G13",
+    title="the entry point has no single point of failure",
+    situation="each proxy's host killed in turn",
+    runs_with="balancers",
+)
 @pytest.mark.rmq_requires("proxy_amqp", "no_vip_pair")
 @experiment(seconds=14, under_load=True)
 def test_the_entry_point_has_no_single_point_of_failure(rmq_stage, rmq_diagnose):
@@ -556,7 +609,13 @@ def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone
     return replace(verdict, measured=within.seconds, budget=0, measure="failover", unit="s", fix=fix)
 
 
-@pytest.mark.rmq_scenario("G1")
+@pytest.mark.rmq_scenario(
+    "G1",
+    title="an idle client stays connected for 90 s",
+    situation="client idle for 90 s",
+    runs_with="end",
+    traits=["idle_clients"],
+)
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
 def test_an_idle_client_survives_ninety_seconds(idle_clients, rmq_diagnose):
@@ -565,7 +624,13 @@ def test_an_idle_client_survives_ninety_seconds(idle_clients, rmq_diagnose):
     judge(blame(verdict, rmq_diagnose(Symptom.IDLE_CLIENT)))
 
 
-@pytest.mark.rmq_scenario("G2")
+@pytest.mark.rmq_scenario(
+    "G2",
+    title="an unresponsive client is detected in time",
+    situation="client unresponsive",
+    runs_with="end",
+    traits=["idle_clients"],
+)
 @pytest.mark.rmq_on_servers
 @experiment(seconds=4, symptoms=[Symptom.SILENT_CLIENT])
 def test_a_client_that_falls_silent_is_noticed(idle_clients, rmq_budget, rmq_diagnose):
@@ -574,7 +639,13 @@ def test_a_client_that_falls_silent_is_noticed(idle_clients, rmq_budget, rmq_dia
     judge(blame(verdict, rmq_diagnose(Symptom.SILENT_CLIENT)))
 
 
-@pytest.mark.rmq_scenario("G11")
+@pytest.mark.rmq_scenario(
+    "G11",
+    title="the declared definitions survive all faults of the run",
+    situation="all faults healed (end of the run)",
+    runs_with="end",
+    traits=["after_faults", "every_shard", "no_fault"],
+)
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
 def test_declared_objects_remain_on_every_node_after_the_faults(resources, rmq_stack, rmq_diagnose):

@@ -18,7 +18,12 @@ NO_MAJORITY = (
 )
 
 
-@pytest.mark.rmq_scenario("G14")
+@pytest.mark.rmq_scenario(
+    "G14",
+    title="the deployment survives the loss of one broker",
+    situation="brokers and hosts counted",
+    traits=["redundancy"],
+)
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
 def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:

@@ -54,7 +54,12 @@ from pytest_rmqha.testing import (
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("app")]
 
 
-@pytest.mark.rmq_scenario("A1")
+@pytest.mark.rmq_scenario(
+    "A1",
+    title="the application recovers when the broker that it is connected to is killed",
+    situation="application's broker killed",
+    runs_with="clients",
+)
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=40)
 def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
@@ -75,7 +80,12 @@ def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario("A2")
+@pytest.mark.rmq_scenario(
+    "A2",
+    title="the application recovers when the leader of its queue is killed",
+    situation="application's queue leader killed",
+    runs_with="clients",
+)
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=30)
 def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
@@ -105,7 +115,12 @@ def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario("A3")
+@pytest.mark.rmq_scenario(
+    "A3",
+    title="the application recovers when its broker is silently isolated",
+    situation="application's broker silently isolated",
+    runs_with="clients",
+)
 @pytest.mark.rmq_requires("majority", "links")
 @experiment(seconds=50)
 def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rmq_note):
@@ -122,7 +137,12 @@ def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rm
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario("A4")
+@pytest.mark.rmq_scenario(
+    "A4",
+    title="the application recovers when the VIP holder is killed",
+    situation="VIP holder killed under the application",
+    runs_with="balancers",
+)
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
 @experiment(seconds=20)
 def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note):
@@ -144,7 +164,12 @@ def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note)
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario("A5")
+@pytest.mark.rmq_scenario(
+    "A5",
+    title="the application recovers from a restart of the whole cluster",
+    situation="cluster restarted under the application",
+    runs_with="clients",
+)
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
 @experiment(seconds=35)
@@ -163,7 +188,12 @@ def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note)
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario("A6")
+@pytest.mark.rmq_scenario(
+    "A6",
+    title="the application recovers from a memory alarm",
+    situation="application blocked by a memory alarm",
+    runs_with="clients",
+)
 @experiment(seconds=25)
 def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
@@ -198,7 +228,12 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario("A7")
+@pytest.mark.rmq_scenario(
+    "A7",
+    title="an application that starts while the brokers are down works once they are up",
+    situation="application started before the brokers",
+    runs_with="clients",
+)
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
 @experiment(seconds=45)

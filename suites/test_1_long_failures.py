@@ -52,7 +52,14 @@ WATCH_ON_MNESIA = seconds(8)  # a resumed node that has not rejoined by then is 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("N13", kind="promise")
+@pytest.mark.rmq_scenario(
+    "N13",
+    kind="promise",
+    default_kind="demonstration",
+    title="without a majority a quorum queue confirms nothing, and it recovers without message loss",
+    situation="majority of the brokers killed",
+    expects="majority_lost",
+)
 @experiment(seconds=35)
 def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, rmq_budget, rmq_diagnose):
     """A majority of the nodes gets SIGKILL under a publisher on a survivor. Clients must resume when they return.
@@ -106,7 +113,11 @@ def check_minority(survivor: str, attempted: int, confirmed: int, is_paused: boo
 
 
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("N11")
+@pytest.mark.rmq_scenario(
+    "N11",
+    title="a quorum queue survives a freeze beyond the tick time, and the broker rejoins (on Mnesia, after a restart)",
+    situation="queue leader frozen beyond the tick time",
+)
 @experiment(seconds=35)
 def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage, rmq_budget, rmq_diagnose):
     """Freeze the leader's node until its peers give it up, as a suspended virtual machine would, and resume it.

@@ -69,7 +69,12 @@ KILLED_WITHIN = 2.0  # seconds; the engine needs 0.2 s for a kill, on a busy mac
 EARLIEST_DETECTION = 0.75  # a silent peer is detected after 0.75 to 1.25 times the tick time
 
 
-@pytest.mark.rmq_scenario("N1")
+@pytest.mark.rmq_scenario(
+    "N1",
+    title="a synchronised replica takes over from a killed queue leader",
+    situation="queue leader killed",
+    expects="leader_killed",
+)
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
 def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
@@ -83,7 +88,12 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N2")
+@pytest.mark.rmq_scenario(
+    "N2",
+    title="a stopped queue leader hands over without message loss",
+    situation="queue leader stopped",
+    expects="leader_stopped",
+)
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=18, under_load=True)
@@ -101,7 +111,9 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N17")
+@pytest.mark.rmq_scenario(
+    "N17", title="a queue leader is replaced when its host becomes unreachable", situation="queue leader's host down"
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 @experiment(seconds=19)
@@ -128,7 +140,12 @@ def choose_host_to_kill(stage: Stage) -> Node:
     return candidates[-1]
 
 
-@pytest.mark.rmq_scenario("N5")
+@pytest.mark.rmq_scenario(
+    "N5",
+    title="clients of a killed broker reconnect, and queues led elsewhere are unaffected",
+    situation="clients' broker killed",
+    expects="leader_killed",
+)
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
 def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rmq_budget, rmq_diagnose):
@@ -154,7 +171,13 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N15")
+@pytest.mark.rmq_scenario(
+    "N15",
+    kind="demonstration",
+    title="an unreplicated queue is down with its node and keeps only durable, persistent data",
+    situation="unreplicated queue's node down",
+    expects="unmirrored",
+)
 @pytest.mark.rmq_requires("quorum")
 def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
@@ -172,7 +195,9 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N3")
+@pytest.mark.rmq_scenario(
+    "N3", title="killing a mirror or follower does not move the queue leader", situation="mirror or follower killed"
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_observe, rmq_budget, rmq_diagnose):
@@ -194,7 +219,11 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_obs
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N16")
+@pytest.mark.rmq_scenario(
+    "N16",
+    title="a queue is usable through a node other than its home node",
+    situation="no fault (clients on another node)",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_observe, rmq_budget, rmq_diagnose):
@@ -217,7 +246,12 @@ def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_ob
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N4")
+@pytest.mark.rmq_scenario(
+    "N4",
+    title="a message confirmed just before the leader is killed survives",
+    situation="queue leader killed just after a confirm",
+    expects="leader_killed",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(rmq_observe, rmq_budget, rmq_diagnose):
@@ -243,7 +277,12 @@ def check_redeliveries(redelivered: int, series: Series) -> Verdict:
     return check("redeliveries_to_connected_consumer", redelivered == expected, reason)
 
 
-@pytest.mark.rmq_scenario("N7")
+@pytest.mark.rmq_scenario(
+    "N7",
+    title="unacknowledged messages are redelivered after the leader is killed",
+    situation="leader killed, messages unacknowledged",
+    expects="leader_killed",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, rmq_budget, rmq_diagnose, rmq_series):
@@ -265,7 +304,11 @@ def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, 
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N18")
+@pytest.mark.rmq_scenario(
+    "N18",
+    title="the next consumer takes over when the single active consumer's broker is killed",
+    situation="single active consumer's broker killed",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe, rmq_budget):
@@ -282,7 +325,11 @@ def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe
     judge(add_cost(verdict, describe_consumer_timeout_cost(timeout)))
 
 
-@pytest.mark.rmq_scenario("N10")
+@pytest.mark.rmq_scenario(
+    "N10",
+    title="a freeze of half the tick time stalls publishers but causes no partition",
+    situation="queue leader frozen briefly",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 @experiment(seconds=6)
@@ -355,7 +402,12 @@ def list_partitions(node: Node) -> set[str]:
     return peers
 
 
-@pytest.mark.rmq_scenario("N14")
+@pytest.mark.rmq_scenario(
+    "N14",
+    title="stop_app hands the queues over while the node stays reachable",
+    situation="queue leader stopped by stop_app",
+    expects="leader_stopped",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(
@@ -464,7 +516,11 @@ def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N6")
+@pytest.mark.rmq_scenario(
+    "N6",
+    title="a consumer with x-cancel-on-ha-failover is cancelled and can resubscribe",
+    situation="leader killed, x-cancel-on-ha-failover set",
+)
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")
 @experiment(seconds=40)
@@ -513,7 +569,12 @@ def check_cancellations(
     )
 
 
-@pytest.mark.rmq_scenario("N8")
+@pytest.mark.rmq_scenario(
+    "N8",
+    kind="demonstration",
+    title="automatic acknowledgement loses in-flight messages when the leader is killed",
+    situation="leader killed, consumer using auto-ack",
+)
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")
 @experiment(seconds=45)

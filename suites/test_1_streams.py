@@ -30,7 +30,11 @@ START = {"x-stream-offset": "first"}
 
 
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("N19")
+@pytest.mark.rmq_scenario(
+    "N19",
+    title="a stream survives its leader, and its consumers resume at their offset",
+    situation="stream leader killed",
+)
 @pytest.mark.rmq_requires("majority", "streams", "all_disc")
 @experiment(seconds=30)
 def test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(rmq_stage, rmq_budget, rmq_diagnose):

@@ -104,7 +104,13 @@ def _count_after_failover(stage: Stage, queue: str, down: Node) -> int:
     return stage.cluster.settled_messages(queue, stage.cluster.any_answering(excluded=(down,)))
 
 
-@pytest.mark.rmq_scenario("S1")
+@pytest.mark.rmq_scenario(
+    "S1",
+    kind="demonstration",
+    title="restarts without synchronisation lose messages if unsynchronised mirrors may be promoted",
+    situation="rolling restart, mirrors unsynchronised",
+    expects="unsynced_restart",
+)
 @pytest.mark.rmq_requires("mirroring_policy")
 def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
@@ -122,7 +128,12 @@ def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
     judge(loss_is_seen(restarts.unsynced, at_least=FILLED))
 
 
-@pytest.mark.rmq_scenario("S2")
+@pytest.mark.rmq_scenario(
+    "S2",
+    title="restarts keep all messages if the queue is synchronised manually in between",
+    situation="rolling restart, manual synchronisation",
+    expects="synced_restart",
+)
 @pytest.mark.rmq_requires("mirroring_policy")
 def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
@@ -137,7 +148,11 @@ def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     verify(restarts.history_of_synced, nothing_confirmed_is_lost, nothing_comes_from_nowhere)
 
 
-@pytest.mark.rmq_scenario("S10")
+@pytest.mark.rmq_scenario(
+    "S10",
+    title="a queue with ha-mode: exactly 2 gets a new, unsynchronised mirror when its mirror is killed",
+    situation="only mirror of a queue killed",
+)
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget, rmq_diagnose):
     """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
@@ -165,7 +180,11 @@ def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget
     require(not kill.may_be_replaced_late, "the new mirror was too close to its limit for a shared kill; run S10 alone")
 
 
-@pytest.mark.rmq_scenario("S3")
+@pytest.mark.rmq_scenario(
+    "S3",
+    title="restarts keep all messages with ha-sync-mode: automatic",
+    situation="rolling restart, automatic synchronisation",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 @experiment(seconds=38)
@@ -226,7 +245,11 @@ NEWER_QUEUE = "mirrored.from-birth"  # declared under the first policy
 FRESH_QUEUE = "mirrored.born-under"  # the prefix of the queues that are declared after each change of the policy
 
 
-@pytest.mark.rmq_scenario("S12")
+@pytest.mark.rmq_scenario(
+    "S12",
+    title="replicas follow a mirroring policy that is set, changed and removed under load",
+    situation="mirroring policy changed under load",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
 @experiment(seconds=16)
@@ -332,7 +355,12 @@ def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replica
         return await_replicas(stage.cluster, queue, is_applied, what, limit=20)
 
 
-@pytest.mark.rmq_scenario("S13")
+@pytest.mark.rmq_scenario(
+    "S13",
+    kind="demonstration",
+    title="a policy whose pattern does not match a queue leaves it unmirrored",
+    situation="policy pattern not matching the queue",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq_budget, rmq_diagnose):
@@ -359,7 +387,11 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("S14")
+@pytest.mark.rmq_scenario(
+    "S14",
+    title="acknowledged and purged messages do not reappear after a failover",
+    situation="leader killed after acks and a purge",
+)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
 def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, rmq_budget, rmq_diagnose):

@@ -119,7 +119,12 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
 
 
 @pytest.mark.rmq_requires("mnesia")
-@pytest.mark.rmq_scenario("P2")
+@pytest.mark.rmq_scenario(
+    "P2",
+    title="an isolated broker pauses and its clients continue on other brokers",
+    situation="one broker isolated",
+    expects="pause_minority",
+)
 @pytest.mark.rmq_on_servers
 @experiment(seconds=14, under_load=True)
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage, rmq_budget, rmq_diagnose):
@@ -173,7 +178,12 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
 
 
 @pytest.mark.rmq_requires("mnesia")
-@pytest.mark.rmq_scenario("P3")
+@pytest.mark.rmq_scenario(
+    "P3",
+    title="messages confirmed by an isolated broker survive, except on new channels to mirrored queues",
+    situation="broker isolated, clients still publishing",
+    expects="pause_minority",
+)
 @pytest.mark.rmq_on_servers
 def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_budget, rmq_diagnose):
     """All traffic between a replicated queue's leader and its peers is dropped with no TCP reset, until it pauses.
@@ -296,7 +306,12 @@ def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
     return watch_paused(cluster, WATCH_WITHOUT_PAUSE)
 
 
-@pytest.mark.rmq_scenario("P7")
+@pytest.mark.rmq_scenario(
+    "P7",
+    title="clients are served again after a partial partition, without message loss",
+    situation="link between two brokers cut",
+    expects="partial_partition",
+)
 @pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=15, symptoms=[Symptom.PARTITION], under_load=True)
 def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diagnose):
@@ -321,7 +336,11 @@ def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_
     run_partial_partition(rmq_stage, workload, rmq_budget, rmq_diagnose)
 
 
-@pytest.mark.rmq_scenario("P14")
+@pytest.mark.rmq_scenario(
+    "P14",
+    title="the cluster tolerates 200 ms of latency and recovers from a one-way partition",
+    situation="broker links slow or one-way",
+)
 @pytest.mark.rmq_profile("nightly")
 @experiment(seconds=23, symptoms=[Symptom.PARTITION])
 def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(rmq_stage, rmq_budget, rmq_diagnose):
@@ -572,7 +591,11 @@ def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_dia
 
 
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
-@pytest.mark.rmq_scenario("P16")
+@pytest.mark.rmq_scenario(
+    "P16",
+    title="clients are served while a broker behind the balancer is isolated",
+    situation="broker isolated behind the balancer",
+)
 @pytest.mark.rmq_on_servers
 def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(rmq_observe, rmq_budget, rmq_diagnose):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset. It keeps listening,
@@ -622,7 +645,11 @@ def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(rmq_st
 
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("quorum")
-@pytest.mark.rmq_scenario("P17")
+@pytest.mark.rmq_scenario(
+    "P17",
+    title="the cluster recovers by itself after a broker's inter-node connections are closed",
+    situation="inter-node connections closed",
+)
 @experiment(seconds=45)
 def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rmq_budget, rmq_diagnose):
     """The connections between a replicated queue's leader and its peers are closed; new ones are allowed at once."""

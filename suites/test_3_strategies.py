@@ -99,7 +99,13 @@ def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
     )
 
 
-@pytest.mark.rmq_scenario("P1")
+@pytest.mark.rmq_scenario(
+    "P1",
+    kind="demonstration",
+    title="with ignore, the cluster stays split until one side restarts and loses its data",
+    situation="one broker isolated (ignore)",
+    expects="ignore",
+)
 @pytest.mark.rmq_variant("ignore")
 @experiment(seconds=90)
 def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage):
@@ -124,7 +130,13 @@ def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage)
     judge(check("cluster_stays_partitioned", is_still_split, reason), loss_is_seen(pinned, at_least=1))
 
 
-@pytest.mark.rmq_scenario("P4")
+@pytest.mark.rmq_scenario(
+    "P4",
+    kind="demonstration",
+    title="autoheal discards messages that the losing side confirmed",
+    situation="one broker isolated (autoheal)",
+    expects="autoheal",
+)
 @pytest.mark.rmq_variant("autoheal")
 @experiment(seconds=90)
 def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
@@ -138,7 +150,13 @@ def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
     judge(loss_is_seen(pinned, at_least=1))
 
 
-@pytest.mark.rmq_scenario("P5")
+@pytest.mark.rmq_scenario(
+    "P5",
+    kind="demonstration",
+    title="autoheal lets a single broker win if it has the most clients",
+    situation="busiest broker isolated (autoheal)",
+    expects="autoheal",
+)
 @pytest.mark.rmq_variant("autoheal")
 @experiment(seconds=90)
 def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
@@ -152,7 +170,12 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
     judge(loss_is_seen(pinned, at_least=1))
 
 
-@pytest.mark.rmq_scenario("P6")
+@pytest.mark.rmq_scenario(
+    "P6",
+    kind="demonstration",
+    title="pause_if_all_down pauses healthy brokers when the only listed node is killed",
+    situation="only pause_if_all_down node killed",
+)
 @pytest.mark.rmq_variant("pause-if-all-down")
 @experiment(seconds=80)
 def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(rmq_stage):

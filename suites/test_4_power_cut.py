@@ -52,7 +52,14 @@ pytestmark = [
 LONGEST_WAIT = 300  # seconds that a message may spend in its queue before it is read back
 
 
-@pytest.mark.rmq_scenario("G19")
+@pytest.mark.rmq_scenario(
+    "G19",
+    title="confirmed messages survive a power cut on the host of their queue's leader",
+    situation="power cut on a queue leader's host",
+    chapter=0,
+    runs_with="partitions",
+    traits=["power_cut"],
+)
 @experiment(seconds=20, symptoms=[Symptom.FORMED], under_load=True)
 def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """The host that leads the user's queues loses power under load. It must boot and rejoin by itself."""
@@ -77,7 +84,14 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
     judge_power_cut(rmq_stage, outage, rmq_budget, rmq_diagnose)
 
 
-@pytest.mark.rmq_scenario("G20")
+@pytest.mark.rmq_scenario(
+    "G20",
+    title="after a power cut on all hosts, the stack boots with its definitions and confirmed messages",
+    situation="power cut on all hosts",
+    chapter=0,
+    runs_with="whole_cluster",
+    traits=["restarts_cluster", "power_cut"],
+)
 @experiment(seconds=25, symptoms=[Symptom.FORMED], under_load=True, companion=CLUSTER_KILL)
 def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Every host loses power at once under load, the proxies' too. The stack must boot by itself,
@@ -97,7 +111,12 @@ def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("B14")
+@pytest.mark.rmq_scenario(
+    "B14",
+    kind="demonstration",
+    title="a classic queue loses confirmed persistent messages in a power cut",
+    situation="power cut on all hosts",
+)
 @pytest.mark.rmq_requires("unsynced_classic_queues")
 @experiment(seconds=20)
 def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):

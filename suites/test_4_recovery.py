@@ -80,7 +80,12 @@ MAX_ATTEMPTS = 3
     r"the broker ended with 1 by itself|Crash dump is being written",
     reason="the scenario waits for a boot that fails; the unit starts the broker again",
 )
-@pytest.mark.rmq_scenario("B2")
+@pytest.mark.rmq_scenario(
+    "B2",
+    kind="demonstration",
+    title="the first broker stopped cannot boot alone, and logs the reason",
+    situation="first-stopped broker started alone",
+)
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @pytest.mark.rmq_variant("short-wait")
 @experiment(seconds=120)
@@ -110,7 +115,11 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("B4")
+@pytest.mark.rmq_scenario(
+    "B4",
+    title="brokers started in stop order serve no clients until the last one is up",
+    situation="cluster restarted in stop order",
+)
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @experiment(seconds=145, symptoms=[Symptom.FORMED])
 def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budget, rmq_diagnose):
@@ -145,7 +154,12 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("B8")
+@pytest.mark.rmq_scenario(
+    "B8",
+    kind="demonstration",
+    title="force_boot discards everything that happened after that broker stopped",
+    situation="first-stopped broker forced to boot",
+)
 @pytest.mark.rmq_requires("three_nodes", "mnesia", "disposable")
 @experiment(seconds=75)
 def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
@@ -199,7 +213,11 @@ def describe_boot(broker: str, start: SoloStart) -> str:
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("B10")
+@pytest.mark.rmq_scenario(
+    "B10",
+    title="a broker killed while booting joins the cluster on its next start",
+    situation="broker killed while booting",
+)
 @experiment(seconds=55)
 def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage, rmq_budget, rmq_diagnose):
     """A broker is killed, and twice more while it boots, as a service manager with a short start timeout would do."""
@@ -288,7 +306,11 @@ def is_reachable(_node: Node, _since: float) -> bool:
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("B9")
+@pytest.mark.rmq_scenario(
+    "B9",
+    title="the cluster boots after forgetting a lost broker, and a blank node replaces it",
+    situation="last running broker lost permanently",
+)
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
 def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
     """All nodes get SIGKILL in turn, and the last loses its disk. After ``forget_cluster_node --offline``, the second
@@ -315,7 +337,12 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("S11")
+@pytest.mark.rmq_scenario(
+    "S11",
+    title="a stopped mirror takes over with all messages after forget_cluster_node --offline",
+    situation="leader lost while its mirrors are stopped",
+    chapter=2,
+)
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
 def test_offline_forget_promotes_a_stopped_mirror_with_all_messages(rmq_observe):
     """All nodes get SIGKILL in turn, and the last, which leads a queue with ``ha-mode: all``, loses its disk.

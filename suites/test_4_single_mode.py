@@ -30,7 +30,12 @@ from pytest_rmqha.testing import (
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("single", "quorum")]
 
 
-@pytest.mark.rmq_scenario("B13")
+@pytest.mark.rmq_scenario(
+    "B13",
+    title="a single broker keeps only durable objects and persistent messages across a restart",
+    situation="single broker restarted",
+    traits=["single_broker"],
+)
 def test_single_broker_keeps_only_durable_data_after_stop(rmq_stage, rmq_budget, rmq_diagnose):
     """The node gets SIGTERM under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
     run_restart(rmq_stage, stopped, rmq_budget, rmq_diagnose)

@@ -39,7 +39,12 @@ pytestmark = [
 ]
 
 
-@pytest.mark.rmq_scenario("B1")
+@pytest.mark.rmq_scenario(
+    "B1",
+    title="a cluster started in reverse stop order keeps all data",
+    situation="cluster restarted in reverse order",
+    traits=["restarts_cluster"],
+)
 @pytest.mark.rmq_on_servers(several_members=True)
 def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_observe, rmq_budget, rmq_diagnose):
     """All nodes get SIGTERM in turn under load, and start in reverse order. On Mnesia, the last must boot alone.
@@ -55,7 +60,12 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_o
     verify(cold_start.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("B3")
+@pytest.mark.rmq_scenario(
+    "B3",
+    title="the first broker stopped waits for the last one, then all rejoin",
+    situation="cluster restarted, last broker late",
+    traits=["restarts_cluster"],
+)
 @pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=44, symptoms=[Symptom.FORMED])
 def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, rmq_budget, rmq_diagnose):
@@ -87,7 +97,12 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
 
-@pytest.mark.rmq_scenario("B7")
+@pytest.mark.rmq_scenario(
+    "B7",
+    title="confirmed persistent messages survive killing all brokers at once",
+    situation="all brokers killed",
+    traits=["restarts_cluster"],
+)
 @pytest.mark.rmq_on_servers(several_members=True)
 def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rmq_observe, rmq_budget, rmq_diagnose):
     """Every broker is killed under load and started again. Only quorum queues may keep transient messages."""
@@ -99,7 +114,11 @@ def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rm
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("B5")
+@pytest.mark.rmq_scenario(
+    "B5",
+    title="a cluster stopped and started all at once boots with every queue running",
+    situation="cluster restarted all at once",
+)
 def test_every_queue_runs_after_simultaneous_cluster_restart(rmq_observe, rmq_budget, rmq_diagnose):
     """All nodes get SIGTERM under load. An unreplicated durable queue must also keep its 100 persistent messages."""
     restart = rmq_observe(restart_all_nodes_at_once)
@@ -118,7 +137,12 @@ def test_every_queue_runs_after_simultaneous_cluster_restart(rmq_observe, rmq_bu
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("B12")
+@pytest.mark.rmq_scenario(
+    "B12",
+    kind="demonstration",
+    title="a restart keeps only durable objects, persistent messages and quorum queue contents",
+    situation="cluster restarted, some data transient",
+)
 def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(rmq_observe, rmq_series):
     """All nodes get SIGTERM at once. Only durable queues, exchanges (on Khepri, all) and their bindings may return.
     A durable classic queue must keep only its persistent messages, and a quorum queue its transient ones too."""
@@ -148,7 +172,12 @@ def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(rmq_obse
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("B6", kind="promise")
+@pytest.mark.rmq_scenario(
+    "B6",
+    kind="promise",
+    title="after all brokers are killed, a lone broker waits for the others and no message is lost",
+    situation="all brokers killed, one started alone",
+)
 def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(rmq_observe, rmq_budget, rmq_diagnose):
     """One node gets SIGKILL under load, then all the others. It is started alone, and they follow while it waits."""
     restart = rmq_observe(kill_all_nodes_and_start_one)

@@ -70,7 +70,11 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 )
 
 
-@pytest.mark.rmq_scenario("C9")
+@pytest.mark.rmq_scenario(
+    "C9",
+    title="definitions declared while a node is down reach every node",
+    situation="definitions declared while a node is down",
+)
 @pytest.mark.rmq_on_servers
 def test_definitions_declared_while_a_node_is_down_reach_every_node(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_topology
@@ -94,7 +98,11 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("C14")
+@pytest.mark.rmq_scenario(
+    "C14",
+    title="the cluster name is the same on every node and through the entry point after a restart",
+    situation="cluster renamed and restarted",
+)
 @pytest.mark.rmq_requires("all_disc")
 def test_every_node_reports_the_same_cluster_name_after_restart(rmq_observe):
     """The cluster is renamed through the management API; all nodes then get SIGTERM and start in reverse order.
@@ -132,7 +140,9 @@ def check_cluster_name(renaming: ClusterName) -> Verdict:
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("C4")
+@pytest.mark.rmq_scenario(
+    "C4", title="a broker can leave the cluster by reset and rejoin under load", situation="broker reset and rejoined"
+)
 @pytest.mark.rmq_requires("three_nodes", "links", "all_disc", "disposable")
 @experiment(seconds=31)
 def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, rmq_budget, rmq_diagnose):
@@ -233,7 +243,11 @@ def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
     reason="a broker that every peer refuses may give up; the service manager restarts it",
 )
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("C7")
+@pytest.mark.rmq_scenario(
+    "C7",
+    title="a broker with a different Erlang cookie is rejected, and its peers log the reason",
+    situation="broker restarted with another cookie",
+)
 @pytest.mark.rmq_requires("disposable")
 @experiment(seconds=35)
 def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stage, rmq_budget, rmq_diagnose):
@@ -281,7 +295,11 @@ def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None
 
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("C15")
+@pytest.mark.rmq_scenario(
+    "C15",
+    title="a wrong cookie, cookie file mode or host name is rejected with a reason",
+    situation="wrong cookie, file mode or host name",
+)
 @pytest.mark.rmq_requires("disposable")
 def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_budget, rmq_diagnose):
     """A node restarts with its Erlang cookie file world-readable, and then unreadable. Its log must name each cause.
@@ -346,7 +364,12 @@ MESSAGES = 100  # in each of these two queues
 
 
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("C10")
+@pytest.mark.rmq_scenario(
+    "C10",
+    kind="demonstration",
+    title="resetting a broker loses the data held only on that broker",
+    situation="broker reset",
+)
 @pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc", "disposable")
 @experiment(seconds=45)
 def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
@@ -410,7 +433,11 @@ DOOMED_PUBLISHER = "other-vhost.doomed"  # the publisher that is connected when 
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("C11")
+@pytest.mark.rmq_scenario(
+    "C11",
+    title="faults in one virtual host do not affect clients of another",
+    situation="faults in another virtual host",
+)
 @experiment(seconds=4)
 def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_diagnose):
     """A second vhost is filled, has its permissions revoked and is deleted, while the first carries the load.

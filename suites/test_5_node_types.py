@@ -133,7 +133,12 @@ def check_remaining_messages(restart: RestartAfterDiscLoss, *, keeps_late_queue:
 
 
 @ALLOW_FAILED_START
-@pytest.mark.rmq_scenario("C2")
+@pytest.mark.rmq_scenario(
+    "C2",
+    kind="demonstration",
+    title="RAM nodes keep serving without the only disc node, but new declarations are not persisted",
+    situation="only disc node killed",
+)
 @pytest.mark.rmq_requires("one_disc")
 def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_observe):
     """The disc node gets SIGKILL, a durable queue is filled on a RAM node, the RAM nodes get SIGTERM, and all restart.
@@ -144,7 +149,11 @@ def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_obse
 
 
 @ALLOW_FAILED_START
-@pytest.mark.rmq_scenario("C3")
+@pytest.mark.rmq_scenario(
+    "C3",
+    title="with one of two disc nodes down, the cluster serves clients and persists declarations",
+    situation="one of two disc nodes killed",
+)
 @pytest.mark.rmq_requires("two_discs")
 def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(rmq_observe):
     """One disc node gets SIGKILL, a durable queue is filled on the RAM node, the rest get SIGTERM, and all restart.
@@ -155,7 +164,13 @@ def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(rmq_o
 
 
 @ALLOW_FAILED_START
-@pytest.mark.rmq_scenario("B11")
+@pytest.mark.rmq_scenario(
+    "B11",
+    kind="demonstration",
+    title="a RAM node cannot boot first, and logs the reason",
+    situation="RAM node started first",
+    chapter=4,
+)
 def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     """With every node down, a RAM node is started alone. It must log ``failed_to_cluster_with`` and serve no client."""
     restart = rmq_observe(kill_disc_node_then_restart_cluster)
@@ -165,7 +180,12 @@ def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     judge(check("ram_node_cannot_boot_alone", alone.logged_failure and not alone.served, reason))
 
 
-@pytest.mark.rmq_scenario("C8", kind="promise")
+@pytest.mark.rmq_scenario(
+    "C8",
+    kind="promise",
+    title="changing a node's type keeps replicated data and loses data held only on that node",
+    situation="node type changed between RAM and disc",
+)
 def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq_diagnose):
     """``change_cluster_node_type`` runs twice under load. A replicated queue that the node led must lose nothing."""
     change = rmq_observe(change_ram_node_to_disc_and_back)
@@ -200,7 +220,11 @@ def test_node_type_change_deletes_its_unreplicated_queues(rmq_observe):
     judge(check("unreplicated_queue_is_deleted", change.remaining[UNREPLICATED] is None, reason))
 
 
-@pytest.mark.rmq_scenario("C12")
+@pytest.mark.rmq_scenario(
+    "C12",
+    title="RAM nodes serve clients and keep persistent messages across a restart",
+    situation="queue's RAM node restarted",
+)
 @pytest.mark.rmq_requires("two_rams")
 @experiment(seconds=35)
 def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_budget, rmq_diagnose):
@@ -236,7 +260,11 @@ def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_bud
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("C13")
+@pytest.mark.rmq_scenario(
+    "C13",
+    title="the last disc node cannot leave, and a RAM node can join through another RAM node",
+    situation="last disc node asked to leave",
+)
 @pytest.mark.rmq_requires("links", "one_disc", "two_rams")
 @experiment(seconds=60)
 def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(rmq_stage):

@@ -45,7 +45,11 @@ MESSAGES = 500
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("C5")
+@pytest.mark.rmq_scenario(
+    "C5",
+    title="a blank broker replaces a dead one under load, and every queue regains its replicas",
+    situation="dead broker replaced by a blank one",
+)
 @pytest.mark.rmq_requires("three_nodes", "links", "quorum", "all_disc", "disposable")
 @experiment(seconds=35)
 def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rmq_stage, rmq_budget, rmq_diagnose):

@@ -64,7 +64,11 @@ COUNT_MESSAGES = (
 
 
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("R8")
+@pytest.mark.rmq_scenario(
+    "R8",
+    title="a shovel migrates a mirrored queue to a quorum queue under load without message loss",
+    situation="queue migrated to a quorum queue",
+)
 @experiment(seconds=90)
 def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """Consumers move first, a shovel forwards the backlog, publishers follow, and the old queue is deleted."""

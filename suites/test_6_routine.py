@@ -40,7 +40,9 @@ MESSAGES = 500
 DIRECT = "direct"  # a publisher that connects to the drained broker itself
 
 
-@pytest.mark.rmq_scenario("R1")
+@pytest.mark.rmq_scenario(
+    "R1", title="a rolling restart under load loses no messages", situation="brokers restarted one by one"
+)
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=55)
 def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
@@ -68,7 +70,11 @@ def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
         judge(*vip_verdicts)
 
 
-@pytest.mark.rmq_scenario("R4")
+@pytest.mark.rmq_scenario(
+    "R4",
+    title="a drained broker hands over its clients and quorum queue leaders, and serves again when revived",
+    situation="broker drained and revived",
+)
 @experiment(seconds=15)
 def test_drained_broker_hands_over_clients_and_leaders(rmq_stage, rmq_budget, rmq_diagnose):
     """The leaders' broker enters maintenance mode. Only quorum queues must move: mirrored leaders stay in place."""
@@ -106,7 +112,11 @@ def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict
     )
 
 
-@pytest.mark.rmq_scenario("R6")
+@pytest.mark.rmq_scenario(
+    "R6",
+    title="a rebalance under load spreads the quorum queue leaders without message loss",
+    situation="queue leaders rebalanced",
+)
 @experiment(seconds=10)
 def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """One node leads a quorum queue per broker. ``rabbitmq-queues rebalance`` under load must leave one on each."""

@@ -67,7 +67,9 @@ VRRP_WATCH = seconds(8)
 """A balancer that hears no advertisements claims the VIP after three of their intervals plus its check's rise time."""
 
 
-@pytest.mark.rmq_scenario("H2")
+@pytest.mark.rmq_scenario(
+    "H2", title="each host serves again by itself after a reboot", situation="each host rebooted in turn"
+)
 @pytest.mark.rmq_requires("two_nodes", "reboots")
 @experiment(seconds=170)
 def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagnose):
@@ -103,7 +105,11 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
     permits.require_all()
 
 
-@pytest.mark.rmq_scenario("H1")
+@pytest.mark.rmq_scenario(
+    "H1",
+    title="the service manager restarts a killed broker, HAProxy and keepalived",
+    situation="each program killed in turn",
+)
 @pytest.mark.rmq_requires("two_nodes")
 @experiment(seconds=100)
 def test_service_manager_restarts_each_killed_program(rmq_stage, rmq_budget, rmq_diagnose):
@@ -139,7 +145,12 @@ def crash_and_judge(stage: Stage, service: str, program: str, limit: Budget) -> 
     judge_recovery(stage, [verdict])
 
 
-@pytest.mark.rmq_scenario("H3")
+@pytest.mark.rmq_scenario(
+    "H3",
+    title="the VIP moves to each balancer through its firewall",
+    situation="keepalived stopped on each balancer",
+    runs_with="end",
+)
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @experiment(seconds=35)
 def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):

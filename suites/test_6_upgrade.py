@@ -59,7 +59,12 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("step_index", range(len(names)), ids=names)
 
 
-@pytest.mark.rmq_scenario("R9")
+@pytest.mark.rmq_scenario(
+    "R9",
+    title="a rolling upgrade under load upgrades every broker without message loss",
+    situation="brokers upgraded one by one",
+    traits=["rehearsal"],
+)
 def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_note, request):
     """One step is taken under load: the preparation, a rolling upgrade with a killed leader, or the move to Khepri.
     Clients must be served in time, and the brokers must accept the user's files, declarations and application."""

@@ -99,7 +99,9 @@ PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)  # "    priority 10
 STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 × advert_int plus skew time)
 
 
-@pytest.mark.rmq_scenario("V1")
+@pytest.mark.rmq_scenario(
+    "V1", title="the VIP fails over when keepalived is stopped", situation="keepalived stopped on the VIP holder"
+)
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=14, under_load=True)
@@ -113,7 +115,9 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
     judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, BALANCER_HANDOVER)
 
 
-@pytest.mark.rmq_scenario("V2")
+@pytest.mark.rmq_scenario(
+    "V2", title="the VIP fails over exactly once when its host is killed", situation="VIP holder's host killed"
+)
 @REQUIRES_KEEPALIVED
 @experiment(seconds=8, under_load=True)
 def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_diagnose):
@@ -125,7 +129,9 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
     judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, BALANCER_FAILOVER)
 
 
-@pytest.mark.rmq_scenario("V4")
+@pytest.mark.rmq_scenario(
+    "V4", title="the VIP fails over when HAProxy is killed", situation="HAProxy killed on the VIP holder"
+)
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=6, under_load=True)
@@ -231,7 +237,12 @@ def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser) -> Non
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)
 
 
-@pytest.mark.rmq_scenario("V6")
+@pytest.mark.rmq_scenario(
+    "V6",
+    kind="demonstration",
+    title="both balancers hold the VIP while VRRP is blocked, and only one afterwards",
+    situation="VRRP blocked between the balancers",
+)
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budget, rmq_diagnose):
@@ -292,7 +303,11 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
     return [check("clients_know_the_holder", knows_holder, reason, diagnosis, timed=True)]
 
 
-@pytest.mark.rmq_scenario("V11")
+@pytest.mark.rmq_scenario(
+    "V11",
+    title="HAProxy marks a killed broker down, and only that broker's sessions end",
+    situation="broker killed behind the balancers",
+)
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_observe, rmq_budget, rmq_diagnose):
@@ -332,7 +347,12 @@ def check_healthy_brokers_stay_up(stayed_up: bool, diagnose: Diagnoser) -> Verdi
     return check("no_other_is_marked_down", stayed_up, reason, diagnose(Symptom.MARKED_DOWN), timed=True)
 
 
-@pytest.mark.rmq_scenario("V12")
+@pytest.mark.rmq_scenario(
+    "V12",
+    title="HAProxy marks a frozen broker down, and its clients move to other brokers",
+    situation="broker frozen behind the balancers",
+    runs_with="partitions",
+)
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=10, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
@@ -507,7 +527,12 @@ def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("V3")
+@pytest.mark.rmq_scenario(
+    "V3",
+    kind="demonstration",
+    title="killing keepalived leaves the VIP on two hosts until keepalived restarts",
+    situation="keepalived killed on the VIP holder",
+)
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_budget, rmq_diagnose):
@@ -533,7 +558,12 @@ def test_vip_returns_to_one_holder_after_keepalived_restarts(rmq_observe, rmq_bu
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("V5", kind="promise")
+@pytest.mark.rmq_scenario(
+    "V5",
+    kind="promise",
+    title="the VIP leaves a frozen HAProxy, provided that the check requires a response",
+    situation="HAProxy frozen on the VIP holder",
+)
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=18)
@@ -581,7 +611,11 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagn
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("V8")
+@pytest.mark.rmq_scenario(
+    "V8",
+    title="a returning balancer interrupts clients again only if it preempts",
+    situation="failed balancer returning",
+)
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("reference")
 @experiment(seconds=14)

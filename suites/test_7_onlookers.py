@@ -58,7 +58,11 @@ SERVERS_PER_BROKER = 2  # in HAProxy: one for AMQP, and one for the management A
 StatesByServer = Mapping[str, Sequence[str]]  # "backend/server" -> the states that it went through
 
 
-@pytest.mark.rmq_scenario("V18")
+@pytest.mark.rmq_scenario(
+    "V18",
+    title="new connections are spread across all brokers before and after a broker failure",
+    situation="broker killed and restarted",
+)
 @pytest.mark.rmq_requires("proxy_amqp")
 def test_connections_are_spread_before_and_after_a_broker_restart(rmq_observe, rmq_budget, rmq_diagnose):
     """Of 24 connections that are opened before one node gets SIGKILL, each node must get at least 4.
@@ -90,7 +94,11 @@ def test_connections_are_spread_before_and_after_a_broker_restart(rmq_observe, r
     verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("V19")
+@pytest.mark.rmq_scenario(
+    "V19",
+    title="the management API accepts logins through the VIP across failovers",
+    situation="VIP moved, management API in use",
+)
 @pytest.mark.rmq_requires("vip_management", "two_balancers")
 def test_management_api_accepts_logins_across_failovers(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. In each phase, four logins in
@@ -148,7 +156,11 @@ def check_cluster(logins: Mapping[str, Login], cluster_names: frozenset[str]) ->
     return check("the_vip_leads_to_this_cluster", not others, reason)
 
 
-@pytest.mark.rmq_scenario("V20")
+@pytest.mark.rmq_scenario(
+    "V20",
+    title="HAProxy's statistics page shows the actual state of each broker",
+    situation="broker killed, statistics page watched",
+)
 def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder, if there is one. In each phase,
     every running HAProxy must show a broker as UP if its AMQP and management ports are open, and otherwise as DOWN."""
@@ -177,7 +189,11 @@ def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budg
     verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("V21")
+@pytest.mark.rmq_scenario(
+    "V21",
+    title="the keepalived notify script records every transition in order",
+    situation="VIP moved, notify script watched",
+)
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe, rmq_budget, rmq_diagnose):
     """HAProxy gets SIGKILL on the VIP's holder and restarts. keepalived's ``notify`` script must log FAULT there,
@@ -213,7 +229,11 @@ def check_notice_order(old: Sequence[Notice], new: Sequence[Notice]) -> Verdict:
     return check("transitions_are_notified_in_order", is_ordered, f"{rule}; it wrote: {old_lines} and {new_lines}")
 
 
-@pytest.mark.rmq_scenario("V23")
+@pytest.mark.rmq_scenario(
+    "V23",
+    title="HAProxy logs every broker state change and every client session",
+    situation="broker killed, HAProxy log watched",
+)
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. Each HAProxy must log only that

@@ -53,7 +53,9 @@ WATCH = 5.0  # seconds for keepalived's check to fail twice; a longer hard-stop-
 CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
 
-@pytest.mark.rmq_scenario("V10")
+@pytest.mark.rmq_scenario(
+    "V10", title="reloading HAProxy keeps the established sessions and the VIP", situation="HAProxy reloaded"
+)
 @pytest.mark.rmq_requires("haproxy")
 @experiment(seconds=9)
 def test_reloading_haproxy_keeps_the_established_sessions(rmq_stage, rmq_budget, rmq_diagnose):
@@ -91,7 +93,11 @@ def check_sessions(connects: Sequence[Connect], reloaded_at: float) -> Verdict:
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("V17")
+@pytest.mark.rmq_scenario(
+    "V17",
+    title="clients return without message loss when one proxy starts after all were down",
+    situation="all proxies killed, one started again",
+)
 @experiment(seconds=28)
 def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_budget, rmq_diagnose):
     """Kill every proxy's host. Start the former standby first, because it must claim the VIP without a peer."""

@@ -51,7 +51,11 @@ PUBLISHER = "a publisher with default client settings"
 CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
 
 
-@pytest.mark.rmq_scenario("K1")
+@pytest.mark.rmq_scenario(
+    "K1",
+    title="a publish interrupted before its confirm has an unknown outcome until it is republished",
+    situation="connection lost before a confirm",
+)
 @pytest.mark.rmq_on_servers
 def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A publisher has up to 500 unconfirmed messages for a replicated queue led elsewhere when its node gets SIGKILL.
@@ -94,7 +98,11 @@ def show_in_summary(verdict: Verdict) -> Verdict:
     return dataclasses.replace(verdict, cost=verdict.reason)
 
 
-@pytest.mark.rmq_scenario("K12")
+@pytest.mark.rmq_scenario(
+    "K12",
+    title="a publisher with default settings recovers from a killed leader (on 3.x it may stall)",
+    situation="leader killed, publisher using defaults",
+)
 @pytest.mark.rmq_requires("no_stranded_publishers")
 def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own."""
@@ -126,7 +134,11 @@ def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_obser
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("K4")
+@pytest.mark.rmq_scenario(
+    "K4",
+    title="a consumer resubscribes after losing its broker or the VIP, leaving no stale consumer",
+    situation="consumer's connection lost",
+)
 def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budget, rmq_diagnose):
     """The consumer's node gets SIGKILL; its replicated queue is led elsewhere. No stale subscription may remain."""
     kill = rmq_observe(kill_broker_of_clients)
@@ -209,7 +221,11 @@ def check_no_stale_subscription(expiry: SubscriptionExpiry, *, expected: int) ->
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("K9")
+@pytest.mark.rmq_scenario(
+    "K9",
+    title="clients reconnect in time using a node list, a short-lived DNS name or the entry point",
+    situation="clients' broker killed",
+)
 def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rmq_budget, rmq_diagnose):
     """A node gets SIGKILL under three publishers, which use a list of all nodes, a name that is then repointed, and
     the entry point. Their replicated queue is led elsewhere, and each must get a confirm again in time."""
@@ -235,7 +251,12 @@ def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rm
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("K11")
+@pytest.mark.rmq_scenario(
+    "K11",
+    kind="demonstration",
+    title="unsafe client settings lose messages where a careful client loses none",
+    situation="broker of unsafe clients killed",
+)
 def test_publishing_without_confirms_loses_messages_silently(rmq_observe):
     """The publisher's node is frozen while 200 or more messages are sent, then gets SIGKILL. The queue is elsewhere."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)

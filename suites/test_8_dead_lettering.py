@@ -41,7 +41,11 @@ SHORT_RETRY_MS = 5000
 
 
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("K7")
+@pytest.mark.rmq_scenario(
+    "K7",
+    title="at-least-once dead-lettering loses no messages during a partition",
+    situation="dead-lettering queue's leader isolated",
+)
 @pytest.mark.rmq_requires("majority", "links", "quorum", "safe_dead_lettering")
 @experiment(seconds=22)
 def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage):

@@ -42,7 +42,11 @@ def episodes(request: pytest.FixtureRequest, rmq_stack: Any) -> Episodes:
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("L8")
+@pytest.mark.rmq_scenario(
+    "L8",
+    title="random combinations of faults lose no confirmed message, and the stack recovers from each",
+    situation="random combinations of faults",
+)
 @pytest.mark.rmq_requires("campaign")
 def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settings, rmq_random, pytestconfig):
     """Random schedules of overlapping faults run under load until the time is up. After each, the stack must recover
@@ -59,7 +63,11 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
 
 
 @ALLOW_FAILED_BOOT
-@pytest.mark.rmq_scenario("L11")
+@pytest.mark.rmq_scenario(
+    "L11",
+    title="a schedule of faults loses no confirmed message, and the stack recovers",
+    situation="replay of a schedule",
+)
 @pytest.mark.rmq_requires("replay")
 def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
     """The faults in a schedule file run under load. The stack must recover in time with no confirmed message lost.

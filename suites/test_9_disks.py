@@ -48,7 +48,11 @@ STALLED_FOR = 30  # seconds
 SELF_RECOVERY = seconds(25)  # a broker that has not recovered by then is restarted
 
 
-@pytest.mark.rmq_scenario("L12")
+@pytest.mark.rmq_scenario(
+    "L12",
+    title="when a backlog fills a disk, the alarm blocks publishers before it is full",
+    situation="disk filling up",
+)
 @experiment(seconds=35)
 def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_diagnose):
     """A leader's disk has 40 MiB more than its ``disk_free_limit``, and a backlog of up to 250 MiB uses them up."""
@@ -85,7 +89,11 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
     verify(history, *build_safety_checkers(rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("L13")
+@pytest.mark.rmq_scenario(
+    "L13",
+    title="a full disk loses no confirmed message, and its broker rejoins once it is freed and restarted",
+    situation="disk full for 15 s",
+)
 @pytest.mark.rmq_allows_log(
     r"the broker ended with \d+ by itself|[Cc]rash dump is being written", reason="a broker may crash on a full disk"
 )
@@ -122,7 +130,11 @@ def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_
     verify(history, *build_safety_checkers(rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("L14")
+@pytest.mark.rmq_scenario(
+    "L14",
+    title="a leader's stalled disk loses no confirmed message, and clients resume afterwards",
+    situation="disk stalled for 30 s",
+)
 @experiment(seconds=40)
 def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose):
     """No write to the leader's disk returns for 30 s. Clients may wait meanwhile, but must resume soon afterwards."""

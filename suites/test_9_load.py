@@ -57,7 +57,11 @@ COUNT_MATCHES = 'cat /proc/net/tcp* | grep -c -e "$1" || true'
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("L10")
+@pytest.mark.rmq_scenario(
+    "L10",
+    title="a backlog of 100,000 messages survives a leader kill and a cluster restart",
+    situation="leader kill and restart with a large backlog",
+)
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=85)
 def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage, rmq_budget, rmq_diagnose):
@@ -160,7 +164,9 @@ def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
 
 
 @pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("L6")
+@pytest.mark.rmq_scenario(
+    "L6", title="1,000 clients reconnect in time after the VIP moves", situation="VIP holder killed under 1,000 clients"
+)
 @pytest.mark.rmq_requires("vip", "vip_amqp", "two_balancers")
 @experiment(seconds=30)
 def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget, rmq_diagnose):

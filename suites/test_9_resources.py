@@ -56,7 +56,12 @@ REACTION_MARGIN = 2.0  # seconds for a health check's own duration
 LONGEST_REACTION = 120.0  # seconds; the alarm is not held for a slower health check
 
 
-@pytest.mark.rmq_scenario("L1")
+@pytest.mark.rmq_scenario(
+    "L1",
+    title="a memory alarm on one broker blocks all publishers but no consumers",
+    situation="memory alarm on one broker",
+    traits=["alarm_checks"],
+)
 @experiment(seconds=11)
 def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budget, rmq_diagnose):
     """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed.
@@ -104,7 +109,11 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
     verify(workload.history, *build_safety_checkers(rmq_diagnose), lambda history: blame(served(history), suspects))
 
 
-@pytest.mark.rmq_scenario("L2")
+@pytest.mark.rmq_scenario(
+    "L2",
+    title="a disk alarm blocks publishers on every broker, including one that restarts meanwhile",
+    situation="queue leader killed during a disk alarm",
+)
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=28)
 def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_budget, rmq_diagnose):

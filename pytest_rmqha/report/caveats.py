@@ -9,12 +9,9 @@ from collections.abc import Iterator
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, Note, merge_notes
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 SINGLE_BROKER = "1node"
-SINGLE_BROKER_SCENARIO = "B13"
-"""This scenario runs only on a stack with one broker."""
-REDUNDANCY_PROMISE = "G14"
-"""This promise fails a deployment that has one broker. Older stored runs do not have it."""
 
 SUBSTITUTION = "substitution"
 COUNTED = (KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
@@ -73,8 +70,8 @@ def describe_caveats(words: Words, manifest: Manifest) -> list[str]:
 
 
 def _tolerates_single_broker(manifest: Manifest) -> bool:
-    """Return whether the stack has one broker, and no promise fails it for that."""
+    """Return whether the stack has one broker, and no promise fails it for that, as in older stored runs."""
     if manifest.subject == SINGLE_BROKER:
         return True
-    has_one_broker = any(SINGLE_BROKER_SCENARIO in record.ids for record in manifest.scenarios)
-    return has_one_broker and REDUNDANCY_PROMISE not in manifest.promises
+    has_one_broker = any(find_ids(Trait.SINGLE_BROKER).intersection(record.ids) for record in manifest.scenarios)
+    return has_one_broker and find_ids(Trait.REDUNDANCY).isdisjoint(manifest.promises)

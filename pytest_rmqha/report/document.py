@@ -38,7 +38,6 @@ from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios import catalogue
 
-POWER_CUTS = frozenset({"G19", "G20"})
 MAX_ALTERED_FILES = 20
 SIGNS: dict[str, str] = {
     RunVerdict.SAFE: "✓",
@@ -113,7 +112,7 @@ class Document:
         for test in self.manifest.left_out:
             if test.is_settled:
                 decided_ids.update(test.ids)
-        return bool(decided_ids & POWER_CUTS)
+        return bool(decided_ids & catalogue.find_ids(catalogue.Trait.POWER_CUT))
 
     def _records(self, kind: str) -> list[ScenarioRecord]:
         records = [record for record in self.manifest.scenarios if record.kind == kind]

@@ -14,12 +14,12 @@ from typing import NamedTuple
 import pytest
 
 from pytest_rmqha.results.runs.estimates import FROM_STEPS, REQUESTED, Estimate, estimate_without_history
-from pytest_rmqha.scenarios.catalogue import Scenario
+from pytest_rmqha.scenarios.catalogue import Scenario, Trait
 from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.session.code_inspection import find_experiments, find_faults, get_test_function
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS
-from pytest_rmqha.session.upgrade import REHEARSAL, estimate_steps
+from pytest_rmqha.session.upgrade import estimate_steps
 
 
 class GroupKey(NamedTuple):
@@ -64,6 +64,10 @@ class ExperimentGroup:
     def turn(self) -> int:
         """Return the earliest chapter with which one of its scenarios runs."""
         return min(scenario.turn for scenario in self.scenarios)
+
+    def has(self, trait: Trait) -> bool:
+        """Return whether one of its scenarios has the trait."""
+        return any(trait in scenario.traits for scenario in self.scenarios)
 
 
 @dataclass(eq=False)
@@ -137,7 +141,7 @@ def _estimate(item: pytest.Item, sources: Sequence[FunctionType]) -> Estimate:
         minutes = settings.campaign or settings.shrink
         if minutes:
             return Estimate(60 * minutes, REQUESTED)
-    if REHEARSAL in marks.ids and (steps := estimate_steps(item.config)):
+    if marks.has(Trait.REHEARSAL) and (steps := estimate_steps(item.config)):
         return Estimate(sum(steps.values()), FROM_STEPS)
     declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
     return estimate_without_history(declared, marks.profile)

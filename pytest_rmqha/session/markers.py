@@ -9,10 +9,10 @@ import inspect
 import math
 import re
 from collections import ChainMap
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -20,8 +20,9 @@ from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.model.budgets import BUDGETS
+from pytest_rmqha.model.expectations.scenarios import EXPECTATIONS
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.scenarios.catalogue import Scenario
+from pytest_rmqha.scenarios.catalogue import TURNS, Scenario, Trait
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.settings.settings import PROFILES
 
@@ -30,8 +31,28 @@ SEVERAL = "several"
 VARIANT_NAME = re.compile(r"[\w.-]+")  # "autoheal"
 
 
-def rmq_scenario(*ids: str, kind: str | None = None) -> tuple[tuple[str, ...], str | None]:
-    """rmq_scenario("N1", "V11", kind=None): the scenario ids that this test checks; each is reported separately."""
+class ScenarioMark(NamedTuple):
+    """The meaning of one ``rmq_scenario`` marker. It has ``declared`` a scenario if it states a title."""
+
+    ids: tuple[str, ...]
+    kind: str | None
+    declared: Scenario | None
+
+
+def rmq_scenario(
+    *ids: str,
+    kind: str | None = None,
+    title: str = "",
+    situation: str = "",
+    chapter: int = catalogue.USER_CHAPTER,
+    runs_with: str | None = None,
+    traits: Sequence[str] = (),
+    expects: str = "",
+    default_kind: str | None = None,
+) -> ScenarioMark:
+    """rmq_scenario("N1", "V11", kind=None): the scenario ids that this test checks; each is reported separately.
+    With one id and title="...", it also declares that id.
+    """
     if not ids or not all(isinstance(name, str) for name in ids):
         given = ", ".join(map(repr, ids)) or "none"
         raise UserInputError("scenario ids", given, "one or more ids as strings", 'write e.g. rmq_scenario("N1")')
@@ -39,7 +60,28 @@ def rmq_scenario(*ids: str, kind: str | None = None) -> tuple[tuple[str, ...], s
         raise UserInputError(
             "kind", repr(kind), " or ".join(catalogue.KINDS), "correct it, or omit it to use the catalogue's kind"
         )
-    return ids, kind
+    has_details = situation or runs_with or traits or expects or default_kind or chapter != catalogue.USER_CHAPTER
+    if not title and not has_details:
+        return ScenarioMark(ids, kind, declared=None)
+
+    if len(ids) > 1 or not title or not isinstance(title, str):
+        given = f"{', '.join(ids)} with the title {title!r}"
+        raise UserInputError("declaration", given, "one id and its title", "give each id a marker with its own title")
+    if not isinstance(chapter, int):
+        raise UserInputError("chapter", repr(chapter), "a whole number", "correct it")
+    if not isinstance(traits, list | tuple):
+        raise UserInputError("traits", repr(traits), "a list of names", "correct it")
+    declared = Scenario(
+        id=ids[0],
+        chapter=chapter,
+        title=title,
+        kind=_require_known("default_kind", default_kind or kind or catalogue.PROMISE, catalogue.KINDS),
+        runs_with=TURNS[_require_known("runs_with", runs_with, TURNS)] if runs_with else None,
+        situation=situation,
+        traits=tuple(Trait(_require_known("trait", name, tuple(Trait))) for name in traits),
+        expects=_require_known("expects", expects, EXPECTATIONS) if expects else "",
+    )
+    return ScenarioMark(ids, kind, declared)
 
 
 def rmq_fresh_cluster() -> bool:
@@ -60,8 +102,7 @@ def rmq_requires(*capabilities: str) -> tuple[str, ...]:
 def rmq_slo(**budgets: float) -> Mapping[str, float]:
     """rmq_slo(publishing=15, ...): time limits for this test in seconds, overriding the objectives."""
     for name, value in budgets.items():
-        if name not in BUDGETS:
-            raise _build_unknown_error("budget", name, BUDGETS)
+        _require_known("budget", name, BUDGETS)
         if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < math.inf:
             raise UserInputError(f"budget {name}", repr(value), "a number of seconds above 0", "correct it")
     if not budgets:
@@ -94,16 +135,12 @@ def rmq_variant(name: str) -> str:
     """
     if not isinstance(name, str) or not VARIANT_NAME.fullmatch(name):
         raise UserInputError("variant", repr(name), "the name of a variant", "use letters, digits and hyphens")
-    if name not in shipped.variants():
-        raise _build_unknown_error("variant", name, shipped.variants())
-    return name
+    return _require_known("variant", name, shipped.variants())
 
 
 def rmq_profile(name: str) -> str:
     """rmq_profile("nightly"): the smallest profile that includes this test (default: gate)."""
-    if name not in PROFILES:
-        raise _build_unknown_error("profile", name, PROFILES)
-    return name
+    return _require_known("profile", name, PROFILES)
 
 
 def rmq_safety_checks() -> bool:
@@ -158,6 +195,14 @@ class Marks:
     def ids(self) -> tuple[str, ...]:
         return tuple(scenario.id for scenario in self.scenarios)
 
+    def has(self, trait: Trait) -> bool:
+        """Return whether one of the test's scenarios has the trait."""
+        return any(trait in scenario.traits for scenario in self.scenarios)
+
+    @property
+    def runs_in_every_shard(self) -> bool:
+        return all(Trait.EVERY_SHARD in scenario.traits for scenario in self.scenarios)
+
     @property
     def capabilities(self) -> frozenset[str]:
         """Return the required capabilities, with those that other markers imply."""
@@ -190,8 +235,7 @@ def read(
         if not mark.name.startswith("rmq_"):
             continue
         try:
-            if mark.name not in MARKERS:
-                raise _build_unknown_error("marker", mark.name, MARKERS)
+            _require_known("marker", mark.name, MARKERS)
             values[mark.name].append(_evaluate(mark))
         except UserInputError as error:
             errors.append(f"{item.nodeid}: marker {mark.name}: {error}")
@@ -224,15 +268,18 @@ def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capa
     """Combine the results of the markers. ``values`` lists them per marker, innermost first."""
     names: list[str] = []
     kind = None
-    for ids, stated_kind in reversed(values["rmq_scenario"]):
-        names += ids
-        kind = stated_kind or kind
-    scenarios = tuple(catalogue.find(name, more) for name in dict.fromkeys(names))
+    own = dict(more)
+    for mark in reversed(values["rmq_scenario"]):
+        names += mark.ids
+        kind = mark.kind or kind
+        # A copy of a shipped test keeps the catalogue's record, which the reports use too.
+        if mark.declared and mark.declared.id not in catalogue.CATALOGUE:
+            own.setdefault(mark.declared.id, mark.declared)
+    scenarios = tuple(catalogue.find(name, own) for name in dict.fromkeys(names))
 
     requires = tuple(dict.fromkeys(chain.from_iterable(reversed(values["rmq_requires"]))))
     for name in requires:
-        if name not in capabilities:
-            raise _build_unknown_error("marker rmq_requires: capability", name, capabilities)
+        _require_known("marker rmq_requires: capability", name, capabilities)
 
     def innermost(marker: str, default: str | None) -> Any:
         return values[marker][0] if values[marker] else default
@@ -264,5 +311,8 @@ def _choose_kind(scenarios: tuple[Scenario, ...], stated: str | None) -> str:
     return kinds.pop() if kinds else catalogue.PROMISE
 
 
-def _build_unknown_error(what: str, got: object, known: Collection[str]) -> UserInputError:
-    return UserInputError(what, repr(got), ", ".join(known), suggest(str(got), known, "use one of these"))
+def _require_known(what: str, name: object, known: Collection[str]) -> str:
+    """Return the name, or raise UserInputError if it is not among the known ones."""
+    if not isinstance(name, str) or name not in known:
+        raise UserInputError(what, repr(name), ", ".join(known), suggest(str(name), known, "use one of these"))
+    return name

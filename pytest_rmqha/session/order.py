@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from pytest_rmqha.scenarios.catalogue import AT_THE_END, BALANCERS, WHOLE_CLUSTER
+from pytest_rmqha.scenarios.catalogue import AT_THE_END, BALANCERS, WHOLE_CLUSTER, Trait
 from pytest_rmqha.session.companions import move_behind_leads
 from pytest_rmqha.session.config_base import Relevance, record_changes
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
@@ -16,8 +16,6 @@ from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 SHORT_SECONDS = 30.0
 """The limit for a short experiment. Longer ones stay in chapter order."""
-RUNS_FIRST = "G10"
-"""The promise that checks the stack before any fault."""
 
 
 def sort_for_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pytest.Item]:
@@ -33,7 +31,7 @@ def sort_for_session(config: pytest.Config, items: Sequence[pytest.Item]) -> lis
     middle = []
     last = []
     for experiment in group_by_experiment(by_chapter):
-        if RUNS_FIRST in experiment.ids:
+        if experiment.has(Trait.BEFORE_FAULTS):
             first.append(experiment)
         elif _runs_last(experiment):
             last.append(experiment)
@@ -77,7 +75,7 @@ def _sort_short_first(experiments: Sequence[ExperimentGroup]) -> list[Experiment
 def _rank_short_experiment(experiment: ExperimentGroup) -> tuple[bool, bool, float]:
     """Return a sort key that puts experiments without faults first, and then those that disconnect every client.
 
-    Promise G1 needs clients that stay connected and idle for 90 s. In this order, that time can pass during the faults
+    The idle clients must stay connected for 90 s. In this order, that time can pass during the faults
     of single brokers, instead of delaying the end of the run.
     """
     has_faults = bool(experiment.faults)

@@ -1,4 +1,4 @@
-"""Applies the check of redundancy to a session, for promise G14 and for the plan."""
+"""Applies the check of redundancy to a session, for its promise and for the plan."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.report.caveats import SINGLE_BROKER
+from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
 
-REDUNDANCY = "G14"
 NOT_HIGHLY_AVAILABLE = f"the topology {SINGLE_BROKER} has one broker by design, so high availability is not tested"
 
 
@@ -33,4 +33,4 @@ def predict_failure(config: pytest.Config) -> str:
     if verdict.outcome is not Outcome.BROKEN:
         return ""
     suspects = format_locations(verdict.locations)
-    return f"This stack is NOT SAFE ({REDUNDANCY}): {verdict.reason}{suspects}. {verdict.fix}"
+    return f"This stack is NOT SAFE ({find_only_id(Trait.REDUNDANCY)}): {verdict.reason}{suspects}. {verdict.fix}"

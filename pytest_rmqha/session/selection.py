@@ -26,13 +26,13 @@ from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.scenarios.catalogue import PARTITIONS, Scenario
+from pytest_rmqha.scenarios.catalogue import PARTITIONS, Scenario, Trait
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing, explain_unsupported
 from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothing_to_roll_out
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, read
-from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
-from pytest_rmqha.session.upgrade import REHEARSAL, derive_gate_settings
+from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE
+from pytest_rmqha.session.upgrade import derive_gate_settings
 from pytest_rmqha.settings.parsers import ShardSelection
 from pytest_rmqha.settings.settings import PROFILES, Settings
 
@@ -43,10 +43,6 @@ NO_OBJECTION = ""
 NOT_NAMED = Reason("not chosen on the command line (--rmq-scenario)", NOT_CHOSEN.code)
 MAX_MARKER_ERRORS = 20
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
-CHECKS_AFTER_FAULTS = "G11"
-"""The promise that checks a stack after its faults."""
-MEMORY_ALARM = "L1"
-"""The promise that joins the gate if a proxy's health check may see alarms."""
 INSTEAD_OF_SKIP = "use rmq_requires or rmq_profile, so that the report lists the reason"
 REFUSED_MARKS = {
     "flaky": "a verdict is never retried",
@@ -109,7 +105,7 @@ def explain_deselection(
         return "requires --rmq-replay"
     if "upgrade" not in marks.requires:
         settings = derive_gate_settings(settings)
-    elif settings.upgrade_first and REHEARSAL not in marks.ids:
+    elif settings.upgrade_first and not marks.has(Trait.REHEARSAL):
         return "upgrades the stack itself, so it runs only with rmqha verify --upgrade-to"
     if reason := _explain_inapplicable(marks, settings, files, user_capabilities):
         return reason
@@ -122,7 +118,7 @@ def _explain_inapplicable(
     marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
 ) -> Objection:
     """Return the first objection that one of the checks has."""
-    if REDUNDANCY in marks.ids and settings.subject == SINGLE_BROKER:
+    if marks.has(Trait.REDUNDANCY) and settings.subject == SINGLE_BROKER:
         return NOT_HIGHLY_AVAILABLE
     return (
         _check_options(marks, settings, files)
@@ -166,7 +162,7 @@ def _check_profile(marks: Marks, settings: Settings, files: Configuration) -> Ob
     """Check the profile. On a stack that is not disposable, ``rmq_on_servers`` takes its place."""
     if not is_disposable(settings):
         return NO_OBJECTION if marks.on_servers else _check_backend(marks, settings)
-    if MEMORY_ALARM in marks.ids and find_alarm_checks(files.topology, files.members):
+    if marks.has(Trait.ALARM_CHECKS) and find_alarm_checks(files.topology, files.members):
         return NO_OBJECTION
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
         return requires_profile(marks.profile)
@@ -359,7 +355,7 @@ def preview_shards(selected: Sequence[pytest.Item], count: int) -> dict[pytest.I
 
 def _list_divided_experiments(items: Sequence[pytest.Item]) -> Sequence[ExperimentGroup]:
     """Leave out the checks of every stack, unless nothing else is selected."""
-    assignable = [item for item in items if not shards.ON_EVERY_STACK.issuperset(item.stash[MARKS].ids)]
+    assignable = [item for item in items if not item.stash[MARKS].runs_in_every_shard]
     return group_by_experiment(assignable or items)
 
 
@@ -378,7 +374,7 @@ def _find_shards_by_test(
             continue
         earlier_fault_tests = [nodeid for nodeid in fault_tests if position[nodeid] < position[item.nodeid]]
         shards_with_faults = [shard_of[nodeid] for nodeid in earlier_fault_tests]
-        after_faults = CHECKS_AFTER_FAULTS in item.stash[MARKS].ids
+        after_faults = item.stash[MARKS].has(Trait.AFTER_FAULTS)
         shards_by_test[item] = shards.find_shards_for_check(shard_count, shards_with_faults, after_faults=after_faults)
     return shards_by_test
 
@@ -400,7 +396,7 @@ def _group_with_idle_clients(experiments: Sequence[ExperimentGroup], count: int)
     The idle clients only have to stay connected for a long time, so other experiments can run meanwhile. Those must not
     disconnect all clients, or the wait would begin again and delay the shard.
     """
-    chosen = [experiment for experiment in experiments if shards.IDLE_CLIENTS.issuperset(experiment.ids)]
+    chosen = [experiment for experiment in experiments if _only_waits(experiment)]
     if not chosen:
         return []
 
@@ -416,6 +412,10 @@ def _group_with_idle_clients(experiments: Sequence[ExperimentGroup], count: int)
     if other_experiments < other_shards:  # the group would leave a shard empty
         return []
     return [experiment.nodeids[0] for experiment in chosen]
+
+
+def _only_waits(experiment: ExperimentGroup) -> bool:
+    return all(Trait.IDLE_CLIENTS in scenario.traits for scenario in experiment.scenarios)
 
 
 def _keeps_clients_connected(experiment: ExperimentGroup) -> bool:

@@ -33,6 +33,7 @@ from pytest_rmqha.execution.scenario import open_stage, prepare_stack
 from pytest_rmqha.execution.stated_load import carry_load
 from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
+from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.agreement import get_objectives
@@ -50,7 +51,6 @@ from pytest_rmqha.session.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, ju
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
 from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, MEASURED, RUN, SETTINGS
-from pytest_rmqha.session.upgrade import REHEARSAL
 from pytest_rmqha.workload.load import Load
 
 MAX_REBUILDS = 2
@@ -197,7 +197,7 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
     rollout: ChangeControl | None
     if "rollout" in marks.requires:
         rollout = _start_rollout(config, stack)
-    elif "upgrade" in marks.requires and REHEARSAL in marks.ids:
+    elif "upgrade" in marks.requires and marks.has(Trait.REHEARSAL):
         make_ready(stack, marks)
         rollout = stack.start_upgrade()
         reduce_queues(item, stack)

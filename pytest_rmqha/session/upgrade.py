@@ -15,12 +15,12 @@ from pytest_rmqha.procedures.upgrade.steps import StepKind, UpgradeStep
 from pytest_rmqha.results.model import Reason
 from pytest_rmqha.results.runs.estimates import minutes
 from pytest_rmqha.results.runs.records import NOT_CHOSEN, Deselected
+from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS, TOPOLOGY
 from pytest_rmqha.settings.settings import Settings
 
-REHEARSAL = "R9"
 NOT_UPGRADED = Reason("runs on the upgraded cluster, but the upgrade did not get there", "not_upgraded")
 
 
@@ -73,13 +73,14 @@ def load_gate_files(settings: Settings, files: Configuration) -> Configuration:
 
 def require_rehearsal(selected: Sequence[pytest.Item], deselected: Sequence[Deselected]) -> None:
     """Raise UserInputError unless the upgrade, which all other scenarios need, is selected."""
-    if any(REHEARSAL in item.stash[MARKS].ids for item in selected):
+    if any(item.stash[MARKS].has(Trait.REHEARSAL) for item in selected):
         return
-    reason = next((test.reason for test in deselected if REHEARSAL in test.ids), NOT_CHOSEN.text)
+    rehearsal = find_only_id(Trait.REHEARSAL)
+    reason = next((test.reason for test in deselected if rehearsal in test.ids), NOT_CHOSEN.text)
     raise UserInputError(
         "the rehearsal of an upgrade",
-        f"no {REHEARSAL}: {reason}",
-        f"scenario {REHEARSAL}, on three or more disc nodes",
+        f"no {rehearsal}: {reason}",
+        f"scenario {rehearsal}, on three or more disc nodes",
         "select it, or test only the new version with rmqha verify --version",
     )
 

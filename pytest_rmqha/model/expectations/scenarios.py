@@ -69,31 +69,27 @@ def _expect_separated_pair(series: Series) -> ExpectedParts:
 
 EXPECTATIONS: Mapping[str, Callable[[Series], ExpectedParts]] = {
     # Node failures
-    "N1": partial(_expect_new_leader, ends="crash"),
-    "N2": partial(_expect_new_leader, ends="shutdown"),
-    "N4": partial(_expect_new_leader, ends="crash"),
-    "N5": partial(_expect_new_leader, ends="crash"),
-    "N7": partial(_expect_new_leader, ends="crash"),
-    "N13": _expect_lost_majority,
-    "N14": partial(_expect_new_leader, ends="shutdown"),
-    "N15": _expect_unmirrored,
+    "leader_killed": partial(_expect_new_leader, ends="crash"),
+    "leader_stopped": partial(_expect_new_leader, ends="shutdown"),
+    "majority_lost": _expect_lost_majority,
+    "unmirrored": _expect_unmirrored,
     # Synchronisation of mirrors
-    "S1": partial(_expect_unsynced_mirror, policy=ALWAYS_PROMOTES, ends="shutdown"),
-    "S2": _expect_synced_mirror,
-    "S4": partial(_expect_unsynced_mirror, policy=PROMOTES_ON_FAILURE, ends="crash"),
-    "S5": partial(_expect_unsynced_mirror, policy=WAITS_ON_FAILURE, ends="crash"),
-    "S6": partial(_expect_unsynced_mirror, policy=DEFAULT_PROMOTION, ends="shutdown"),
-    "S7": partial(_expect_unsynced_mirror, policy=PROMOTES_ON_SHUTDOWN, ends="shutdown"),
-    "S8": partial(_expect_unsynced_mirror, policy=PROMOTES_ON_SHUTDOWN | WAITS_ON_FAILURE, ends="shutdown"),
+    "unsynced_restart": partial(_expect_unsynced_mirror, policy=ALWAYS_PROMOTES, ends="shutdown"),
+    "synced_restart": _expect_synced_mirror,
+    "promotes_on_failure": partial(_expect_unsynced_mirror, policy=PROMOTES_ON_FAILURE, ends="crash"),
+    "waits_on_failure": partial(_expect_unsynced_mirror, policy=WAITS_ON_FAILURE, ends="crash"),
+    "waits_on_shutdown": partial(_expect_unsynced_mirror, policy=DEFAULT_PROMOTION, ends="shutdown"),
+    "promotes_on_shutdown": partial(_expect_unsynced_mirror, policy=PROMOTES_ON_SHUTDOWN, ends="shutdown"),
+    "failure_overrides_shutdown": partial(
+        _expect_unsynced_mirror, policy=PROMOTES_ON_SHUTDOWN | WAITS_ON_FAILURE, ends="shutdown"
+    ),
     # Partitions
-    "P1": partial(_expect_both_sides, strategy="ignore"),
-    "P2": partial(_expect_both_sides, strategy="pause_minority"),
-    "P3": partial(_expect_both_sides, strategy="pause_minority"),
-    "P4": partial(_expect_both_sides, strategy="autoheal"),
-    "P5": partial(_expect_both_sides, strategy="autoheal"),
-    "P7": _expect_separated_pair,
+    "ignore": partial(_expect_both_sides, strategy="ignore"),
+    "pause_minority": partial(_expect_both_sides, strategy="pause_minority"),
+    "autoheal": partial(_expect_both_sides, strategy="autoheal"),
+    "partial_partition": _expect_separated_pair,
 }
-"""The function that gives a scenario's expectations, by the scenario's id in the catalogue."""
+"""The function that gives a scenario's expectations, by the name in its ``expects``."""
 
 
 def describe_test(nodeid: str) -> str:
@@ -104,7 +100,7 @@ def describe_test(nodeid: str) -> str:
 
 
 def describe_expectations(name: str, series: Series) -> list[str]:
-    """Return the expected outcome and reason for each part of a scenario, or nothing if it has no expectation."""
+    """Return the expected outcome and reason for each part of a scenario whose ``expects`` is ``name``."""
     if name not in EXPECTATIONS:
         return []
 

@@ -60,7 +60,7 @@ CHINESE = Words(
     texts=texts_zh.TEXTS,
     checks=texts_zh.CHECKS,
     phases=texts_zh.PHASES,
-    chapters=catalogue.CHAPTERS_ZH,
-    titles={name: scenario.title_zh for name, scenario in catalogue.CATALOGUE.items()},
+    chapters={**ENGLISH.chapters, **texts_zh.CHAPTERS},
+    titles={**ENGLISH.titles, **texts_zh.TITLES},
 )
 LANGUAGES: Mapping[str, Words] = {"en": ENGLISH, "zh": CHINESE}

@@ -45,9 +45,9 @@ from pytest_rmqha.results.model import (
     worst,
 )
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
-from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, place
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, Trait, find_ids, place
 
-WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
+WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in find_ids(Trait.NO_FAULT))
 """The situations of the scenarios that inject no fault."""
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
 """The exception types whose message is shown without the type."""

@@ -29,6 +29,7 @@ from pytest_rmqha.results.model import (
 )
 from pytest_rmqha.results.overall import describe_unexplained_exit
 from pytest_rmqha.results.runs import shards
+from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 
 class StackKey(NamedTuple):
@@ -202,7 +203,7 @@ def get_record_stack(manifest: Manifest, record: ScenarioRecord) -> StackKey:
 
 def _covers_all_shards(manifest: Manifest, record: ScenarioRecord) -> bool:
     """Return whether the record is a merge's worst result of a test that every shard runs."""
-    return manifest.of_shards and set(record.ids) <= shards.ON_EVERY_STACK
+    return manifest.of_shards and set(record.ids) <= find_ids(Trait.EVERY_SHARD)
 
 
 def list_merged_runs(manifest: Manifest) -> list[str]:

@@ -11,11 +11,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pytest_rmqha.results.model import Reason, Shard
 
-ON_EVERY_STACK = frozenset({"G10", "G11"})
-"""Ids that run in every shard, because they check the shard's own stack before and after its faults."""
-IDLE_CLIENTS = frozenset({"G1", "G2"})
-"""Ids whose clients must stay connected in the background for ``IDLE_SECONDS``."""
 IDLE_SECONDS = 90.0
+"""How long the clients of a scenario with ``Trait.IDLE_CLIENTS`` must stay connected."""
 DIGEST_LENGTH = 16
 
 
@@ -38,7 +35,7 @@ def assign_shards(costs: Mapping[str, float], count: int, in_first: Collection[s
 
 
 def find_shards_for_check(count: int, with_faults: Iterable[int], *, after_faults: bool) -> frozenset[int]:
-    """Return the shards that run a test of ``ON_EVERY_STACK``. ``with_faults`` are those that inject a fault before it.
+    """Return the shards that run a test with ``Trait.EVERY_SHARD``. Those ``with_faults`` inject a fault before it.
 
     A test that checks the state after faults proves nothing in a shard without faults. If no shard has any, it runs in
     all of them and reports that itself.

@@ -16,7 +16,6 @@ from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.upgrade import STEP_HEADS, format_step_row
 from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport, name_outcome
-from pytest_rmqha.results.runs.shards import ON_EVERY_STACK
 from pytest_rmqha.results.upgrade import JudgedStep, list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS
 from pytest_rmqha.session import recorder
@@ -35,7 +34,7 @@ def begin(item: pytest.Item) -> None:
     chapter = CHAPTERS[number] if marks.ids[0] in CATALOGUE else "User-defined scenarios"
     allure.label(ids=marks.ids, chapter=f"{number} {chapter}", titles=titles, kind=marks.kind)
     shard = item.config.stash[SETTINGS].shard
-    if shard and set(marks.ids) <= ON_EVERY_STACK:
+    if shard and marks.runs_in_every_shard:
         allure.distinguish(str(shard))
 
 

@@ -20,6 +20,7 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.estimates import Estimate, Estimates, minutes
+from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.parallel import sizing
@@ -80,7 +81,7 @@ def _estimate_longest_shard(experiments: Sequence[ExperimentGroup], durations: S
         for shard in shards_by_test[experiment.items[0]]:
             seconds_by_shard[shard] += duration
     longest = max(seconds_by_shard.values())
-    has_idle_clients = any(shards.IDLE_CLIENTS.intersection(experiment.ids) for experiment in experiments)
+    has_idle_clients = any(experiment.has(Trait.IDLE_CLIENTS) for experiment in experiments)
     return max(longest, shards.IDLE_SECONDS) if has_idle_clients else longest
 
 
@@ -168,7 +169,7 @@ def _format_scenarios(experiment: ExperimentGroup, settings: Settings, tests_per
             if scenario.title and tests_per_id[scenario.id] > 1:
                 yield f"         test: {item.name}"
             if settings.is_reference:
-                for expectation in describe_expectations(scenario.id, settings.series):
+                for expectation in describe_expectations(scenario.expects, settings.series):
                     yield f"         on {settings.version}, {expectation}"
 
 

@@ -1,4 +1,4 @@
-"""docs/scenarios.md matches the tests in suites/."""
+"""The catalogue and docs/scenarios.md match the tests in suites/."""
 
 from __future__ import annotations
 
@@ -16,16 +16,27 @@ pytestmark = pytest.mark.xdist_group("scenarios")  # the page is generated once
 
 
 @pytest.fixture(scope="module")
-def generated(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Generate the page in a separate process, because the script runs pytest."""
-    file = tmp_path_factory.mktemp("generated") / "scenarios.md"
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Generate the files in a separate process, because the script runs pytest."""
+    output = tmp_path_factory.mktemp("generated")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
-    command = [sys.executable, "-m", "scripts.scenarios", str(file)]
+    command = [sys.executable, "-m", "scripts.scenarios", str(output)]
     done = subprocess.run(
         command, cwd=Path(scenarios.__file__).parents[1], env=environment, capture_output=True, text=True, timeout=120
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    return file.read_text(encoding="utf-8")
+    return output
+
+
+@pytest.fixture
+def generated(folder: Path) -> str:
+    return (folder / scenarios.FILE.name).read_text(encoding="utf-8")
+
+
+def test_the_catalogue_is_up_to_date(folder: Path) -> None:
+    derived = (folder / catalogue.SHIPPED_FILE.name).read_text(encoding="utf-8")
+    stored = catalogue.SHIPPED_FILE.read_text(encoding="utf-8")
+    assert stored == derived, "the catalogue is out of date: run make scenarios"
 
 
 def test_the_page_is_up_to_date(generated: str) -> None:

@@ -41,9 +41,12 @@ def test_a_sentence_names_the_same_values_in_both_languages() -> None:
     assert differ == []
 
 
-def test_every_title_has_a_chinese_translation() -> None:
-    assert catalogue.CHAPTERS_ZH.keys() == catalogue.CHAPTERS.keys()
-    assert [scenario.id for scenario in catalogue.SHIPPED if not CHINESE.search(scenario.title_zh)] == []
+def test_every_title_is_translated_or_falls_back_to_english() -> None:
+    assert texts_zh.CHAPTERS.keys() == catalogue.CHAPTERS.keys()
+    assert texts_zh.TITLES.keys() <= {scenario.id for scenario in catalogue.SHIPPED}
+    assert [name for name, title in texts_zh.TITLES.items() if not CHINESE.search(title)] == []
+    for name, scenario in catalogue.CATALOGUE.items():
+        assert LANGUAGES["zh"].titles[name] == texts_zh.TITLES.get(name, scenario.title)
 
 
 def test_language_setting_offers_every_available_language() -> None:

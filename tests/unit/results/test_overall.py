@@ -135,7 +135,7 @@ def test_catalogue_lists_the_promises_of_the_suites() -> None:
                 if isinstance(call, ast.Call) and getattr(call.func, "attr", "") == "rmq_scenario":
                     found[ast.literal_eval(profile)] |= _promised(call)
 
-    message = "a profile in catalogue.SHIPPED differs from the markers in suites/"
+    message = "a profile in catalogue.SHIPPED differs from the markers in suites/: run make scenarios"
     assert set(catalogue.list_promises("gate")) == found["gate"], message
     assert set(catalogue.list_promises("nightly")) == found["gate"] | found["nightly"], message
     assert set(catalogue.list_promises("weekly")) == set().union(*found.values()), message

@@ -15,6 +15,7 @@ from pytest_rmqha.model.expectations import (
 )
 from pytest_rmqha.model.expectations.scenarios import describe_expectations
 from pytest_rmqha.model.expectations.series import SERIES, find_series
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
 ALL = {"ha-mode": "all"}
 
@@ -217,4 +218,6 @@ def test_unknown_partition_case_is_refused() -> None:
 
 @pytest.mark.parametrize(("series", "expected"), [("4.2", ["durable", "not durable"]), ("4.3", ["durable"])])
 def test_queue_that_the_series_refuses_has_no_expectation(series: str, expected: list[str]) -> None:
-    assert [text.partition(":")[0] for text in describe_expectations("N15", Series(series))] == expected
+    descriptions = describe_expectations(CATALOGUE["N15"].expects, Series(series))
+
+    assert [text.partition(":")[0] for text in descriptions] == expected

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from contextlib import AbstractContextManager
 from datetime import datetime
 
@@ -10,24 +9,22 @@ import pytest
 
 from pytest_rmqha.base.waiting import grant_grace
 from pytest_rmqha.checkers.verdict import HOOKS, install_hook
-from pytest_rmqha.config.agreement.reader import read_agreement
 from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS, TOPOLOGY
+from pytest_rmqha.settings.settings import Settings
 
 
-def load_session_agreement(config: pytest.Config, scenarios: Collection[str]) -> None:
-    """Load ``--rmq-agreement``. Raise UserInputError if the file is invalid."""
-    settings = config.stash[SETTINGS]
-    config.stash[AGREEMENT] = read_agreement(settings.agreement, scenarios) if settings.agreement else AgreementTerms()
-    grant_grace(config.stash[AGREEMENT].grace)
+def apply_agreement(config: pytest.Config, terms: AgreementTerms, settings: Settings, topology: Topology) -> None:
+    """Put the agreement in force for the session, and record its effective values in the manifest."""
+    config.stash[AGREEMENT] = terms
+    grant_grace(terms.grace)
     config.add_cleanup(lambda: grant_grace(0.0))
 
-
-def record_agreement(config: pytest.Config) -> None:
-    """Record the effective agreement in the manifest. The topology must be known."""
-    config.stash[RUN].facts["agreement"] = config.stash[AGREEMENT].as_dict(get_objectives(config))
+    objectives = Objectives(terms.objectives, settings.is_reference, len(topology.brokers))
+    config.stash[RUN].facts["agreement"] = terms.as_dict(objectives)
 
 
 def get_objectives(config: pytest.Config) -> Objectives:

@@ -2,43 +2,50 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
+from dataclasses import dataclass
 
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
-from pytest_rmqha.backends.common.files import load_configuration
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ConsentRequired, HarnessError, UserInputError
-from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.procedures.campaign.reader import read_schedule
-from pytest_rmqha.procedures.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.results.model import Shard
 from pytest_rmqha.results.runs import records as runs_records
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.records import Deselected
 from pytest_rmqha.results.runs.resume import Resumed
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, Scenario
-from pytest_rmqha.session import agreement, ending, new_config, order, resumed_run, selection, upgrade
+from pytest_rmqha.session import ending, order, resumed_run, selection, upgrade
+from pytest_rmqha.session.beginning import is_worker
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.experiments import group_by_experiment
-from pytest_rmqha.session.markers import MARKS, read
+from pytest_rmqha.session.inputs import SessionInputs, load_inputs
+from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.stash import (
     ACCEPTED,
-    CONFIGURATION,
     DESELECTED,
     ENGINE,
     NOT_CHOSEN,
     RUN,
     SETTINGS,
-    TOPOLOGY,
     is_dry_run,
 )
 from pytest_rmqha.settings import paths
+from pytest_rmqha.settings.settings import Settings
+
+
+@dataclass(frozen=True)
+class CollectedScenarios:
+    """The scenarios that pytest has collected, and what the user's project defines for them."""
+
+    scenarios: Sequence[pytest.Item]
+    not_chosen: Mapping[str, Marks]
+    """The markers of those that -k, -m or --deselect removed, by node id."""
+    ids: set[str]
+    """The ids of both."""
+    user_scenarios: Mapping[str, Scenario]
+    user_capabilities: Mapping[str, Lack]
 
 
 def get_user_scenarios(config: pytest.Config) -> dict[str, Scenario]:
@@ -75,159 +82,129 @@ def refuse_deployment_paths(config: pytest.Config, items: Sequence[pytest.Item])
 
 def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Reduce the scenarios in ``items`` to the selected ones, in running order. Other tests stay in place."""
+    try:
+        collected = _read_collection(config, items)
+        _refuse_unguarded_tests(config, items, collected.scenarios)
+        selection.refuse_unknown_ids(config.stash[SETTINGS], collected.ids)
+        known_ids = {**CATALOGUE, **collected.user_scenarios}
+
+        if collected.scenarios or resumed_run.is_requested(config):
+            selection.refuse_repeats(config)
+            if not collected.scenarios:
+                resumed_run.refuse_empty_selection(config)
+            inputs = load_inputs(config, items, known_ids)
+            ordered = _choose_scenarios(config, collected, inputs)
+            selection.replace_scenarios(items, collected.scenarios, ordered)
+            config.stash[ACCEPTED] = True
+        elif _uses_stack(items) and not is_worker(config):
+            # Only ordinary tests use the stack. There is nothing to select, but the stack must be able to start.
+            _check_machine(config, load_inputs(config, items, known_ids), items)
+    except (UserInputError, HarnessError) as error:
+        raise pytest.UsageError(str(error)) from error
+
+
+def _read_collection(config: pytest.Config, items: Sequence[pytest.Item]) -> CollectedScenarios:
+    """Store ``Marks`` on every item. Raise UsageError if a marker is invalid."""
     capabilities = get_user_capabilities(config)
-    scenarios = selection.read_marks(items, get_user_scenarios(config), capabilities)
-    _refuse_unguarded_tests(config, items, scenarios)
-    _refuse_unknown_ids(config, scenarios)
+    user_scenarios = get_user_scenarios(config)
+    scenarios = selection.read_marks(items, user_scenarios, capabilities)
+    not_chosen = config.stash[NOT_CHOSEN]
 
-    is_worker = hasattr(config, "workerinput")
-    if scenarios or resumed_run.is_requested(config):
-        _select_scenarios(config, items, scenarios, capabilities, is_worker=is_worker)
-    elif _uses_stack(items) and not is_worker:
-        # Only ordinary tests use the stack. There is nothing to select, but the stack must be able to start.
-        with _as_usage_error():
-            _load_input(config, items)
-            _check_machine(config, items)
+    ids: set[str] = set()
+    chosen_marks = [item.stash[MARKS] for item in scenarios]
+    for marks in [*chosen_marks, *not_chosen.values()]:
+        ids.update(marks.ids)
+        user_scenarios |= {scenario.id: scenario for scenario in marks.scenarios if scenario.id not in CATALOGUE}
+    return CollectedScenarios(
+        scenarios=scenarios,
+        not_chosen=not_chosen,
+        ids=ids,
+        user_scenarios=user_scenarios,
+        user_capabilities=capabilities,
+    )
 
 
-def _select_scenarios(
-    config: pytest.Config,
-    items: list[pytest.Item],
-    scenarios: Sequence[pytest.Item],
-    capabilities: Mapping[str, Lack],
-    *,
-    is_worker: bool,
-) -> None:
-    """Validate the input, apply the selection to ``items``, and mark the run as accepted."""
-    selection.refuse_repeats(config)
-    with _as_usage_error():
-        if not scenarios:
-            resumed_run.refuse_empty_selection(config)
-        files = _load_input(config, items)
-        resumed = resumed_run.load_settled(config)
+def _choose_scenarios(config: pytest.Config, collected: CollectedScenarios, inputs: SessionInputs) -> list[pytest.Item]:
+    """Return the scenarios to run, in their order, and report the others as deselected."""
+    settings = inputs.settings
+    resumed = resumed_run.load_settled(config, inputs)
+    chosen = selection.select(
+        collected.scenarios,
+        settings,
+        inputs.files,
+        collected.user_capabilities,
+        resumed.settled,
+        may_idle=is_worker(config),
+    )
 
-        settings = config.stash[SETTINGS]  # _load_input has resolved their release series
-        chosen = selection.select(scenarios, settings, files, capabilities, resumed.settled, may_idle=is_worker)
-        if settings.upgrade_first:
-            upgrade.require_rehearsal(chosen.selected, chosen.reasons)
-        selection.refuse_conflicting_markers(chosen.selected)
-        resumed_run.refuse_partial_selection(config, chosen.selected)
-        _check_machine(config, chosen.selected)
-
-    _record_deselected(config, chosen, resumed, capabilities)
-    _record_facts(config, chosen)
-    ordered = order.sort_for_session(config, chosen.selected)
     if settings.upgrade_first:
-        ordered = upgrade.put_upgrade_first(ordered)
-    selection.replace_scenarios(items, scenarios, ordered)
+        upgrade.require_rehearsal(chosen.selected, chosen.reasons)
+    selection.refuse_conflicting_markers(chosen.selected)
+    resumed_run.refuse_partial_selection(resumed, chosen.selected)
+    _check_machine(config, inputs, chosen.selected)
+
+    deselected = config.stash[DESELECTED]
+    deselected[:] = _hand_on_failures([*_refine_reasons(deselected, collected, inputs), *chosen.reasons], resumed)
+    _record_facts(config, collected, settings, chosen)
+    ordered = order.sort_for_session(config, chosen.selected)
     if chosen.deselected:
-        config.hook.pytest_deselected(items=chosen.deselected)
-    config.stash[ACCEPTED] = True
+        config.hook.pytest_deselected(items=chosen.deselected)  # note_not_chosen ignores them: they have a reason
+    return upgrade.put_upgrade_first(ordered) if settings.upgrade_first else ordered
 
 
 def _refuse_unguarded_tests(
     config: pytest.Config, items: Sequence[pytest.Item], scenarios: Sequence[pytest.Item]
 ) -> None:
-    """Raise UsageError if an ordinary test would use a stack that is not disposable."""
+    """Raise UserInputError if an ordinary test would use a stack that is not disposable."""
     if is_disposable(config.stash[SETTINGS]):
         return
     for item in items:
         if _uses_stack([item]) and item not in scenarios:
             expected = "scenarios only, which the safety rules cover"
             remedy = "mark it with rmq_scenario and rmq_on_servers"
-            raise pytest.UsageError(str(UserInputError("--rmq-servers", f"the test {item.nodeid}", expected, remedy)))
+            raise UserInputError("--rmq-servers", f"the test {item.nodeid}", expected, remedy)
 
 
-def _refuse_unknown_ids(config: pytest.Config, scenarios: Sequence[pytest.Item]) -> None:
-    collected_ids: list[str] = []
-    for item in scenarios:
-        collected_ids += item.stash[MARKS].ids
-    for marks in config.stash[NOT_CHOSEN].values():
-        collected_ids += marks.ids
-    with _as_usage_error():
-        selection.refuse_unknown_ids(config.stash[SETTINGS], collected_ids)
+def _refine_reasons(
+    tests: Sequence[Deselected], collected: CollectedScenarios, inputs: SessionInputs
+) -> Iterator[Deselected]:
+    """Yield the tests that pytest has deselected, each with its most informative reason."""
+    for test in tests:
+        if marks := collected.not_chosen.get(test.nodeid):
+            yield selection.refine_reason(test, marks, inputs.settings, inputs.files, collected.user_capabilities)
+        else:
+            yield test
 
 
-def _record_deselected(
-    config: pytest.Config, chosen: selection.Selection, resumed: Resumed, capabilities: Mapping[str, Lack]
+def _hand_on_failures(deselected: Sequence[Deselected], resumed: Resumed) -> list[Deselected]:
+    """Add the failures of the earlier run, even if this session does not select or collect their tests."""
+    others = [test for test in deselected if test.nodeid not in resumed.failed]
+    return [*others, *resumed.failures]
+
+
+def _record_facts(
+    config: pytest.Config, collected: CollectedScenarios, settings: Settings, chosen: selection.Selection
 ) -> None:
-    """List every scenario that does not run, with the most informative reason."""
-    stash = config.stash
-    deselected = []
-    for test in stash[DESELECTED]:
-        marks = stash[NOT_CHOSEN].get(test.nodeid)
-        if marks is not None:
-            test = selection.refine_reason(test, marks, stash[SETTINGS], stash[CONFIGURATION], capabilities)
-        deselected.append(test)
-    deselected += chosen.reasons
-
-    # An earlier failure is handed on even if this session does not select or collect its test.
-    stash[DESELECTED][:] = [test for test in deselected if test.nodeid not in resumed.failed]
-    stash[DESELECTED].extend(resumed.failures)
-
-
-def _record_facts(config: pytest.Config, chosen: selection.Selection) -> None:
     facts = config.stash[RUN].facts
-    shard = config.stash[SETTINGS].shard
-    if shard is not None:
-        facts["shard"] = Shard(shard.index, shard.count, shards.digest(chosen.all_shards))
-    if user_scenarios := get_user_scenarios(config):
-        facts["own_scenarios"] = {name: scenario.title for name, scenario in user_scenarios.items()}
-
-
-@contextlib.contextmanager
-def _as_usage_error() -> Iterator[None]:
-    try:
-        yield
-    except (UserInputError, HarnessError) as error:
-        raise pytest.UsageError(str(error)) from error
+    if settings.shard is not None:
+        facts["shard"] = Shard(settings.shard.index, settings.shard.count, shards.digest(chosen.all_shards))
+    if collected.user_scenarios:
+        facts["own_scenarios"] = {name: scenario.title for name, scenario in collected.user_scenarios.items()}
 
 
 def _uses_stack(items: Sequence[pytest.Item]) -> bool:
     return any("rmq_stack" in getattr(item, "fixturenames", ()) for item in items)
 
 
-def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configuration:
-    """Read and check the agreement, the topology, the configuration, the application and the schedule.
-
-    The topology, the configuration and the settings with their resolved release series are stored in the stash.
-    """
-    agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
-    topology = config.hook.pytest_rmqha_topology(config=config)
-    config.stash[TOPOLOGY] = topology
-    agreement.record_agreement(config)
-
-    backend = get_backend(config.stash[SETTINGS])
-    settings = backend.resolve_series(config.stash[SETTINGS], topology)
-    config.stash[SETTINGS] = settings
-    files = load_configuration(settings, topology)
-    backend.validate_files(files)
-    new_config.load_new_files(config, settings, files)
-    if settings.app is not None:
-        backend.validate_application(settings.app, files)
-    if settings.replay is not None:
-        _validate_schedule(settings.replay, topology, items)
-    config.stash[CONFIGURATION] = files
-    return files
-
-
-def _validate_schedule(file: Path, topology: Topology, items: Sequence[pytest.Item]) -> None:
-    """Raise UserInputError for a mistake in the schedule. A user's own replay may make checks of any name."""
-    replays = [item.path.resolve() for item in items if "replay" in item.stash[MARKS].requires]
-    is_shipped = replays and all(path.is_relative_to(shipped.suites_folder().resolve()) for path in replays)
-    read_schedule(file, Repertoire.of(topology, with_disks=True), CHECKS if is_shipped else None)
-
-
-def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
+def _check_machine(config: pytest.Config, inputs: SessionInputs, items: Sequence[pytest.Item]) -> None:
     """Check that the back end can provide a stack, if one of the tests will ask for it."""
     if is_dry_run(config) or not _uses_stack(items):
         return
-    settings = config.stash[SETTINGS]
-    backend = get_backend(settings)
+    backend = get_backend(inputs.settings)
     if description := backend.describe_machine():
         config.stash[ENGINE] = description
     try:
-        backend.validate_machine(settings, config.stash[TOPOLOGY])
+        backend.validate_machine(inputs.settings, inputs.topology)
     except ConsentRequired as proposal:
         proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.load_estimates(config))
         raise

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_rmqha.backends.common.upgrade_files import load_files_for
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.model import Manifest, StackIdentity
@@ -16,7 +17,8 @@ from pytest_rmqha.results.runs import identity, resume
 from pytest_rmqha.results.runs.digests import compute_code_digests, compute_config_digest
 from pytest_rmqha.results.runs.resume import Resumed
 from pytest_rmqha.session.config_base import read_deployed
-from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS, TOPOLOGY
+from pytest_rmqha.session.inputs import SessionInputs
+from pytest_rmqha.session.stash import RUN
 from pytest_rmqha.settings.settings import Settings
 
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
@@ -33,14 +35,14 @@ def begin(config: pytest.Config, settings: Settings) -> Settings:
     return resume.inherit_seed(settings, config.stash[EARLIER])
 
 
-def load_settled(config: pytest.Config) -> Resumed:
+def load_settled(config: pytest.Config, inputs: SessionInputs) -> Resumed:
     """Return the verdicts of the earlier run, if any, and record the digests that a later run will compare."""
-    settings = config.stash[SETTINGS]
+    settings = inputs.settings
     earlier = config.stash[EARLIER]
-    digest = _compute_input_digest(config)
+    digest = _compute_input_digest(settings, inputs.files)
     # sys.modules holds only the last of several conftest files.
     code = compute_code_digests([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
-    images = identity.requested_images(settings, config.stash[TOPOLOGY])
+    images = identity.requested_images(settings, inputs.topology)
     facts = config.stash[RUN].facts
     facts |= {"config_digest": digest, "code_sha256": code, "images_asked": images}
 
@@ -52,10 +54,8 @@ def load_settled(config: pytest.Config) -> Resumed:
     return resumed
 
 
-def _compute_input_digest(config: pytest.Config) -> str:
+def _compute_input_digest(settings: Settings, files: Configuration) -> str:
     """Return the digest of the tested files, with an upgrade's new files and a rollout's readable deployed ones."""
-    settings = config.stash[SETTINGS]
-    files = config.stash[CONFIGURATION]
     digest = compute_config_digest(settings, files)
     if settings.new_config and settings.upgrade_steps:
         new_files = load_files_for(settings, files, settings.upgrade_steps[-1].after)
@@ -101,9 +101,8 @@ def has_failed(config: pytest.Config) -> bool:
     return RESUMED in config.stash and bool(config.stash[RESUMED].failed)
 
 
-def refuse_partial_selection(config: pytest.Config, selected: Sequence[pytest.Item]) -> None:
+def refuse_partial_selection(resumed: Resumed, selected: Sequence[pytest.Item]) -> None:
     """Raise UserInputError if this session omits a test that the earlier run left without a verdict."""
-    resumed = config.stash[RESUMED]
     if omitted := sorted(resumed.pending - {item.nodeid for item in selected}):
         got = f"{resumed.run}, without {format_list(omitted, MAX_NAMED_TESTS)}"
         raise UserInputError(resume.OPTION, got, ALL_PENDING, SAME_SELECTION)

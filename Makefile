@@ -17,7 +17,7 @@ SLOW_TESTS := $(addprefix tests/unit/,$(SLOW_FOLDERS))
 CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py test_markdown_links.py test_options_doc.py)
 FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)
 
-.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options scenarios claims report images apps engine environment sshd clean
+.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options scenarios public claims report images apps engine environment sshd clean
 .PHONY: check fast test-images test-contract test-servers test-sabotage
 
 help:  ## list the targets
@@ -126,8 +126,11 @@ soak: images  ## repeat a profile unattended, keeping each seed and its evidence
 options: environment  ## generate docs/options.md from the table of settings
 	@$(PY) -m scripts.options
 
-scenarios: environment  ## generate docs/scenarios.md from the tests in suites/
+scenarios: environment  ## generate the catalogue and docs/scenarios.md from the tests in suites/
 	@$(PY) -m scripts.scenarios
+
+public: environment  ## add new exports and shipped tests to the lists of public names
+	@$(PY) -m scripts.public_names
 
 claims: environment  ## generate examples/howto-2016/claims.md, which compares an old how-to's claims with the scenarios
 	@$(PY) -m scripts.claims

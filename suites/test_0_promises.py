@@ -86,6 +86,7 @@ from pytest_rmqha.testing import (
     judge,
     mark_time_limit,
     matches_in_time,
+    observes,
     proxy_killed,
     require,
     require_testable,
@@ -153,6 +154,7 @@ def test_declared_objects_exist_on_every_node(resources, idle_clients, rmq_diagn
     "G3", title="each durable queue has enough replicas, all synchronised", situation="no fault", traits=["no_fault"]
 )
 @pytest.mark.rmq_on_servers
+@observes(inspect_healthy_stack)
 def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, queues, rmq_note):
     """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
     baseline = rmq_observe(inspect_healthy_stack)
@@ -170,6 +172,7 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, qu
 )
 @pytest.mark.rmq_requires("proxy_amqp")
 @pytest.mark.rmq_on_servers
+@observes(inspect_healthy_stack)
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(rmq_observe, rmq_diagnose):
     """With no fault, 12 connections must all open. Every active broker must get some and, if not alone, at most 67 %.
     A broker that is an HAProxy ``backup`` server must be UP and get none."""
@@ -212,6 +215,7 @@ def check_connections_spread(baseline: HealthyStack, diagnose: Diagnoser) -> Ver
     traits=["no_fault"],
 )
 @pytest.mark.rmq_on_servers
+@observes(inspect_healthy_stack)
 def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diagnose):
     """AMQP and the management API must refuse guest:guest; the API and HAProxy's statistics must require a login."""
     baseline = rmq_observe(inspect_healthy_stack)
@@ -261,6 +265,7 @@ def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     traits=["no_fault"],
 )
 @pytest.mark.rmq_on_servers
+@observes(inspect_healthy_stack)
 def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq_note):
     """The certificate and intermediates on each TLS port of the proxies and brokers must be valid now."""
     ports = rmq_observe(inspect_healthy_stack).tls_ports
@@ -390,6 +395,7 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq
     "G4", title="each durable queue survives the loss of its home node", situation="queue's home node killed"
 )
 @pytest.mark.rmq_on_servers
+@observes(kill_leaders_of_user_queues)
 def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_diagnose, queues, rmq_note):
     """The node that leads one of each kind of the user's queues gets SIGKILL under load, and is started again.
     Each queue must get a new leader, resynchronise its replicas and lose no confirmed message."""
@@ -412,6 +418,7 @@ def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_
     situation="consumers absent during a failover",
 )
 @pytest.mark.rmq_on_servers
+@observes(kill_leaders_of_user_queues)
 def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queues, rmq_note):
     """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
     No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed.
@@ -431,6 +438,7 @@ def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queu
     "G5", title="the remaining brokers can serve all clients when one is down", situation="one broker down"
 )
 @pytest.mark.rmq_on_servers
+@observes(kill_leaders_of_user_queues)
 def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagnose, queues):
     """The leader of the user's queues gets SIGKILL. Publishers must get confirms and 24 new clients connect."""
     kills = rmq_observe(kill_leaders_of_user_queues)
@@ -472,6 +480,7 @@ def require_every_kind(kills: LeaderKills) -> None:
     runs_with="balancers",
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
+@observes(fail_over_each_balancer)
 def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_budget, rmq_diagnose):
     """The VIP holder's host is killed, then HAProxy is frozen on each holder. The other balancer must take over."""
     failovers = rmq_observe(fail_over_each_balancer)
@@ -506,6 +515,7 @@ def judge_takeover(takeover: Takeover, limit: Budget, diagnose: Diagnoser) -> No
     "G8", title="a returning balancer causes no further outage", situation="balancer returning", runs_with="balancers"
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
+@observes(fail_over_each_balancer)
 def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose):
     """The VIP holder's host is killed and booted again. It must not take the VIP back from its successor."""
     failovers = rmq_observe(fail_over_each_balancer)

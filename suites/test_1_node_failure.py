@@ -55,6 +55,7 @@ from pytest_rmqha.testing import (
     killed,
     list_client_events,
     loss_is_seen,
+    observes,
     read_end_time,
     require,
     seconds,
@@ -77,6 +78,7 @@ EARLIEST_DETECTION = 0.75  # a silent peer is detected after 0.75 to 1.25 times 
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
+@observes(the_leaders_node_is_killed)
 def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
 ):
@@ -148,6 +150,7 @@ def choose_host_to_kill(stage: Stage) -> Node:
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
+@observes(the_leaders_node_is_killed)
 def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rmq_budget, rmq_diagnose):
     """A node gets SIGKILL while its clients publish to a replicated queue on another node, whose leader must stay."""
     kill = rmq_observe(the_leaders_node_is_killed)
@@ -179,6 +182,7 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     expects="unmirrored",
 )
 @pytest.mark.rmq_requires("quorum")
+@observes(the_leaders_node_is_killed)
 def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
 ):
@@ -200,6 +204,7 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
+@observes(a_followers_node_is_killed)
 def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_observe, rmq_budget, rmq_diagnose):
     """A node that leads neither loaded queue gets SIGKILL. Once back, it must resynchronise its replicas of both."""
     kill = rmq_observe(a_followers_node_is_killed)
@@ -226,6 +231,7 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_obs
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
+@observes(a_followers_node_is_killed)
 def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_observe, rmq_budget, rmq_diagnose):
     """An unreplicated, a quorum and, if available, a mirrored queue must each carry 3,000 messages by both routes.
     A follower's node gets SIGKILL only afterwards, which must lose no confirmed message."""
@@ -254,6 +260,7 @@ def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_ob
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
+@observes(kill_leader_with_unsettled_messages)
 def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(rmq_observe, rmq_budget, rmq_diagnose):
     """A mirrored (if available) and a quorum queue each confirm one message; within 2 s their leader gets SIGKILL."""
     kill = rmq_observe(kill_leader_with_unsettled_messages)
@@ -285,6 +292,7 @@ def check_redeliveries(redelivered: int, series: Series) -> Verdict:
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
+@observes(kill_leader_with_unsettled_messages)
 def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, rmq_budget, rmq_diagnose, rmq_series):
     """Two consumers each hold 50 unacknowledged messages when the node that leads their queues gets SIGKILL.
     One, on that node, reads a quorum queue. The other stays connected, and gets repeats only from a mirrored queue."""
@@ -311,6 +319,7 @@ def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, 
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
+@observes(kill_leader_with_unsettled_messages)
 def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe, rmq_budget):
     """A quorum queue has ``x-single-active-consumer``. The active consumer's node, not the leader's, gets SIGKILL.
     The waiting consumer must take over within the delivery limit plus any ``consumer_disconnected_timeout``."""
@@ -410,6 +419,7 @@ def list_partitions(node: Node) -> set[str]:
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
+@observes(the_leaders_app_is_stopped)
 def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
 ):
@@ -483,6 +493,7 @@ def check_deliveries_after_outage(unreplicated: UnreplicatedQueues) -> Verdict:
     [kill_leader_with_unsettled_messages, the_leaders_app_is_stopped],
     ids=["kill", "stop_app"],
 )
+@observes()  # its experiment is a parameter
 def test_unreplicated_queue_keeps_persistent_messages(rmq_observe, rmq_budget, rmq_diagnose, rmq_series, failure):
     """The node of two classic queues gets SIGKILL or ``stop_app``. The durable one must be unavailable meanwhile and
     keep only its persistent messages. The non-durable one, where allowed, must vanish and be declarable elsewhere."""

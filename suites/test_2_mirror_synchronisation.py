@@ -29,6 +29,7 @@ from pytest_rmqha.testing import (
     loss_is_seen,
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
+    observes,
     poll_until,
     require,
     seconds,
@@ -112,6 +113,7 @@ def _count_after_failover(stage: Stage, queue: str, down: Node) -> int:
     expects="unsynced_restart",
 )
 @pytest.mark.rmq_requires("mirroring_policy")
+@observes(two_restarts_with_and_without_a_sync_between)
 def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
     Each node in turn, the leader's first, gets SIGTERM and restarts. All 500 confirmed messages must be lost."""
@@ -135,6 +137,7 @@ def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
     expects="synced_restart",
 )
 @pytest.mark.rmq_requires("mirroring_policy")
+@observes(two_restarts_with_and_without_a_sync_between)
 def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
     Each node in turn gets SIGTERM and restarts, with an explicit sync between. All 500 messages must remain."""
@@ -154,6 +157,7 @@ def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     situation="only mirror of a queue killed",
 )
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
+@observes(the_leaders_node_is_killed)
 def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget, rmq_diagnose):
     """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
     kill = rmq_observe(the_leaders_node_is_killed)
@@ -363,6 +367,7 @@ def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replica
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
+@observes(unsettled.kill_leader_with_unsettled_messages)
 def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq_budget, rmq_diagnose):
     """A policy with ``ha-mode: all`` and the pattern ``^ha-`` matches ``ha-payments``, but misses ``payments.ha``.
     Their node gets SIGKILL. The missed queue must have no mirror, and be reported as down or inaccessible."""
@@ -394,6 +399,7 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
+@observes(unsettled.kill_leader_with_unsettled_messages)
 def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, rmq_budget, rmq_diagnose):
     """Half of one replicated queue is acknowledged and another is purged, and then their leader's node gets SIGKILL.
     The new leaders must deliver only the other half, and the messages that are published after the purge."""

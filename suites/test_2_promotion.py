@@ -34,6 +34,7 @@ from pytest_rmqha.testing import (
     killed,
     loss_is_seen,
     narrowed,
+    observes,
     require,
     seconds,
     stopped,
@@ -135,6 +136,7 @@ def check_unavailable_without_loss(queue: Unsynced, filled: int = FILLED) -> tup
     situation="leader killed, empty mirror promoted",
     expects="promotes_on_failure",
 )
+@observes(the_master_is_killed)
 def test_promote_on_failure_always_loses_unsynced_messages(rmq_observe):
     """The policy has ``ha-promote-on-failure: always``. The leader gets SIGKILL while no mirror is synchronised."""
     queues = rmq_observe(the_master_is_killed)
@@ -149,6 +151,7 @@ def test_promote_on_failure_always_loses_unsynced_messages(rmq_observe):
     situation="leader killed, no mirror promotable",
     expects="waits_on_failure",
 )
+@observes(the_master_is_killed)
 def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(rmq_observe):
     """The policy has ``ha-promote-on-failure: when-synced``. The leader gets SIGKILL while no mirror is synchronised.
     No mirror may be promoted, and all 100 messages must return with the leader."""
@@ -164,6 +167,7 @@ def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(rmq
     situation="leader stopped, no mirror synchronised",
     expects="waits_on_shutdown",
 )
+@observes(the_master_is_stopped)
 def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(rmq_observe):
     """``ha-promote-on-shutdown`` is left at ``when-synced``. The leader gets SIGTERM while no mirror is synchronised.
     No mirror may be promoted, and all 100 messages must return with the leader."""
@@ -179,6 +183,7 @@ def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(rmq
     situation="leader stopped, empty mirror promoted",
     expects="promotes_on_shutdown",
 )
+@observes(the_master_is_stopped)
 def test_promote_on_shutdown_always_loses_unsynced_messages(rmq_observe):
     """The policy has ``ha-promote-on-shutdown: always``. The leader gets SIGTERM while no mirror is synchronised.
     A mirror must be promoted, and all 100 confirmed messages must be lost."""
@@ -194,6 +199,7 @@ def test_promote_on_shutdown_always_loses_unsynced_messages(rmq_observe):
     situation="leader stopped, no mirror promotable",
     expects="failure_overrides_shutdown",
 )
+@observes(the_master_is_stopped)
 def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(rmq_observe):
     """The policy has ``ha-promote-on-shutdown: always`` and ``ha-promote-on-failure: when-synced``.
     The leader gets SIGTERM while no mirror is synchronised. None may be promoted, and no message may be lost."""

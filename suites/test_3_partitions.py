@@ -72,6 +72,7 @@ from pytest_rmqha.testing import (
     loss_is_seen,
     measure_stall_after,
     new_connections_are_served_within,
+    observes,
     one_way_cut,
     pair_cut,
     require,
@@ -146,6 +147,7 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
 @pytest.mark.rmq_requires("mnesia")
 @pytest.mark.rmq_scenario("P2")
 @pytest.mark.rmq_on_servers
+@observes(isolate_broker_silently)
 def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_observe, rmq_budget, rmq_diagnose):
     """All traffic between one node and its peers is dropped with no TCP reset, so only ``net_ticktime`` reveals it."""
     isolation = rmq_observe(isolate_broker_silently)
@@ -185,6 +187,7 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     expects="pause_minority",
 )
 @pytest.mark.rmq_on_servers
+@observes(isolate_broker_silently)
 def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_budget, rmq_diagnose):
     """All traffic between a replicated queue's leader and its peers is dropped with no TCP reset, until it pauses.
     A publisher stays on that node with a channel opened before the cut, and must lose no confirmed message."""
@@ -582,6 +585,7 @@ def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose:
 @pytest.mark.rmq_requires("khepri")
 @pytest.mark.rmq_scenario("P3")
 @pytest.mark.rmq_on_servers
+@observes(isolate_metadata_leader_silently)
 def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_diagnose):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset, and then restored.
     A publisher stays on that node and sends to a quorum queue that it led. No confirmed message may be lost."""
@@ -597,6 +601,7 @@ def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_dia
     situation="broker isolated behind the balancer",
 )
 @pytest.mark.rmq_on_servers
+@observes(isolate_metadata_leader_silently)
 def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(rmq_observe, rmq_budget, rmq_diagnose):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""

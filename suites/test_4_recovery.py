@@ -49,6 +49,7 @@ from pytest_rmqha.testing import (
     format_remaining,
     judge,
     killed,
+    observes,
     require,
     require_confirmed,
     seconds,
@@ -312,6 +313,7 @@ def is_reachable(_node: Node, _since: float) -> bool:
     situation="last running broker lost permanently",
 )
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
+@observes(lose_disk_of_last_stopped_node)
 def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
     """All nodes get SIGKILL in turn, and the last loses its disk. After ``forget_cluster_node --offline``, the second
     must boot alone. Both survivors must forget the lost node, and its unreplicated queue must be gone."""
@@ -344,6 +346,7 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
     chapter=2,
 )
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
+@observes(lose_disk_of_last_stopped_node)
 def test_offline_forget_promotes_a_stopped_mirror_with_all_messages(rmq_observe):
     """All nodes get SIGKILL in turn, and the last, which leads a queue with ``ha-mode: all``, loses its disk.
     ``rabbitmqctl forget_cluster_node --offline`` on a survivor must promote a mirror with all 100 messages."""

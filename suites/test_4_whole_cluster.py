@@ -26,6 +26,7 @@ from pytest_rmqha.testing import (
     format_groups,
     format_names,
     judge,
+    observes,
     require,
     start_in_order,
     stopped_whole,
@@ -46,6 +47,7 @@ pytestmark = [
     traits=["restarts_cluster"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
+@observes(restart_cluster_in_reverse_order)
 def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_observe, rmq_budget, rmq_diagnose):
     """All nodes get SIGTERM in turn under load, and start in reverse order. On Mnesia, the last must boot alone.
     A replicated and an unreplicated durable queue must each keep their 100 persistent messages."""
@@ -104,6 +106,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     traits=["restarts_cluster"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
+@observes(kill_all_nodes)
 def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rmq_observe, rmq_budget, rmq_diagnose):
     """Every broker is killed under load and started again. Only quorum queues may keep transient messages."""
     restart = rmq_observe(kill_all_nodes)
@@ -119,6 +122,7 @@ def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rm
     title="a cluster stopped and started all at once boots with every queue running",
     situation="cluster restarted all at once",
 )
+@observes(restart_all_nodes_at_once)
 def test_every_queue_runs_after_simultaneous_cluster_restart(rmq_observe, rmq_budget, rmq_diagnose):
     """All nodes get SIGTERM under load. An unreplicated durable queue must also keep its 100 persistent messages."""
     restart = rmq_observe(restart_all_nodes_at_once)
@@ -143,6 +147,7 @@ def test_every_queue_runs_after_simultaneous_cluster_restart(rmq_observe, rmq_bu
     title="a restart keeps only durable objects, persistent messages and quorum queue contents",
     situation="cluster restarted, some data transient",
 )
+@observes(restart_all_nodes_at_once)
 def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(rmq_observe, rmq_series):
     """All nodes get SIGTERM at once. Only durable queues, exchanges (on Khepri, all) and their bindings may return.
     A durable classic queue must keep only its persistent messages, and a quorum queue its transient ones too."""
@@ -163,6 +168,7 @@ def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(rmq_obse
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="demonstration")
+@observes(kill_all_nodes_and_start_one)
 def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(rmq_observe):
     """One node gets SIGKILL under load, and then all the others. The node that died first is started alone."""
     restart = rmq_observe(kill_all_nodes_and_start_one)
@@ -178,6 +184,7 @@ def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(rmq_obse
     title="after all brokers are killed, a lone broker waits for the others and no message is lost",
     situation="all brokers killed, one started alone",
 )
+@observes(kill_all_nodes_and_start_one)
 def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(rmq_observe, rmq_budget, rmq_diagnose):
     """One node gets SIGKILL under load, then all the others. It is started alone, and they follow while it waits."""
     restart = rmq_observe(kill_all_nodes_and_start_one)

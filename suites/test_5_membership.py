@@ -51,6 +51,7 @@ from pytest_rmqha.testing import (
     join_by_hand,
     judge,
     left_by_reset,
+    observes,
     read_end_time,
     require,
     require_confirmed,
@@ -76,6 +77,7 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     situation="definitions declared while a node is down",
 )
 @pytest.mark.rmq_on_servers
+@observes(the_leaders_node_is_killed)
 def test_definitions_declared_while_a_node_is_down_reach_every_node(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_topology
 ):
@@ -104,6 +106,7 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(
     situation="cluster renamed and restarted",
 )
 @pytest.mark.rmq_requires("all_disc")
+@observes(restart_cluster_in_reverse_order)
 def test_every_node_reports_the_same_cluster_name_after_restart(rmq_observe):
     """The cluster is renamed through the management API; all nodes then get SIGTERM and start in reverse order.
     The new name must remain, unless the configuration sets ``cluster_name``, which each boot restores."""
@@ -301,6 +304,7 @@ def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None
     situation="wrong cookie, file mode or host name",
 )
 @pytest.mark.rmq_requires("disposable")
+@observes(misconfigure_cookie_and_host_names)
 def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_budget, rmq_diagnose):
     """A node restarts with its Erlang cookie file world-readable, and then unreadable. Its log must name each cause.
     ``rabbitmqctl`` with a wrong ``--erlang-cookie`` must fail with ``Erlang distribution failed``."""
@@ -330,6 +334,7 @@ def to_one_line(text: str) -> str:
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
+@observes(misconfigure_cookie_and_host_names)
 def test_join_cluster_reports_an_unknown_host(rmq_observe):
     """After ``stop_app``, ``join_cluster`` names a host that does not exist. It must fail and report it unreachable."""
     attempts = rmq_observe(misconfigure_cookie_and_host_names)
@@ -346,6 +351,7 @@ def test_join_cluster_reports_an_unknown_host(rmq_observe):
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
+@observes(misconfigure_cookie_and_host_names)
 def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(rmq_observe):
     """A peer's name resolves to a third node, so ``status`` for it must fail with ``Erlang distribution failed``."""
     attempts = rmq_observe(misconfigure_cookie_and_host_names)

@@ -43,6 +43,7 @@ from pytest_rmqha.testing import (
     judge,
     killed,
     left_by_reset,
+    observes,
     require,
     require_confirmed,
     seconds,
@@ -140,6 +141,7 @@ def check_remaining_messages(restart: RestartAfterDiscLoss, *, keeps_late_queue:
     situation="only disc node killed",
 )
 @pytest.mark.rmq_requires("one_disc")
+@observes(kill_disc_node_then_restart_cluster)
 def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_observe):
     """The disc node gets SIGKILL, a durable queue is filled on a RAM node, the RAM nodes get SIGTERM, and all restart.
     That queue must be gone, while one that was declared before the kill must keep its 100 messages."""
@@ -155,6 +157,7 @@ def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_obse
     situation="one of two disc nodes killed",
 )
 @pytest.mark.rmq_requires("two_discs")
+@observes(kill_disc_node_then_restart_cluster)
 def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(rmq_observe):
     """One disc node gets SIGKILL, a durable queue is filled on the RAM node, the rest get SIGTERM, and all restart.
     The disc node that stopped last boots before the other. That queue and an older one must keep their messages."""
@@ -171,6 +174,7 @@ def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(rmq_o
     situation="RAM node started first",
     chapter=4,
 )
+@observes(kill_disc_node_then_restart_cluster)
 def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     """With every node down, a RAM node is started alone. It must log ``failed_to_cluster_with`` and serve no client."""
     restart = rmq_observe(kill_disc_node_then_restart_cluster)
@@ -186,6 +190,7 @@ def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     title="changing a node's type keeps replicated data and loses data held only on that node",
     situation="node type changed between RAM and disc",
 )
+@observes(change_ram_node_to_disc_and_back)
 def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq_diagnose):
     """``change_cluster_node_type`` runs twice under load. A replicated queue that the node led must lose nothing."""
     change = rmq_observe(change_ram_node_to_disc_and_back)
@@ -206,6 +211,7 @@ def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq
 
 
 @pytest.mark.rmq_scenario("C8", kind="demonstration")
+@observes(change_ram_node_to_disc_and_back)
 def test_node_type_change_deletes_its_unreplicated_queues(rmq_observe):
     """``change_cluster_node_type disc`` resets a RAM node, which must delete a durable queue that only it hosts."""
     change = rmq_observe(change_ram_node_to_disc_and_back)

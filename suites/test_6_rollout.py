@@ -39,6 +39,7 @@ from pytest_rmqha.testing import (
     format_list,
     judge,
     nothing_confirmed_is_lost,
+    observes,
     require,
 )
 
@@ -57,6 +58,7 @@ BY_HAND = "An import neither deletes anything nor alters an existing queue or ex
     title="the change rolls out to the running stack, one host at a time, without loss or a long outage",
     situation="change rolled out and back",
 )
+@observes(roll_out_and_back)
 def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
     """New files are applied under load: the definitions, then each changed proxy (standby first), then each broker.
     Each step must end healthy, within the outage limits and with one VIP holder; no confirmed message may be lost."""
@@ -76,6 +78,7 @@ def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rm
     title="the rolled-out stack has the same state as a fresh boot of the new files",
     situation="change rolled out and back",
 )
+@observes(roll_out_and_back)
 def test_the_rollout_ends_like_a_fresh_boot(rmq_observe, rmq_note):
     """After new files are applied host by host, the running settings and definitions must match a fresh boot."""
     rollout = rmq_observe(roll_out_and_back)
@@ -90,6 +93,7 @@ def test_the_rollout_ends_like_a_fresh_boot(rmq_observe, rmq_note):
     title="the change rolls back, one host at a time, without a long outage",
     situation="change rolled out and back",
 )
+@observes(roll_out_and_back)
 def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
     """After a rollout, the old files are restored under load: each changed broker, each proxy, then the definitions.
     Each step must end healthy and, if the rollout was complete, stay within the outage limits with one VIP holder."""

@@ -44,6 +44,7 @@ from pytest_rmqha.testing import (
     format_list,
     judge,
     nothing_confirmed_is_lost,
+    observes,
 )
 
 pytestmark = [
@@ -65,6 +66,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     situation="brokers upgraded one by one",
     traits=["rehearsal"],
 )
+@observes(rehearse_upgrade)
 def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_note, request):
     """One step is taken under load: the preparation, a rolling upgrade with a killed leader, or the move to Khepri.
     Clients must be served in time, and the brokers must accept the user's files, declarations and application."""
@@ -81,6 +83,7 @@ def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_no
 
 
 @pytest.mark.rmq_scenario("R9")
+@observes(rehearse_upgrade)
 def test_rolling_upgrade_reaches_the_new_version_without_loss(rmq_observe, rmq_budget, rmq_note, request):
     """Every step of the upgrade must pass. One queue of each kind keeps a backlog from the first to the last."""
     rehearsal = observe_rehearsal(rmq_observe, request)

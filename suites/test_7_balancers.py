@@ -76,6 +76,7 @@ from pytest_rmqha.testing import (
     keepalived_stopped,
     matches_in_time,
     new_connections_are_served_within,
+    observes,
     one_holder_outside_transitions,
     poll_until,
     require,
@@ -245,6 +246,7 @@ def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser) -> Non
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
+@observes(drop_vrrp_packets)
 def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budget, rmq_diagnose):
     """A packet filter on the holder drops VRRP both ways. Clients must lose nothing and be served in time."""
     split = rmq_observe(drop_vrrp_packets)
@@ -258,6 +260,7 @@ def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budg
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 @pytest.mark.rmq_on_servers
+@observes(drop_vrrp_packets)
 def test_vip_returns_to_one_holder_after_vrrp_is_restored(rmq_observe, rmq_budget, rmq_diagnose):
     """A packet filter on the holder drops VRRP both ways until both balancers hold the VIP, and is then removed.
     The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""
@@ -310,6 +313,7 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
 )
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
+@observes(the_leaders_node_is_killed)
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_observe, rmq_budget, rmq_diagnose):
     """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
     kill = rmq_observe(the_leaders_node_is_killed)
@@ -535,6 +539,7 @@ def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
+@observes(kill_keepalived)
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_budget, rmq_diagnose):
     """keepalived gets SIGKILL on the holder, so it cannot remove the VIP from its interface at the failover."""
     split = rmq_observe(kill_keepalived)
@@ -551,6 +556,7 @@ def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_bu
 @pytest.mark.rmq_scenario("V3", kind="promise")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
+@observes(kill_keepalived)
 def test_vip_returns_to_one_holder_after_keepalived_restarts(rmq_observe, rmq_budget, rmq_diagnose):
     """keepalived gets SIGKILL on the holder, which leaves the VIP on both balancers, and is then started again.
     The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""

@@ -40,6 +40,7 @@ from pytest_rmqha.testing import (
     format_names,
     format_seconds,
     judge,
+    observes,
     require,
     seconds,
     verify,
@@ -64,6 +65,7 @@ StatesByServer = Mapping[str, Sequence[str]]  # "backend/server" -> the states t
     situation="broker killed and restarted",
 )
 @pytest.mark.rmq_requires("proxy_amqp")
+@observes(kill_broker_then_haproxy)
 def test_connections_are_spread_before_and_after_a_broker_restart(rmq_observe, rmq_budget, rmq_diagnose):
     """Of 24 connections that are opened before one node gets SIGKILL, each node must get at least 4.
     Of 24 more after its restart, it must get at least 4 and every other node some, which allows for ``leastconn``."""
@@ -100,6 +102,7 @@ def test_connections_are_spread_before_and_after_a_broker_restart(rmq_observe, r
     situation="VIP moved, management API in use",
 )
 @pytest.mark.rmq_requires("vip_management", "two_balancers")
+@observes(kill_broker_then_haproxy)
 def test_management_api_accepts_logins_across_failovers(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. In each phase, four logins in
     a row must succeed and reach this cluster, and the management UI must be served."""
@@ -161,6 +164,7 @@ def check_cluster(logins: Mapping[str, Login], cluster_names: frozenset[str]) ->
     title="HAProxy's statistics page shows the actual state of each broker",
     situation="broker killed, statistics page watched",
 )
+@observes(kill_broker_then_haproxy)
 def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder, if there is one. In each phase,
     every running HAProxy must show a broker as UP if its AMQP and management ports are open, and otherwise as DOWN."""
@@ -195,6 +199,7 @@ def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budg
     situation="VIP moved, notify script watched",
 )
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
+@observes(kill_broker_then_haproxy)
 def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe, rmq_budget, rmq_diagnose):
     """HAProxy gets SIGKILL on the VIP's holder and restarts. keepalived's ``notify`` script must log FAULT there,
     then MASTER on the peer within 2 s of the VIP's move, and then BACKUP on the former holder."""
@@ -235,6 +240,7 @@ def check_notice_order(old: Sequence[Notice], new: Sequence[Notice]) -> Verdict:
     situation="broker killed, HAProxy log watched",
 )
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
+@observes(kill_broker_then_haproxy)
 def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. Each HAProxy must log only that
     broker going DOWN and UP, and must log in order the client sessions that ended while it served the VIP."""

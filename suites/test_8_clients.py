@@ -40,6 +40,7 @@ from pytest_rmqha.testing import (
     judge,
     keepalived_stopped,
     loss_is_seen,
+    observes,
     require,
     seconds,
     verify,
@@ -57,6 +58,7 @@ CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
     situation="connection lost before a confirm",
 )
 @pytest.mark.rmq_on_servers
+@observes(the_leaders_node_is_killed)
 def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A publisher has up to 500 unconfirmed messages for a replicated queue led elsewhere when its node gets SIGKILL.
     They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""
@@ -104,6 +106,7 @@ def show_in_summary(verdict: Verdict) -> Verdict:
     situation="leader killed, publisher using defaults",
 )
 @pytest.mark.rmq_requires("no_stranded_publishers")
+@observes(the_leaders_node_is_killed)
 def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own."""
     publisher = rmq_observe(the_leaders_node_is_killed).default_publisher
@@ -124,6 +127,7 @@ def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_bu
 
 @pytest.mark.rmq_scenario("K12", kind="demonstration")
 @pytest.mark.rmq_requires("stranded_publishers")
+@observes(the_leaders_node_is_killed)
 def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_observe):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own.
     This release series may never send the pending confirm, so the outage is reported and has no limit."""
@@ -139,6 +143,7 @@ def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_obser
     title="a consumer resubscribes after losing its broker or the VIP, leaving no stale consumer",
     situation="consumer's connection lost",
 )
+@observes(kill_broker_of_clients)
 def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budget, rmq_diagnose):
     """The consumer's node gets SIGKILL; its replicated queue is led elsewhere. No stale subscription may remain."""
     kill = rmq_observe(kill_broker_of_clients)
@@ -226,6 +231,7 @@ def check_no_stale_subscription(expiry: SubscriptionExpiry, *, expected: int) ->
     title="clients reconnect in time using a node list, a short-lived DNS name or the entry point",
     situation="clients' broker killed",
 )
+@observes(kill_broker_of_clients)
 def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rmq_budget, rmq_diagnose):
     """A node gets SIGKILL under three publishers, which use a list of all nodes, a name that is then repointed, and
     the entry point. Their replicated queue is led elsewhere, and each must get a confirm again in time."""
@@ -257,6 +263,7 @@ def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rm
     title="unsafe client settings lose messages where a careful client loses none",
     situation="broker of unsafe clients killed",
 )
+@observes(kill_broker_of_unsafe_clients)
 def test_publishing_without_confirms_loses_messages_silently(rmq_observe):
     """The publisher's node is frozen while 200 or more messages are sent, then gets SIGKILL. The queue is elsewhere."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)
@@ -272,6 +279,7 @@ def test_publishing_without_confirms_loses_messages_silently(rmq_observe):
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
+@observes(kill_broker_of_unsafe_clients)
 def test_auto_ack_loses_messages_when_the_consumers_node_is_killed(rmq_observe):
     """The consumer's node is frozen, then gets SIGKILL, while it relays a backlog from a queue on another node."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)
@@ -286,6 +294,7 @@ def test_auto_ack_loses_messages_when_the_consumers_node_is_killed(rmq_observe):
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
+@observes(kill_broker_of_unsafe_clients)
 def test_confirmed_transient_messages_are_lost_in_a_broker_kill(rmq_observe):
     """An unreplicated queue's node gets SIGKILL. Its 300 transient messages must be lost, 50 persistent ones kept."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)
@@ -300,6 +309,7 @@ def test_confirmed_transient_messages_are_lost_in_a_broker_kill(rmq_observe):
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11")
+@observes(kill_broker_of_unsafe_clients)
 def test_exchange_without_bindings_accepts_and_drops_a_message(rmq_observe):
     """With no fault, the management API must answer ``routed: false``, and refuse a get from an undeclared queue."""
     unroutable = rmq_observe(kill_broker_of_unsafe_clients).unroutable
@@ -316,6 +326,7 @@ def test_exchange_without_bindings_accepts_and_drops_a_message(rmq_observe):
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K11", kind="promise")
+@observes(kill_broker_of_unsafe_clients)
 def test_client_with_confirms_and_manual_acks_loses_nothing(rmq_observe, rmq_diagnose):
     """A node is frozen, then gets SIGKILL, under clients that use confirms, persistent messages and manual
     acknowledgements, and that reconnect. Their unreplicated queue is on another node."""

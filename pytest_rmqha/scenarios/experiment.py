@@ -1,4 +1,4 @@
-"""The ``@experiment`` decorator, which declares what the plugin needs to know about an experiment before it runs."""
+"""The decorators ``@experiment`` and ``@observes``, which declare what the plugin needs to know before a run."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from pytest_rmqha.faults.fault import Fault
 
 _Function = TypeVar("_Function", bound=Callable[..., object])
 _ATTRIBUTE = "rmq_experiment"
+_OBSERVED_ATTRIBUTE = "rmq_observes"
 _Result = TypeVar("_Result")
 Steps = Generator[Callable[[], Any], Any, _Result]
 
@@ -74,3 +75,21 @@ def experiment(
 def get_declaration(function: object) -> Declaration:
     """Return what ``@experiment`` declared for a function, or an empty declaration."""
     return getattr(function, _ATTRIBUTE, Declaration())
+
+
+def observes(*experiments: Callable[..., object]) -> Callable[[_Function], _Function]:
+    """Name the experiments that a test passes to ``rmq_observe``, apart from those that are its parameters.
+
+    The tests of an experiment are planned and sharded together. Without this decorator, the test's code is searched.
+    """
+
+    def declare(function: _Function) -> _Function:
+        setattr(function, _OBSERVED_ATTRIBUTE, experiments)
+        return function
+
+    return declare
+
+
+def get_observed(function: object) -> tuple[Callable[..., object], ...] | None:
+    """Return what ``@observes`` declared for a test, or None if it does not have the decorator."""
+    return getattr(function, _OBSERVED_ATTRIBUTE, None)

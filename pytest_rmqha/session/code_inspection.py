@@ -1,15 +1,15 @@
 """Finds the experiments that a test observes and the faults that they inject, by inspecting code without running it.
 
-``observe(experiment)`` is called at run time, so no marker names the experiment. It is found among the test's
-parameters and the names used by the test, its nested functions and its helpers. An experiment that is looked up
-dynamically (``getattr``, a registry) is not found; such a test counts as an experiment of its own.
+A test names its experiments with ``@observes``, as every shipped one does, or has them as parameters. In a user's test
+without the decorator, they are sought among the names used by the test, its nested functions and its helpers. One that
+is looked up dynamically (``getattr``, a registry) is then not found; such a test counts as an experiment of its own.
 """
 
 from __future__ import annotations
 
 import contextlib
 import inspect
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
@@ -17,21 +17,27 @@ from types import CodeType, FunctionType, ModuleType
 import pytest
 
 from pytest_rmqha.config.source.shipped import suites_folder
-from pytest_rmqha.scenarios.experiment import Declaration
+from pytest_rmqha.scenarios.experiment import Declaration, get_observed
 
 
 def find_experiments(item: pytest.Item) -> list[FunctionType]:
-    """Return the experiments that a test may observe, in the order in which its code names them."""
+    """Return the experiments that a test may observe, in the order in which it names them."""
     function = get_test_function(item)
     fixtures = getattr(item, "fixturenames", ())
     # A test with a lease of its own observes nothing. The functions to which it passes its stage are helpers.
     has_only_own_lease = "rmq_stage" in fixtures and "rmq_observe" not in fixtures
     if function is None or has_only_own_lease:
         return []
-    named = _find_reachable(function)
+
+    declared = get_observed(getattr(item, "function", None))
+    if declared is None:
+        experiments = [named for named in _find_reachable(function) if is_experiment(named)]
+    else:
+        experiments = list(_select_functions(declared))
     if hasattr(item, "callspec"):
-        named += [value for value in item.callspec.params.values() if isinstance(value, FunctionType)]
-    return list(dict.fromkeys(experiment for experiment in named if is_experiment(experiment)))
+        parameters = item.callspec.params.values()
+        experiments += [value for value in parameters if isinstance(value, FunctionType) and is_experiment(value)]
+    return list(dict.fromkeys(experiments))
 
 
 def find_faults(function: FunctionType) -> list[FunctionType]:
@@ -106,7 +112,11 @@ def _find_named(function: FunctionType) -> Iterator[FunctionType]:
     modules = [value for value in values if isinstance(value, ModuleType)]
     for module in modules:
         values += [vars(module)[name] for name in names if name in vars(module)]
+    yield from _select_functions(values)
 
+
+def _select_functions(values: Iterable[object]) -> Iterator[FunctionType]:
+    """Yield the values that are functions, without their wrappers."""
     for value in values:
         plain = inspect.unwrap(value) if callable(value) else value
         if isinstance(plain, FunctionType):

@@ -74,7 +74,7 @@ from pytest_rmqha.model.objectives import (
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.scenarios.catalogue import Scenario
-from pytest_rmqha.scenarios.experiment import experiment
+from pytest_rmqha.scenarios.experiment import experiment, observes
 from pytest_rmqha.scenarios.stage import LeasedStack, Stage
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.balancers import Balancer
@@ -230,6 +230,7 @@ __all__ = [
     "new_connections_are_served_within",
     "nothing_comes_from_nowhere",
     "nothing_confirmed_is_lost",
+    "observes",
     "one_holder_outside_transitions",
     "one_way_cut",
     "order_is_kept",

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from tests.plugin.conftest import Session
+from tests.support.session_results import read_newest_manifest
 
 SCENARIOS = """
 @pytest.mark.rmq_scenario("N1")
@@ -189,3 +190,21 @@ def test_the_plan_runs_nothing_and_needs_no_docker(
     )
     result.stdout.fnmatch_lines(["deselected *: requires mirrored queues (*, not 4.3)*"])
     assert not (pytester.path / "reports").exists()
+
+
+def test_a_marker_declares_a_user_scenario_and_the_run_stays_incomplete(
+    session: Session, pytester: pytest.Pytester
+) -> None:
+    result = session(
+        """
+        @pytest.mark.rmq_scenario("X1", title="ours")
+        def test_own(): holds()
+
+        @pytest.mark.rmq_scenario("N1", title="a copy")
+        def test_copy(): holds()
+        """
+    )
+
+    result.assert_outcomes(passed=2)
+    result.stdout.fnmatch_lines(["*INCOMPLETE: *promises were not collected*"])
+    assert read_newest_manifest(pytester)["own_scenarios"] == {"X1": "ours"}

@@ -16,7 +16,7 @@ from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
-from pytest_rmqha.scenarios.experiment import experiment
+from pytest_rmqha.scenarios.experiment import experiment, get_observed, observes
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session import code_inspection
 from pytest_rmqha.session.code_inspection import find_experiments, find_faults, is_experiment
@@ -245,3 +245,18 @@ def test_every_scenario_that_observes_has_its_experiment_and_its_fault(monkeypat
     assert [experiment.name for experiment in strikes if not experiment.faults] == []
     kill = next(experiment for experiment in groups if experiment.name == "the_leaders_node_is_killed")
     assert len(kill.nodeids) >= 7
+
+
+def test_a_declared_experiment_replaces_the_search_of_the_code() -> None:
+    @observes(the_node_is_stopped)
+    def declared() -> object:
+        return the_node_is_killed
+
+    assert find_experiments(item(declared)) == [the_node_is_stopped]
+
+
+def test_every_shipped_test_declares_the_experiments_that_it_observes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(str(SUITES))
+    for test in scenarios():
+        in_code = tuple(filter(is_experiment, code_inspection._find_reachable(test.function)))
+        assert get_observed(test.function) == in_code, f"correct @observes on {test.nodeid}"

@@ -139,3 +139,29 @@ def test_two_brokers_have_no_majority_when_one_dies() -> None:
 def test_every_capability_answers_on_every_topology() -> None:
     for topology in (make_topology("disc"), make_topology("disc", "ram", "ram")):
         assert all(isinstance(lack(topology, "3.10"), str) for lack in CAPABILITIES.values())
+
+
+@pytest.mark.parametrize("description", [{}, {"title": "an earlier title"}])
+def test_a_copy_of_a_shipped_test_has_the_record_of_the_catalogue(description: dict[str, str]) -> None:
+    marks = marks_of(pytest.mark.rmq_scenario("G10", **description))
+
+    assert marks.scenarios == (catalogue.CATALOGUE["G10"],)
+    assert marks.runs_in_every_shard
+
+
+@pytest.mark.parametrize(
+    ("ids", "description", "problem"),
+    [
+        (["X1", "X2"], {"title": "t"}, "expected one id and its title"),
+        (["N1"], {"runs_with": "end"}, "expected one id and its title"),
+        (["X1"], {"title": "t", "chapter": "3"}, "chapter: got '3'"),
+        (["X1"], {"title": "t", "runs_with": "last"}, "runs_with: got 'last'"),
+        (["X1"], {"title": "t", "traits": "no_fault"}, "expected a list"),
+        (["X1"], {"title": "t", "traits": ["no_faults"]}, "trait: got 'no_faults'"),
+        (["X1"], {"title": "t", "expects": "luck"}, "expects: got 'luck'"),
+    ],
+)
+def test_an_invalid_declaration_is_refused(ids: list[str], description: dict[str, Any], problem: str) -> None:
+    _, (error,) = read(Carrier(pytest.mark.rmq_scenario(*ids, **description)))  # type: ignore[arg-type]
+
+    assert problem in error

@@ -1,0 +1,27 @@
+"""The framework asks for the traits of a scenario, and never for its id. Sentences may mention one."""
+
+import ast
+from pathlib import Path
+
+import pytest_rmqha
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, Trait, find_ids
+
+PACKAGE = Path(pytest_rmqha.__file__).parent
+MAY_NAME_IDS = {
+    "report/locales/texts_zh.py",  # the translated titles
+    "results/legacy.py",  # facts about the runs of earlier versions, which today's tests must not change
+}
+
+
+def names_an_id(file: Path) -> bool:
+    nodes = ast.walk(ast.parse(file.read_text(encoding="utf-8")))
+    return any(isinstance(node, ast.Constant) and node.value in CATALOGUE for node in nodes)
+
+
+def test_the_framework_names_no_scenario_id() -> None:
+    assert {file.relative_to(PACKAGE).as_posix() for file in PACKAGE.rglob("*.py") if names_an_id(file)} == MAY_NAME_IDS
+
+
+def test_every_trait_has_its_scenarios() -> None:
+    assert [trait for trait in Trait if not find_ids(trait)] == []
+    assert len(find_ids(Trait.REHEARSAL)) == len(find_ids(Trait.REDUNDANCY)) == 1

@@ -41,7 +41,6 @@ from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import load_access, plan_load, read_inventory, restore_deleted, user_queues
 from queue_checks import QueueChecks, list_overflow_risks
 
-from pytest_rmqha.base import dialling
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
@@ -79,6 +78,7 @@ from pytest_rmqha.testing import (
     build_safety_checkers,
     check,
     check_time,
+    dialling,
     experiment,
     format_count,
     format_list,

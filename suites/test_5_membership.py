@@ -13,14 +13,13 @@ from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
 from experiments.waits import await_counter, read_counter
 
-from pytest_rmqha.faults.membership import running_by_itself
-from pytest_rmqha.model.protocols import BrokerApi
-from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BROKER_KILL,
     FAULT_ELSEWHERE,
+    LOAD_USER,
     REJOIN,
+    BrokerApi,
     Cluster,
     Event,
     EventKind,
@@ -55,6 +54,7 @@ from pytest_rmqha.testing import (
     read_end_time,
     require,
     require_confirmed,
+    running_by_itself,
     seconds,
     verify,
 )

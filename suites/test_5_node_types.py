@@ -23,9 +23,9 @@ from experiments.membership.node_types import (
 )
 from experiments.probes.definitions import NamesByKind, declare_everything, find_missing_names, read_exports
 
-from pytest_rmqha.model.protocols import CommandResult
 from pytest_rmqha.testing import (
     BROKER_KILL,
+    CommandResult,
     Node,
     NoVerdict,
     ToolFailed,

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 from experiments.restart.lost_disk import WIPE
 
-from pytest_rmqha.base import dialling
 from pytest_rmqha.testing import (
     BROKER_KILL,
     REJOIN,
@@ -26,6 +25,7 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     count_confirmed,
+    dialling,
     experiment,
     format_names,
     grow_replicas,

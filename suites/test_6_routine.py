@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
 
-from pytest_rmqha.base import dialling
 from pytest_rmqha.faults.maintenance import rebalance
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -16,6 +15,7 @@ from pytest_rmqha.testing import (
     check,
     check_vip_stays,
     count_confirmed,
+    dialling,
     drained,
     experiment,
     format_names,

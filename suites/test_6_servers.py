@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from pytest_rmqha.base import dialling
 from pytest_rmqha.checkers.verdict import is_accepted
 from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.model.protocols import RECONNECT_PAUSE
@@ -36,6 +35,7 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     crashed,
+    dialling,
     experiment,
     judge,
     keepalived_stopped,

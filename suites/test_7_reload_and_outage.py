@@ -8,11 +8,12 @@ import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy
 from experiments.waits import time_match
 
-from pytest_rmqha.base import dialling
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
+    PROBER,
     Balancer,
+    Connect,
     Count,
     EventKind,
     InvariantNotUpheld,
@@ -28,6 +29,7 @@ from pytest_rmqha.testing import (
     check_time,
     check_vip_stays,
     clock,
+    dialling,
     experiment,
     format_count,
     format_names,
@@ -41,7 +43,6 @@ from pytest_rmqha.testing import (
     watch_for,
     with_grace,
 )
-from pytest_rmqha.workload.history import PROBER, Connect
 
 pytestmark = [
     pytest.mark.rmq_safety_checks,

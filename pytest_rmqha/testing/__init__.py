@@ -1,6 +1,6 @@
 """The one import for scenario authors: it re-exports the public API, and adds helpers for their assertions."""
 
-from pytest_rmqha.base import clock
+from pytest_rmqha.base import clock, dialling
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Event, EventKind
@@ -33,7 +33,7 @@ from pytest_rmqha.faults.disk import disk_filled, disk_stalled, power_cut, power
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.listeners import ports_closed
 from pytest_rmqha.faults.maintenance import drained, drained_and_stopped, proxy_stopped, rebalanced
-from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset
+from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset, running_by_itself
 from pytest_rmqha.faults.network import isolated, narrowed, one_way_cut, pair_cut, slowed
 from pytest_rmqha.faults.node import app_stopped, frozen, host_killed, killed, restarted, stopped
 from pytest_rmqha.faults.node_type import type_changed
@@ -71,11 +71,11 @@ from pytest_rmqha.model.objectives import (
     SILENT_CLIENT,
     SILENT_PARTITION,
 )
-from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.protocols import BrokerApi, CommandResult, ServiceState
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.scenarios.experiment import experiment, observes
-from pytest_rmqha.scenarios.stage import LeasedStack, Stage
+from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
@@ -109,7 +109,7 @@ from pytest_rmqha.testing.oracle import (
     require_confirmed,
     require_testable,
 )
-from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.history import PROBER, Connect, History, Stream
 from pytest_rmqha.workload.workload import Workload
 
 __all__ = [
@@ -126,8 +126,10 @@ __all__ = [
     "INTEGRITY_CHECKERS",
     "ISOLATED_BROKER",
     "KNOWN_RISK",
+    "LOAD_USER",
     "MEMORY_ALARM",
     "NOT_TESTED",
+    "PROBER",
     "REJOIN",
     "SERVICE_RESTART",
     "SILENT_CLIENT",
@@ -136,11 +138,14 @@ __all__ = [
     "AllowedLog",
     "Application",
     "Balancer",
+    "BrokerApi",
     "Budget",
     "BudgetSpent",
     "Budgets",
     "Checker",
     "Cluster",
+    "CommandResult",
+    "Connect",
     "Count",
     "Diagnoser",
     "Diagnosis",
@@ -188,6 +193,7 @@ __all__ = [
     "count_lost",
     "crashed",
     "delivery_stalls_for_at_most",
+    "dialling",
     "disk_alarm",
     "disk_filled",
     "disk_stalled",
@@ -251,6 +257,7 @@ __all__ = [
     "require_confirmed",
     "require_testable",
     "restarted",
+    "running_by_itself",
     "seconds",
     "skip_diagnosis",
     "slowed",

@@ -32,6 +32,26 @@ INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 BACK_ENDS = ("backends/containers", "backends/servers")
 MAY_USE_BACK_ENDS = ("backends/choice", "commands/")
 
+SCENARIOS_WITH_INTERNAL_IMPORTS = {
+    "test_0_promises",
+    "test_0_redundancy",
+    "test_10_application",
+    "test_1_long_failures",
+    "test_1_node_failure",
+    "test_3_partitions",
+    "test_4_power_cut",
+    "test_6_rollout",
+    "test_6_routine",
+    "test_6_servers",
+    "test_6_upgrade",
+    "test_7_balancers",
+    "test_9_campaign",
+    "test_9_disks",
+    "test_9_load",
+    "test_9_resources",
+}
+"""The files in suites/ that need more than ``testing`` exports. Do not add to them."""
+
 
 @cache
 def list_nodes(path: Path) -> list[ast.AST]:
@@ -124,6 +144,11 @@ def test_the_suites_do_not_know_the_back_end() -> None:
         assert not attributes & {"containers", "engine"}, path
         assert not imported_packages(path) & {"docker", "testcontainers"}, path
         assert [target for target in own_imports(path) if target.startswith(forbidden)] == [], path
+
+
+def test_scenarios_import_only_the_testing_module() -> None:
+    test_files = [path for path in SUITE_FILES if path.name.startswith("test_")]
+    assert {path.stem for path in test_files if own_imports(path) - {"testing"}} <= SCENARIOS_WITH_INTERNAL_IMPORTS
 
 
 def test_no_class_name_is_defined_twice() -> None:

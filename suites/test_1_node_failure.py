@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import pytest
 from experiments.node_failure.failover import await_failover, check_new_leaders
 from experiments.node_failure.follower_killed import MESSAGES, a_followers_node_is_killed
-from experiments.node_failure.leader_killed import PLAIN_PERSISTENT, the_leaders_node_is_killed
+from experiments.node_failure.leader_killed import PLAIN_PERSISTENT, kill_leader_node
 from experiments.node_failure.unacknowledged_messages import (
     BATCH,
     BATCH_QUEUES,
@@ -78,13 +78,13 @@ EARLIEST_DETECTION = 0.75  # a silent peer is detected after 0.75 to 1.25 times 
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
 ):
     """One node leads a quorum queue and a mirrored one (``ha-mode: all``, automatic sync, ``when-synced`` promotion).
     It gets SIGKILL under load. On a stack without mirroring, both are quorum queues."""
-    kill = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(kill_leader_node)
 
     judge(*check_new_leaders(kill.failover, rmq_series))
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -150,10 +150,10 @@ def choose_host_to_kill(stage: Stage) -> Node:
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rmq_budget, rmq_diagnose):
     """A node gets SIGKILL while its clients publish to a replicated queue on another node, whose leader must stay."""
-    kill = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(kill_leader_node)
 
     require(kill.clients_on_victim, "no client of the queue led elsewhere was connected to the killed node")
 
@@ -182,13 +182,13 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     expects="unmirrored",
 )
 @pytest.mark.rmq_requires("quorum")
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
 ):
     """The node of a durable classic queue gets SIGKILL. A redeclaration must fail with NOT_FOUND or time out.
     Once the node is back, every node must report the queue's 200 persistent messages."""
-    kill = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(kill_leader_node)
 
     judge(check_unavailable(kill.unreplicated_response, rmq_series))
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from experiments.node_failure import unacknowledged_messages as unsettled
 from experiments.node_failure.failover import await_replicas
-from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
 
 from pytest_rmqha.testing import (
@@ -157,10 +157,10 @@ def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     situation="only mirror of a queue killed",
 )
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget, rmq_diagnose):
     """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
-    kill = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(kill_leader_node)
 
     victim = kill.victim
     before = kill.two_replicas_before.members

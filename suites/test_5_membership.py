@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 from experiments.membership.refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
-from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.probes.definitions import find_missing_names
 from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
@@ -77,12 +77,12 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     situation="definitions declared while a node is down",
 )
 @pytest.mark.rmq_on_servers
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_definitions_declared_while_a_node_is_down_reach_every_node(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_topology
 ):
     """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
-    kill = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(kill_leader_node)
 
     exports = kill.exports_after
     declared = kill.declared_during

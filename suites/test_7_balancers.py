@@ -23,7 +23,7 @@ from experiments.balancers.failover import (
     watch_holders_during_outage,
 )
 from experiments.events import list_down_events
-from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.partitions.isolated_backend import move_metadata_leader_from
 from experiments.waits import await_stable
 
@@ -313,10 +313,10 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
 )
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_observe, rmq_budget, rmq_diagnose):
     """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
-    kill = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(kill_leader_node)
 
     limit = rmq_budget.of(BROKER_KILL, "noticed")
     judge(

@@ -257,13 +257,15 @@ def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe, rmq_bu
 def judge_transitions(balancer: str, victim: Node, transitions: StatesByServer, written: StatesByServer) -> None:
     """Check that the balancer showed ``transitions`` of the victim only, and that they are ``written`` in its log."""
     down_and_up = [server for server, states in transitions.items() if states == ("DOWN", "UP")]
-    shown = f"{balancer} showed {format_transitions(transitions)}"
-    require(len(down_and_up) == SERVERS_PER_BROKER, f"{shown}; expected both servers of {victim} to go DOWN and UP")
+    observation = f"{balancer} showed {format_transitions(transitions)}"
+    require(
+        len(down_and_up) == SERVERS_PER_BROKER, f"{observation}; expected both servers of {victim} to go DOWN and UP"
+    )
 
     only_victim = all(server.endswith(f"/{victim}") for server in transitions)
-    judge(check("no_other_is_marked_down", only_victim, f"{shown}; expected only {victim}", timed=True))
+    judge(check("no_other_is_marked_down", only_victim, f"{observation}; expected only {victim}", timed=True))
 
-    reason = f"{shown}; its log must agree, and has {format_transitions(written)}"
+    reason = f"{observation}; its log must agree, and has {format_transitions(written)}"
     judge(check("each_transition_is_logged", written == transitions, reason))
 
 

@@ -19,7 +19,7 @@ from experiments.clients.unsafe_clients import (
     is_not_found,
     kill_broker_of_unsafe_clients,
 )
-from experiments.node_failure.leader_killed import the_leaders_node_is_killed
+from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.partitions.cuts import find_injection_time
 
 from pytest_rmqha.testing import (
@@ -58,11 +58,11 @@ CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
     situation="connection lost before a confirm",
 )
 @pytest.mark.rmq_on_servers
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A publisher has up to 500 unconfirmed messages for a replicated queue led elsewhere when its node gets SIGKILL.
     They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""
-    kill = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(kill_leader_node)
 
     stream = kill.flood
     in_flight = kill.flood_unanswered
@@ -106,10 +106,10 @@ def show_in_summary(verdict: Verdict) -> Verdict:
     situation="leader killed, publisher using defaults",
 )
 @pytest.mark.rmq_requires("no_stranded_publishers")
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own."""
-    publisher = rmq_observe(the_leaders_node_is_killed).default_publisher
+    publisher = rmq_observe(kill_leader_node).default_publisher
 
     limit = rmq_budget.of(BROKER_KILL, "publishing")
     diagnosis = rmq_diagnose(Symptom.SESSIONS)
@@ -127,11 +127,11 @@ def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_bu
 
 @pytest.mark.rmq_scenario("K12", kind="demonstration")
 @pytest.mark.rmq_requires("stranded_publishers")
-@observes(the_leaders_node_is_killed)
+@observes(kill_leader_node)
 def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_observe):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own.
     This release series may never send the pending confirm, so the outage is reported and has no limit."""
-    publisher = rmq_observe(the_leaders_node_is_killed).default_publisher
+    publisher = rmq_observe(kill_leader_node).default_publisher
 
     measured = publisher.outage > 0 or publisher.served_at_last  # a new leader may be there before the next message
     judge(show_in_summary(check("default_publisher_outage", measured, describe_outage(publisher))))

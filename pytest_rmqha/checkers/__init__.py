@@ -5,7 +5,12 @@ from pytest_rmqha.checkers.availability import (
     new_connections_are_served_within,
     publishing_stalls_for_at_most,
 )
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.delivery import (
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    redeliveries_are_flagged,
+    repeats_say_so,
+)
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.promotion import election, promoted
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict, judge, recording, verify
@@ -27,6 +32,7 @@ __all__ = [
     "promoted",
     "publishing_stalls_for_at_most",
     "recording",
+    "redeliveries_are_flagged",
     "repeats_say_so",
     "verify",
 ]

@@ -15,7 +15,7 @@ LOSS = "nothing_confirmed_is_lost"
 APPLICATION_LOSS = "application_loses_nothing"
 RECOVERY_POINT = "recovery_point"
 PHANTOM = "nothing_comes_from_nowhere"
-REPEAT = "repeats_say_so"
+REPEAT = "redeliveries_are_flagged"
 
 
 def nothing_confirmed_is_lost(history: History) -> Verdict:
@@ -89,7 +89,7 @@ def nothing_comes_from_nowhere(history: History) -> Verdict:
     return Verdict(Outcome.HELD, PHANTOM, reason, measured=0, budget=0, unit="messages")
 
 
-def repeats_say_so(history: History) -> Verdict:
+def redeliveries_are_flagged(history: History) -> Verdict:
     """Check that every repeated delivery has the ``redelivered`` flag. Undecided if nothing was delivered."""
     delivered = sum(stream.delivered.count() for stream in history.streams)
     if not delivered:
@@ -139,3 +139,6 @@ def _name_unconfirmed(history: History) -> str:
 def _list_examples(count: int, examples: tuple[str, ...]) -> tuple[str, ...]:
     rest = count - len(examples)
     return (*examples, f"and {rest} more") if rest > 0 else examples
+
+
+repeats_say_so = redeliveries_are_flagged  # the released name

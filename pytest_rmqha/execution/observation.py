@@ -40,13 +40,13 @@ class Observed:
     """The history of the last workload, or None if there was none."""
     events: tuple[Event, ...]
     """The timeline from before the experiment, because the chart needs the initial states."""
-    landed: tuple[str, ...]
+    fault_titles: tuple[str, ...]
     """The titles of the faults that took effect."""
     began: float
     ended: float
     files: dict[str, Path] = field(default_factory=dict)
     """The chart and the ledger by their names as attachments, once they are written."""
-    shown: bool = False
+    is_presented: bool = False
     """Whether a test has presented the experiment already."""
     earlier: tuple[History, ...] = ()
     """The histories of the other workloads."""
@@ -59,7 +59,7 @@ class Observed:
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
         """Capture the stage. ``is_over`` is False if the experiment was aborted before it drained its queues."""
-        landed = tuple(fault.title for fault in stage.chaos.landed)
+        fault_titles = tuple(fault.title for fault in stage.chaos.landed)
         with contextlib.suppress(HarnessError):  # an unreachable broker gets no lane in the chart
             stage.stack.note_changes(stage.started, stage.cluster.vhost)
         ended = clock.now()
@@ -78,7 +78,7 @@ class Observed:
             error=error,
             history=last,
             events=events,
-            landed=landed,
+            fault_titles=fault_titles,
             began=stage.started,
             ended=ended,
             earlier=histories[:-1],
@@ -106,7 +106,7 @@ class Observed:
 
     def properties(self) -> list[tuple[str, str]]:
         """Return the JUnit properties: injected faults, message counts, outages by phase and latencies."""
-        rows = [("rmq.play", self.name), ("rmq.faults", "; ".join(self.landed))]
+        rows = [("rmq.play", self.name), ("rmq.faults", "; ".join(self.fault_titles))]
         if self.history is not None:
             streams = list(chain.from_iterable(history.streams for history in self.histories))
             rows += [
@@ -178,15 +178,22 @@ def run_experiment(
 def _observe_failed_lease(name: str, error: BaseException) -> Observed:
     """Return the observation of an experiment that never began."""
     return Observed(
-        name=name, result=None, error=error, history=None, events=(), landed=(), began=clock.now(), ended=clock.now()
+        name=name,
+        result=None,
+        error=error,
+        history=None,
+        events=(),
+        fault_titles=(),
+        began=clock.now(),
+        ended=clock.now(),
     )
 
 
 def present(observed: Observed, folder: Path) -> Measured:
     """Write the experiment's chart and ledger once, attach them to the current test and return its figures."""
-    if observed.shown:
-        allure.replay(observed.landed, observed.name)
-    observed.shown = True
+    if observed.is_presented:
+        allure.replay(observed.fault_titles, observed.name)
+    observed.is_presented = True
     if observed.history is None:
         return Measured()
 

@@ -199,10 +199,10 @@ def write_performance(folder: str | None, name: str, rows: Sequence[Mapping[str,
         _write(folder, f"{stem}-perf.json", json.dumps(list(rows), indent=2) + "\n")
 
 
-def replay(landed: Sequence[str], experiment: str) -> None:
+def replay(fault_titles: Sequence[str], experiment: str) -> None:
     """Add a step for each fault of an experiment that an earlier test has already run."""
     if _in_main_thread():
-        for title in landed:
+        for title in fault_titles:
             with allure.step(f"“{title}” was injected once for all tests of {experiment}"):
                 pass
 

@@ -163,7 +163,7 @@ class Document:
         groups: dict[object, list[ScenarioRecord]] = {}
         for record in omit_upgrade_findings(self.promises):
             if self.result(record) == result:
-                key = (record.outcome, record.measured.play, record.problems, record.locations)
+                key = (record.outcome, record.measured.experiment, record.problems, record.locations)
                 groups.setdefault(key, []).append(record)
         return list(groups.values())
 

@@ -1,7 +1,4 @@
-"""Groups test results by experiment. The tests of one experiment share its faults, its outage and its messages.
-
-A test's record stores the name of its experiment as ``measured.play``, which is empty if the test ran its own faults.
-"""
+"""Groups test results by experiment. The tests of one experiment share its faults, its outage and its messages."""
 
 from __future__ import annotations
 
@@ -85,7 +82,7 @@ class Experiment:
         """Group the tests that report the same messages. Each parameter of a test without an experiment has its own."""
         groups: dict[str, list[ScenarioRecord]] = {}
         for record in self.records:
-            groups.setdefault(record.measured.play or record.nodeid, []).append(record)
+            groups.setdefault(record.measured.experiment or record.nodeid, []).append(record)
         return groups.values()
 
 
@@ -103,7 +100,7 @@ class Impact:
             promises = [record for record in experiment.records if not is_demonstration(record)]
             if experiment.has_demonstration:
                 # The shared measurements include the demonstration's workload, so only the checks count.
-                promises = [replace(record, measured=Measured(play=record.measured.play)) for record in promises]
+                promises = [replace(record, measured=Measured(play=record.measured.experiment)) for record in promises]
             if promises:
                 experiments.append(replace(experiment, records=tuple(promises)))
         return cls(tuple(experiments))
@@ -198,8 +195,8 @@ def group_experiments(records: Sequence[ScenarioRecord]) -> list[Experiment]:
 
 def _name_experiment(record: ScenarioRecord) -> str:
     """Return the experiment of a test. A test without one is grouped with its other parameters."""
-    if record.measured.play:
-        return record.measured.play
+    if record.measured.experiment:
+        return record.measured.experiment
     if _failed_at_startup(record):
         return NOT_STARTED
     return record.nodeid.partition("[")[0]
@@ -218,4 +215,4 @@ def _find_situation(group: Sequence[ScenarioRecord], experiments_per_id: Counter
 
 
 def _failed_at_startup(record: ScenarioRecord) -> bool:
-    return not record.measured.play and record.exception is not None and record.exception.stack_not_up
+    return not record.measured.experiment and record.exception is not None and record.exception.stack_not_up

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import UNIVERSAL_CHECKS, Check, Manifest, ScenarioRecord
 
 TABLE = Path(__file__).with_name("former_names.tsv")
 """Each row has one of ``KINDS``, the former name and the present name."""
@@ -57,7 +57,7 @@ def find_former_nodeid(nodeid: str) -> str:
 
 def rename(manifest: Manifest) -> Manifest:
     """Return a stored run with the present names, so that it can be compared and merged with later runs."""
-    shipped = {record.measured.play for record in manifest.scenarios if SHIPPED_TEST.fullmatch(record.nodeid)}
+    shipped = {record.measured.experiment for record in manifest.scenarios if SHIPPED_TEST.fullmatch(record.nodeid)}
     experiments = {name: _to_present_name(EXPERIMENT, name) for name in shipped}
     fields = {
         "scenarios": [_rename_record(record) for record in manifest.scenarios],
@@ -74,9 +74,9 @@ def rename(manifest: Manifest) -> Manifest:
 
 def _rename_record(record: ScenarioRecord) -> ScenarioRecord:
     if not SHIPPED_TEST.fullmatch(record.nodeid):
-        return record
+        return replace(record, checks=tuple(_rename_universal_check(check) for check in record.checks))
     nodeid = to_present_nodeid(record.nodeid)
-    experiment = _to_present_name(EXPERIMENT, record.measured.play)
+    experiment = _to_present_name(EXPERIMENT, record.measured.experiment)
     return replace(
         record,
         nodeid=nodeid,
@@ -84,6 +84,12 @@ def _rename_record(record: ScenarioRecord) -> ScenarioRecord:
         measured=replace(record.measured, play=experiment),
         checks=tuple(_rename_check(check) for check in record.checks),
     )
+
+
+def _rename_universal_check(check: Check) -> Check:
+    """Rename a check of a user's test only if it is ours. Any other name is the user's own."""
+    renamed = _rename_check(check)
+    return renamed if renamed.name in UNIVERSAL_CHECKS else check
 
 
 def _rename_check(check: Check) -> Check:

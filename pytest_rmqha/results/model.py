@@ -39,7 +39,7 @@ RESULTS = (FAILED, UNDECIDED, ACCEPTED, PASSED)
 SUCCESSFUL = frozenset({PASSED, ACCEPTED})
 
 UNIVERSAL_CHECKS = frozenset(
-    {"nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "repeats_say_so", "order_is_kept"}
+    {"nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "redeliveries_are_flagged", "order_is_kept"}
 )
 """These apply to every workload, so they say nothing specific about one scenario."""
 SAFETY_CHECKS = frozenset({"nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "one_holder_outside_transitions"})
@@ -164,12 +164,17 @@ class Measured:
     dominating: str = ""
     """A description of the longest phase of the outage."""
     play: str = ""
-    """The name of the experiment. The tests of one experiment share their measurements."""
+    """The stored and released name of ``experiment``."""
     undecided: int = 0
     """The confirmed messages that could not be verified, for the reason in ``why_undecided``."""
     why_undecided: str = ""
     load: Load | None = None
     """What was achieved of the agreement's load."""
+
+    @property
+    def experiment(self) -> str:
+        """The name of the experiment, or "" if the test ran its own faults. Its tests share their measurements."""
+        return self.play
 
 
 @dataclass(frozen=True)

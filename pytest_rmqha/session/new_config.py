@@ -68,8 +68,8 @@ def _find_changes(current: Configuration, new: Configuration) -> Sequence[FileCh
 def _format_change(change: FileChange, *, verbose: bool) -> Iterator[str]:
     state = f"{change.what}; {change.note}" if change.note else change.what
     yield f"  {change.name} of {', '.join(change.members)} ({state})"
-    shown = change.lines if verbose else change.lines[:MAX_LINES]
-    for line in shown:
+    excerpt = change.lines if verbose else change.lines[:MAX_LINES]
+    for line in excerpt:
         yield f"    {truncate(clean(line), MAX_LINE_LENGTH)}"
-    if hidden := len(change.lines) - len(shown):
+    if hidden := len(change.lines) - len(excerpt):
         yield f"    and {format_count(hidden, 'more line')} (see -v)"

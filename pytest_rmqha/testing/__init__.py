@@ -12,7 +12,12 @@ from pytest_rmqha.checkers.availability import (
     publishing_stalls_for_at_most,
     quiet_clients_are_served_within,
 )
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.delivery import (
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    redeliveries_are_flagged,
+    repeats_say_so,
+)
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, format_seconds, loss_is_seen
 from pytest_rmqha.checkers.ordering import order_is_kept
@@ -252,6 +257,7 @@ __all__ = [
     "read_end_time",
     "rebalanced",
     "rebooted",
+    "redeliveries_are_flagged",
     "repeats_say_so",
     "require",
     "require_confirmed",

@@ -12,7 +12,11 @@ from pytest_rmqha.checkers.availability import (
     publishing_stalls_for_at_most,
     quiet_clients_are_served_within,
 )
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.delivery import (
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    redeliveries_are_flagged,
+)
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
@@ -31,7 +35,7 @@ ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(
 )
 """Allows a first failed boot, such as "the broker ended with 1 by itself (boot failed: mnesia_check, time 1)"."""
 
-INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, repeats_say_so, order_is_kept)
+INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, redeliveries_are_flagged, order_is_kept)
 """The safety checkers that apply even where a loss is expected."""
 UNIVERSAL: tuple[Checker, ...] = (nothing_confirmed_is_lost, *INTEGRITY_CHECKERS)
 

@@ -83,7 +83,7 @@ def _explain(record: ScenarioRecord, applies: bool, exemption: str, faults: Sequ
 
     A test that ended with an error may have done so before its load or fault, so it is never exempt.
     """
-    has_stopped = record.exception and (record.measured.play or not record.checks)
+    has_stopped = record.exception and (record.measured.experiment or not record.checks)
     if not applies and record.outcome not in (FAILED, HARNESS) and not has_stopped:
         return Finding(ids=record.ids, state=NOT_APPLICABLE, detail=exemption, faults=faults)
     reason = record.error or "every check passed"

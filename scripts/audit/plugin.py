@@ -76,7 +76,7 @@ class Audit:
             return (yield)
 
     def pytest_rmqha_scenario_ended(self, record: ScenarioRecord) -> None:
-        stages = self.stages.get(record.nodeid) or self.stages.get(record.measured.play, [])
+        stages = self.stages.get(record.nodeid) or self.stages.get(record.measured.experiment, [])
         faults: list[str] = []
         for stage in stages:
             faults += self.faults.get(stage.chaos, [])

@@ -18,7 +18,11 @@ from typing import Any
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.delivery import (
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    redeliveries_are_flagged,
+)
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.client.ledger import Bitmap, Ledger, StreamLedger
@@ -106,7 +110,7 @@ def judge(file: Path) -> dict[str, Any]:
             history,
             nothing_confirmed_is_lost,
             nothing_comes_from_nowhere,
-            repeats_say_so,
+            redeliveries_are_flagged,
             order_is_kept,
             publishing_stalls_for_at_most(seconds(3600)),
         )

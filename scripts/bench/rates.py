@@ -18,7 +18,11 @@ from typing import Any
 from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.delivery import (
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    redeliveries_are_flagged,
+)
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
@@ -151,7 +155,7 @@ def measure_load_client(
     if not consume:
         load.wire.ask("consume", role=consumer, queue=queue)
     history = load.collect(settle=seconds(120))
-    verify(history, nothing_confirmed_is_lost, nothing_comes_from_nowhere, repeats_say_so)
+    verify(history, nothing_confirmed_is_lost, nothing_comes_from_nowhere, redeliveries_are_flagged)
     buckets = history.rates["publish"]
     return rate_of([bucket for bucket in buckets if bucket[0] >= buckets[0][0] + warm_up])
 

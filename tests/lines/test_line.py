@@ -11,7 +11,11 @@ import pytest
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.delivery import (
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    redeliveries_are_flagged,
+)
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.scenarios.stage import Stage
@@ -35,6 +39,6 @@ def test_cluster_forms_serves_through_the_vip_and_survives_a_leader_kill(
         workload.history,
         nothing_confirmed_is_lost,
         nothing_comes_from_nowhere,
-        repeats_say_so,
+        redeliveries_are_flagged,
         publishing_stalls_for_at_most(seconds(15)),
     )

@@ -18,7 +18,7 @@ PLANTED = {
     "test_a_consumer_that_stalls": ("NoProgress", r"progress \(new confirms and deliveries\)"),
     "test_a_broker_that_loses_a_message": ("InvariantNotUpheld", r"nothing_confirmed_is_lost.*1 of"),
     "test_a_broker_that_invents_a_message": ("InvariantNotUpheld", r"nothing_comes_from_nowhere"),
-    "test_a_broker_that_duplicates_without_the_flag": ("InvariantNotUpheld", r"repeats_say_so"),
+    "test_a_broker_that_duplicates_without_the_flag": ("InvariantNotUpheld", r"redeliveries_are_flagged"),
     "test_a_broker_that_reorders_a_message": ("InvariantNotUpheld", r"order_is_kept"),
     "test_a_ledger_that_records_nothing": ("NoProgress", r"progress"),
     "test_a_vip_held_twice": ("InvariantNotUpheld", r"one_holder_outside_transitions"),

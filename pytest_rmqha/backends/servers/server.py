@@ -123,12 +123,12 @@ class Server:
         timestamp = f"{clock.utc(clock.now()):%Y-%m-%dT%H:%M:%SZ}"
         self.changes.append(ServerChange(timestamp, str(self), command))
 
-    def change(self, script: str, *, within: float = 30, shown: str | None = None) -> None:
+    def change(self, script: str, *, within: float = 30, logged_as: str | None = None) -> None:
         """Run a script that changes something. It is recorded first, because it may fail midway.
 
-        If the script has a secret, pass ``shown`` to replace it in the record and in errors.
+        If the script has a secret, pass ``logged_as`` to replace it in the record and in errors.
         """
-        description = shown or script
+        description = logged_as or script
         self.record(description)
         result = self.ssh.run("sh", within=within, stdin=script.encode())
         result.require(f"{truncate(description, 150)} on {self}")

@@ -249,9 +249,9 @@ class ServerStack(RunningStack):
     def _add_admin(self) -> None:
         server = self.engine.servers[self.nodes[0].service]
         expression = ADD_ADMIN.substitute(name=ADMIN, password_hash=hash_password(self.secrets.admin))
-        shown = f"rabbitmqctl eval (adds the administrator {ADMIN})"
+        logged_as = f"rabbitmqctl eval (adds the administrator {ADMIN})"
         # A here-document keeps the password's hash out of every command line.
-        server.change(f"rabbitmqctl eval <<'END'\n{expression}\nEND\n", shown=shown)
+        server.change(f"rabbitmqctl eval <<'END'\n{expression}\nEND\n", logged_as=logged_as)
 
     def _require_routes(self) -> None:
         """Raise UserInputError unless the load client's host can connect to each broker and to the entry point."""

@@ -41,8 +41,8 @@ class YamlReader:
     name: str
 
     def _make_error(self, line: int, what: str, got: str, allowed: str, remedy: str) -> UserInputError:
-        shown = got if len(got) <= MAX_SHOWN else f"{got[:MAX_SHOWN]} (first {MAX_SHOWN} of {len(got)} characters)"
-        return UserInputError(f"{self.name}:{line}: {what}", shown, allowed, remedy)
+        excerpt = got if len(got) <= MAX_SHOWN else f"{got[:MAX_SHOWN]} (first {MAX_SHOWN} of {len(got)} characters)"
+        return UserInputError(f"{self.name}:{line}: {what}", excerpt, allowed, remedy)
 
     def _decode(self, raw: bytes) -> str:
         if len(raw) > MAX_BYTES:
@@ -79,9 +79,9 @@ class YamlReader:
             if _TAB_INDENTATION.match(text):
                 return self._make_error(number, "indentation", "a tab", "spaces", "replace the tab with spaces")
 
-        shown = f"'{lines[line - 1].strip()}'" if line <= len(lines) else "the end of the file"
+        excerpt = f"'{lines[line - 1].strip()}'" if line <= len(lines) else "the end of the file"
         problem = error.problem or error.context
-        return self._make_error(line, "YAML", shown, "valid YAML", f"correct the syntax ({problem})")
+        return self._make_error(line, "YAML", excerpt, "valid YAML", f"correct the syntax ({problem})")
 
     def _read_mapping(self, node: yaml.Node, known: Collection[str], what: str) -> dict[str, yaml.Node]:
         """Return a mapping's values by canonical key, rejecting unknown and duplicate keys."""
@@ -116,15 +116,15 @@ class YamlReader:
     def _read_choice(self, node: yaml.Node, known: Collection[str], what: str, allowed: str = "") -> str:
         """Return the name in ``known`` that the node spells, or raise UserInputError suggesting the closest."""
         text = self._read_text(node, what)
-        by_key = {_normalise_key(name): name for name in known}
-        if _normalise_key(text) in by_key:
-            return by_key[_normalise_key(text)]
-        close = difflib.get_close_matches(_normalise_key(text), by_key, n=1, cutoff=0.5)
+        by_key = {normalise_key(name): name for name in known}
+        if normalise_key(text) in by_key:
+            return by_key[normalise_key(text)]
+        close = difflib.get_close_matches(normalise_key(text), by_key, n=1, cutoff=0.5)
         remedy = f"write {by_key[close[0]]}" if close else "use one of these"
         raise self._make_error(get_line(node), what, f"'{text}'", allowed or ", ".join(known), remedy)
 
 
-def _normalise_key(text: str) -> str:
+def normalise_key(text: str) -> str:
     return _WORD_SEPARATOR.sub("_", text.strip().casefold())
 
 

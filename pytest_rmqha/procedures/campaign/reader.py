@@ -10,7 +10,7 @@ from pathlib import Path
 import yaml
 
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_seconds
-from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
+from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null, normalise_key
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.procedures.campaign.schedule import FAULTS, Repertoire, Schedule, Step
 
@@ -23,6 +23,8 @@ MAX_SECONDS = 600
 REQUIRED = ("at", "fault", "target", "for")
 EXAMPLE = "- {at: 0, fault: kill, target: leader, for: 5}"
 WHOLE_NUMBER = re.compile(r"[0-9]{1,6}")  # 12
+FORMER_CHECKS = {"repeats_say_so": "redeliveries_are_flagged"}
+"""The present name of each renamed check that a stored schedule may name."""
 
 
 def read_schedule(file: Path, repertoire: Repertoire, checks: Collection[str] | None = None) -> Schedule:
@@ -80,8 +82,11 @@ class _ScheduleReader(YamlReader):
     def _read_check(self, node: yaml.Node | None) -> str:
         if node is None or is_null(node):
             return ""
+        name = self._read_text(node, "check")
+        if present_name := FORMER_CHECKS.get(normalise_key(name)):
+            return present_name
         if self.checks is None:
-            return self._read_text(node, "check").casefold()
+            return name.casefold()
         return self._read_choice(node, self.checks, "check")
 
     def _read_step(self, node: yaml.Node) -> Step:

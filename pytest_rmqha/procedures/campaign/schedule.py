@@ -24,7 +24,7 @@ STANDBY = "standby"
 CHECKS = (
     "nothing_confirmed_is_lost",
     "nothing_comes_from_nowhere",
-    "repeats_say_so",
+    "redeliveries_are_flagged",
     "order_is_kept",
     "clients_are_served_by_a_majority",
     "one_holder_outside_transitions",

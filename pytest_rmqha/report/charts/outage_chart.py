@@ -68,7 +68,7 @@ class OutageChart:
 def build_outage_chart(doc: Document) -> OutageChart:
     outages = list(_list_outages(doc.manifest))
     longest = max((outage.seconds for _, outage in outages), default=0.0)
-    under_load = {record.measured.play for record in doc.manifest.scenarios if record.measured.outage is not None}
+    under_load = {record.measured.experiment for record in doc.manifest.scenarios if record.measured.outage is not None}
 
     bars = []
     unmeasured = []
@@ -84,7 +84,7 @@ def build_outage_chart(doc: Document) -> OutageChart:
 
 def _list_outages(manifest: Manifest) -> Iterator[tuple[str, FaultOutage]]:
     """Yield each outage with its experiment, in the order of the tests. Experiments without a test come last."""
-    with_tests = [record.measured.play for record in manifest.scenarios]
+    with_tests = [record.measured.experiment for record in manifest.scenarios]
     for experiment in dict.fromkeys([*with_tests, *manifest.outages]):
         for outage in manifest.outages.get(experiment, ()):
             yield experiment, outage
@@ -107,7 +107,7 @@ def _format_scenarios(doc: Document, experiment: str) -> str:
 def _format_ids(records: list[ScenarioRecord], experiment: str) -> str:
     ids: list[str] = []
     for record in records:
-        if record.measured.play == experiment:
+        if record.measured.experiment == experiment:
             ids.extend(record.ids)
     return " ".join(dict.fromkeys(ids))
 

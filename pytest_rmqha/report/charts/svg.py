@@ -101,9 +101,9 @@ def text(
     if halo:
         attributes += ' stroke="white" stroke-width="4" stroke-linejoin="round" paint-order="stroke"'
 
-    shown = shorten(sanitise(label), room, size)
-    content = escape(shown)
-    if shown != label:
+    short_label = shorten(sanitise(label), room, size)
+    content = escape(short_label)
+    if short_label != label:
         content += tooltip(label)
     return f"<text {attributes}>{content}</text>"
 

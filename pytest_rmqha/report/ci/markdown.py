@@ -170,10 +170,10 @@ def _format_change(doc: Document, change: FileChange) -> str:
 
 
 def _format_diff(lines: Sequence[str]) -> str:
-    shown = [sanitise(line) for line in lines[:MAX_DIFF_LINES]]
+    excerpt = [sanitise(line) for line in lines[:MAX_DIFF_LINES]]
     if len(lines) > MAX_DIFF_LINES:
-        shown.append(f"and {len(lines) - MAX_DIFF_LINES} more lines")
-    return _format_block(shown, "diff")
+        excerpt.append(f"and {len(lines) - MAX_DIFF_LINES} more lines")
+    return _format_block(excerpt, "diff")
 
 
 def _format_block(lines: Sequence[str], language: str) -> str:

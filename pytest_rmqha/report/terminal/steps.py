@@ -41,11 +41,11 @@ def format_upgrade(manifest: Manifest, width: int, *, verbose: bool) -> Iterator
     for impact, findings in upgrade.result.group_findings().items():
         heading = ENGLISH(f"impact_{impact}").lower()
         lines = [f"{heading} ({len(findings)}):"]
-        shown = findings if verbose else findings[: MAX_FINDINGS[impact]]
-        for report, finding in shown:
+        first_findings = findings if verbose else findings[: MAX_FINDINGS[impact]]
+        for report, finding in first_findings:
             lines += _format_finding(report, finding, width)
-        if len(shown) < len(findings):
-            lines.append(f"  and {len(findings) - len(shown)} more (-v, or the report)")
+        if len(first_findings) < len(findings):
+            lines.append(f"  and {len(findings) - len(first_findings)} more (-v, or the report)")
         yield lines
 
 

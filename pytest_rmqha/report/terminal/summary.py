@@ -131,17 +131,17 @@ def _format_ending(manifest: Manifest, document: Path | None, width: int) -> lis
 
 def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
     """Return the table of experiments. Their titles get the room that the other columns leave."""
-    shown = _combine_faultless(experiments)
-    if not shown:
+    combined = _combine_faultless(experiments)
+    if not combined:
         return []
 
     headings = ["lost", "outage", "result"]
-    figures = [_format_figures(experiment) for experiment in shown]
+    figures = [_format_figures(experiment) for experiment in combined]
     figures_width = sum(measure_columns([headings, *figures])) + len(headings) * len(COLUMN_SEPARATOR)
     title_width = max(width - figures_width, MIN_TITLE_WIDTH)
 
     rows = [["fault", *headings]]
-    for experiment, cells in zip(shown, figures, strict=True):
+    for experiment, cells in zip(combined, figures, strict=True):
         first_line, *more_lines = _format_title(experiment, title_width)
         rows.append([first_line, *cells])
         rows += [[line, "", "", ""] for line in more_lines]
@@ -238,16 +238,16 @@ def _list_distinct_problems(record: ScenarioRecord) -> list[_SharedProblem]:
 
 def _format_suspects(locations: Sequence[Location], width: int, verbose: bool) -> list[str]:
     indent = "      "
-    shown = locations if verbose else locations[:MAX_SHOWN]
+    first_locations = locations if verbose else locations[:MAX_SHOWN]
     lines = []
-    for location in shown:
+    for location in first_locations:
         lines += wrap(location.text, width, first=sanitise(f"  {location.position}: "), rest=indent)
         if location.why:
             lines += wrap(location.why, width, first="    Why: ", rest=indent)
         if location.fix and verbose:
             lines += wrap(location.fix, width, first="    Fix: ", rest=indent)
 
-    hidden = len(locations) - len(shown)
+    hidden = len(locations) - len(first_locations)
     if hidden:
         lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
     return lines
@@ -346,9 +346,9 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
 
 
 def _list_preflight(findings: Sequence[str], verbose: bool) -> list[str]:
-    shown = findings if verbose else findings[:MAX_PREFLIGHT]
-    notes = [f"preflight: {finding}" for finding in shown]
-    hidden = len(findings) - len(shown)
+    first_findings = findings if verbose else findings[:MAX_PREFLIGHT]
+    notes = [f"preflight: {finding}" for finding in first_findings]
+    hidden = len(findings) - len(first_findings)
     if hidden:
         notes.append(f"preflight: {format_count(hidden, 'more finding')} (-v)")
     return notes

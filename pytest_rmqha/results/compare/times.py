@@ -93,7 +93,7 @@ def _pair_checks(earlier: ScenarioRecord, later: ScenarioRecord) -> Iterator[Tim
                 now=now.seconds,
                 limit_before=before.limit,
                 limit_now=now.limit,
-                experiment=later.measured.play,
+                experiment=later.measured.experiment,
             )
 
 

@@ -46,7 +46,7 @@ def finish(item: pytest.Item, record: ScenarioRecord) -> None:
         ids = " ".join(record.ids)
         allure.set_title(f"{ids}: step {step.number} of {step.step_count}: {step.title}")
     run = item.config.stash[RUN]
-    experiment = record.measured.play
+    experiment = record.measured.experiment
     titles = {scenario.id: scenario.title for scenario in item.stash[MARKS].scenarios}
     faults = run.facts.get("outages", {}).get(experiment, ())
     svg = ""

@@ -36,11 +36,11 @@ def attach(folder: Path, name: str) -> None:
 def take_tail(text: str, path: str) -> str:
     """Return the end of a log, within both limits. If it is shortened, a first line refers to the full file."""
     last_lines = text.splitlines(keepends=True)[-MAX_LINES:]
-    shown = "".join(last_lines)[-MAX_CHARACTERS:]
-    if len(shown) == len(text):
+    excerpt = "".join(last_lines)[-MAX_CHARACTERS:]
+    if len(excerpt) == len(text):
         return text
-    omitted = text.count("\n") - shown.count("\n")
-    return f"(shortened by {format_count(omitted, 'line')}; the full text is in {path})\n{shown}"
+    omitted = text.count("\n") - excerpt.count("\n")
+    return f"(shortened by {format_count(omitted, 'line')}; the full text is in {path})\n{excerpt}"
 
 
 def save_for_experiment(

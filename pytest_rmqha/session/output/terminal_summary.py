@@ -163,6 +163,6 @@ def _format_run(config: pytest.Config, manifest: Manifest) -> list[str]:
 
     document = config.stash[RUN].folder / DOCUMENT
     here = config.invocation_params.dir
-    shown = document.relative_to(here) if document.is_relative_to(here) else document
+    short_path = document.relative_to(here) if document.is_relative_to(here) else document
     verbose = config.get_verbosity() > 0
-    return lines + format_summary(manifest, shown if document.is_file() else None, get_width(), verbose=verbose)
+    return lines + format_summary(manifest, short_path if document.is_file() else None, get_width(), verbose=verbose)

@@ -14,7 +14,7 @@ One round (``_run_round``) has four steps:
 3. Stop the consumers, leave a backlog in each queue, and restart the victim.
 4. Wait for its replicas, and read everything back once the consumers have been away for ``ABSENCE`` seconds.
 
-The experiment ``the_leaders_node_is_killed`` may share one of the kills, and then runs during that absence.
+The experiment ``kill_leader_node`` may share one of the kills, and then runs during that absence.
 """
 
 from __future__ import annotations

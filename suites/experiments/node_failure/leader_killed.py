@@ -124,7 +124,7 @@ def get_victim(cluster: Cluster) -> Node:
 
 
 @experiment(seconds=34, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
-def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
+def kill_leader_node(stage: Stage) -> LeaderKilled:
     """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
     kill = killed(stage.cluster, get_victim(stage.cluster))
     return run_alone(stage.chaos, _observe_kill(stage, kill), kill)
@@ -219,7 +219,7 @@ def _has_suitable_victim(stage: Stage, kill: Fault) -> bool:
     return victim not in (stage.cluster.nodes[-1], sole_active_broker(stage))
 
 
-LEADER_KILL = Companion(experiment=the_leaders_node_is_killed, steps=_observe_kill, accepts=_has_suitable_victim)
+LEADER_KILL = Companion(experiment=kill_leader_node, steps=_observe_kill, accepts=_has_suitable_victim)
 
 
 def _measure_hand_over(stage: Stage) -> float:
@@ -357,3 +357,6 @@ def only_victim_was_down(stage: Stage, servers: Mapping[str, frozenset[str]]) ->
     for balancer, names in servers.items():
         victim_servers.update(f"{balancer}/{name}" for name in names)
     return all(event.subject in victim_servers for event in list_down_events(stage.events))
+
+
+the_leaders_node_is_killed = kill_leader_node  # the released name

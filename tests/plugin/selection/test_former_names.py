@@ -9,8 +9,10 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.procedures.campaign import schedule
+from pytest_rmqha.procedures.campaign.reader import FORMER_CHECKS
 from pytest_rmqha.results import former_names
 from pytest_rmqha.results.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
+from pytest_rmqha.results.model import UNIVERSAL_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest, write
 from pytest_rmqha.session.recorder import properties
 from tests.plugin.bad_input import machine
@@ -20,6 +22,7 @@ STORED = ROOT / "tests/unit/results/runs/old_runs/format-3"
 FORMER = "suites/test_0_promises.py::test_the_remaining_brokers_carry_everybody"
 PRESENT = to_present_nodeid(FORMER)
 SOURCE = "\n".join(path.read_text() for path in (ROOT / "suites").rglob("*.py"))
+SOURCE += "\n".join(UNIVERSAL_CHECKS)
 
 
 def collect(*arguments):
@@ -60,6 +63,23 @@ def test_each_test_has_one_former_name():
 
 def test_no_check_that_a_schedule_can_name_was_renamed():
     assert not read_table(CHECK).keys() & set(schedule.CHECKS)
+
+
+def test_schedule_accepts_the_former_name_of_each_of_its_checks():
+    renamed = {former: present for former, present in read_table(CHECK).items() if present in schedule.CHECKS}
+
+    assert renamed == FORMER_CHECKS
+
+
+def test_only_universal_checks_are_renamed_in_a_users_stored_test(tmp_path):
+    stored = json.loads((STORED / "manifest.json").read_text())
+    record = next(scenario for scenario in stored["scenarios"] if scenario["checks"])
+    checks = [record["checks"][0] | {"checker": name} for name in ("repeats_say_so", "it_boots_alone")]
+    write(tmp_path, stored | {"scenarios": [record | {"nodeid": "test_mine.py::test_it", "checks": checks}]})
+
+    [own] = read_manifest(tmp_path, asked_by="a test").scenarios
+
+    assert [check.name for check in own.checks] == ["redeliveries_are_flagged", "it_boots_alone"]
 
 
 def test_stored_run_opens_with_the_present_names():

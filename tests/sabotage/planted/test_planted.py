@@ -13,7 +13,11 @@ from conftest import replaced
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.delivery import (
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    redeliveries_are_flagged,
+)
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
@@ -39,7 +43,9 @@ def ordinary_load(stage: Stage, until: Callable[[], bool] = lambda: True) -> Non
         )
         await_match(until, bool, what="the planted defect's strike", within=seconds(10))
 
-    verify(workload.history, nothing_confirmed_is_lost, nothing_comes_from_nowhere, repeats_say_so, order_is_kept)
+    verify(
+        workload.history, nothing_confirmed_is_lost, nothing_comes_from_nowhere, redeliveries_are_flagged, order_is_kept
+    )
 
 
 def ordinary_kill(stage: Stage) -> None:

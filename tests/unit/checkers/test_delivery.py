@@ -7,7 +7,11 @@ from collections.abc import Iterable
 
 import pytest
 
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.delivery import (
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    redeliveries_are_flagged,
+)
 from pytest_rmqha.checkers.observed import format_names, loss_is_seen
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
@@ -131,7 +135,7 @@ def test_a_delivery_beyond_what_was_attempted_is_a_phantom() -> None:
     assert verdict.evidence == ("p.q (queue q): 7 (only 2 published)",)
 
 
-@pytest.mark.parametrize("checker", [nothing_comes_from_nowhere, repeats_say_so])
+@pytest.mark.parametrize("checker", [nothing_comes_from_nowhere, redeliveries_are_flagged])
 def test_checks_of_deliveries_are_undecided_without_any(checker: type) -> None:
     verdict = checker(history(stream(attempted=4, confirmed=range(4))))
 
@@ -144,9 +148,11 @@ def test_deliveries_of_attempted_messages_pass() -> None:
 
 
 def test_duplicates_are_judged_by_the_redelivered_flag() -> None:
-    flagged = repeats_say_so(history(stream(attempted=9, delivered=range(9), repeated=[3, 4])))
-    none = repeats_say_so(history(stream(attempted=9, delivered=range(9))))
-    unflagged = repeats_say_so(history(stream(attempted=9, delivered=range(9), repeated=[3, 4, 7], unflagged=(3, 4))))
+    flagged = redeliveries_are_flagged(history(stream(attempted=9, delivered=range(9), repeated=[3, 4])))
+    none = redeliveries_are_flagged(history(stream(attempted=9, delivered=range(9))))
+    unflagged = redeliveries_are_flagged(
+        history(stream(attempted=9, delivered=range(9), repeated=[3, 4, 7], unflagged=(3, 4)))
+    )
 
     assert (flagged.outcome, flagged.reason) == (
         Outcome.HELD,

@@ -91,7 +91,7 @@ def test_companion_observes_the_fault_with_clients_of_its_own(pair):
 
     (observed,) = pair.recorded
     assert observed.outcome() == "observed during the fault"
-    assert observed.landed == ("a kill",)
+    assert observed.fault_titles == ("a kill",)
     assert pair.states == {"before": False, "during": True, "after": False}
     assert {request["session"] for request in pair.stack.wire.arguments("publish")} == {"companion"}
     assert not pair.stack.needs_rebuild

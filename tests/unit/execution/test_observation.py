@@ -112,7 +112,7 @@ def test_stack_that_fails_to_start_is_requested_only_once(leases: Leases) -> Non
         with pytest.raises(StackNotUp):
             observation.outcome()
     assert leases.opened == 1
-    assert (observation.name, observation.history, observation.events, observation.landed) == (
+    assert (observation.name, observation.history, observation.events, observation.fault_titles) == (
         "experiment",
         None,
         (),
@@ -155,7 +155,7 @@ def test_observation_keeps_the_events_and_the_preceding_state(leases: Leases) ->
         raise InvariantNotUpheld("lost")
 
     observation = Observations().of(experiment, leases.open)
-    assert observation.landed == ("cut",)
+    assert observation.fault_titles == ("cut",)
     assert [event.kind for event in observation.events][:2] == ["vip", "scenario.begin"]
     assert "fault.gone" in [event.kind for event in observation.events]
     assert observation.began == leases.stack.timeline.events[1].at

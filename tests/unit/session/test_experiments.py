@@ -243,7 +243,7 @@ def test_every_scenario_that_observes_has_its_experiment_and_its_fault(monkeypat
     ]
     assert len(strikes) > 10
     assert [experiment.name for experiment in strikes if not experiment.faults] == []
-    kill = next(experiment for experiment in groups if experiment.name == "the_leaders_node_is_killed")
+    kill = next(experiment for experiment in groups if experiment.name == "kill_leader_node")
     assert len(kill.nodeids) >= 7
 
 

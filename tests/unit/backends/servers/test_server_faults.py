@@ -68,7 +68,7 @@ def test_only_well_formed_timers_of_a_dead_run_are_fired(server):
 
 
 def test_secret_is_not_recorded(server):
-    server.change("add hunter2", shown="add a user")
+    server.change("add hunter2", logged_as="add a user")
     assert [one.command for one in server.changes] == ["add a user"]
 
 

@@ -58,7 +58,7 @@ def test_an_old_run_opens_in_every_command_and_is_not_rewritten(tmp_path: Path, 
     assert (merged.scenarios, merged.left_out, merged.outages) == (old.scenarios, old.left_out, old.outages)
     stall = next(check for check in old.scenarios[0].checks if check.name == "publishing_stalls_for_at_most")
     assert (stall.value is not None, stall.unit, stall.limit) == (True, "s", 15)
-    assert old.outages["the_leaders_node_is_killed"]
+    assert old.outages["kill_leader_node"]
     assert ("profile", "nightly") in {(one.code, one.profile) for one in old.left_out}
 
 

@@ -57,7 +57,7 @@ def proxy_stopped(proxy: Balancer) -> Fault:
     """Stop the proxy's service with SIGTERM, and heal by starting it."""
     return Fault(
         title=f"{proxy} restarted",
-        inject=lambda: proxy.containers.stop(proxy.service, grace=10),
+        inject=lambda: proxy.control.stop(proxy.service, grace=10),
         heal=proxy.start,
         in_effect=lambda: proxy.state() == ServiceState.STOPPED,
         is_gone=lambda: proxy.state() == ServiceState.RUNNING,
@@ -70,7 +70,7 @@ def rebalance(cluster: Cluster) -> None:
     """Run ``rabbitmq-queues rebalance`` on the quorum queues of the scenario's vhost."""
     node = cluster.any_answering()
     pattern = f"^{re.escape(cluster.vhost)}$"
-    node.containers.must(node.service, "rabbitmq-queues", "rebalance", "quorum", "--vhost-pattern", pattern)
+    node.run("rabbitmq-queues", "rebalance", "quorum", "--vhost-pattern", pattern)
 
 
 def rebalanced(cluster: Cluster, queues: Sequence[str]) -> Fault:

@@ -45,14 +45,14 @@ def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, 
     starts_alone = through.series.forms_alone_in_time
 
     def inject() -> None:
-        through.containers.must(through.service, "rabbitmq-queues", "shrink", node.name)
+        through.run("rabbitmq-queues", "shrink", node.name)
         node.stop_app()
-        node.containers.must(node.service, "rabbitmqctl", "reset")
+        node.run("rabbitmqctl", "reset")
         links.close_at_once(node_links)
         if not starts_alone:
             return
         node.start_app()
-        node.containers.must(node.service, "rabbitmqctl", "suspend_listeners")
+        node.run("rabbitmqctl", "suspend_listeners")
 
     def are_links_clear() -> bool:
         return all(link.is_clear() for link in node_links)
@@ -101,7 +101,7 @@ def _run_join_step(node: Node, *arguments: str) -> None:
     """Run ``rabbitmqctl`` on the node, and raise InvariantNotUpheld if it fails."""
     command = " ".join(["rabbitmqctl", *arguments])
     try:
-        result = node.containers.exec(node.service, "rabbitmqctl", *arguments)
+        result = node.try_run("rabbitmqctl", *arguments)
     except ToolFailed as error:
         raise InvariantNotUpheld(f"{command} on {node} did not finish: {error}") from error
     if result.code != 0:
@@ -130,7 +130,7 @@ def running_by_itself(node: Node) -> frozenset[str]:
 
     This uses the CLI, because a reset deletes the harness's user.
     """
-    output = node.containers.must(node.service, "rabbitmqctl", "-q", "cluster_status", "--formatter", "json")
+    output = node.run("rabbitmqctl", "-q", "cluster_status", "--formatter", "json")
     try:
         return frozenset(str(name) for name in json.loads(output)["running_nodes"])
     except (ValueError, KeyError) as error:
@@ -145,12 +145,12 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
     """
 
     def inject() -> None:
-        node.containers.must(node.service, "sh", "-ec", CHANGE_COOKIE_SCRIPT, user="root")
+        node.run("sh", "-ec", CHANGE_COOKIE_SCRIPT, user="root")
         node.stop()
         node.start()
 
     def is_cookie_changed() -> bool:
-        return node.containers.exec(node.service, "test", "-e", BACKUP).code == 0
+        return node.try_run("test", "-e", BACKUP).code == 0
 
     def in_effect() -> bool:
         views = [peer.running_peers() for peer in cluster.others(node)]
@@ -161,7 +161,7 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
     def heal() -> None:
         start_if_stopped(node)
         if is_cookie_changed():
-            node.containers.must(node.service, "sh", "-ec", RESTORE_COOKIE_SCRIPT, user="root")
+            node.run("sh", "-ec", RESTORE_COOKIE_SCRIPT, user="root")
             node.kill()
             node.start()
 
@@ -186,7 +186,7 @@ def _grow_once(node: Node, through: Node) -> bool:
     """
     if node.name not in through.running_peers():
         raise ToolFailed(f"{through} does not see {node} running yet")
-    output = through.containers.must(through.service, "rabbitmq-queues", "grow", node.name, "all")
+    output = through.run("rabbitmq-queues", "grow", node.name, "all")
     failed_rows = [line for line in output.splitlines() if FAILED_ROW.search(line)]
     if failed_rows:
         examples = "; ".join(failed_rows[:MAX_SHOWN_ROWS])

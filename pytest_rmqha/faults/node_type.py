@@ -71,10 +71,10 @@ class _NodeTypeSetting:
 
     def _apply(self, node_type: str) -> None:
         node = self.node
-        self.peer.containers.must(self.peer.service, "rabbitmq-queues", "shrink", node.name)
+        self.peer.run("rabbitmq-queues", "shrink", node.name)
         node.stop_app()
         try:
-            node.containers.must(node.service, "rabbitmqctl", "change_cluster_node_type", node_type)
+            node.run("rabbitmqctl", "change_cluster_node_type", node_type)
         finally:
             node.start_app()
         grow_replicas(node, self.peer)

@@ -62,7 +62,7 @@ class _AlarmLimit:
         return int(self.node.view()[self.node.name][f"{self.resource}_limit"])
 
     def _write(self, value: str) -> None:
-        self.node.containers.must(self.node.service, "rabbitmqctl", *self.command, value)
+        self.node.run("rabbitmqctl", *self.command, value)
 
 
 def _raise_alarm(cluster: Cluster, title: str, limit: _AlarmLimit, value: str) -> Fault:

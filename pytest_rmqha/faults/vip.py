@@ -160,7 +160,7 @@ def keepalived_reloaded(balancer: Balancer) -> Fault:
     """Send SIGHUP to keepalived's parent process, as ``systemctl reload`` does. Its log confirms the reload."""
 
     def list_reloads() -> set[str]:
-        return {line for line in balancer.containers.logs(balancer.service).splitlines() if "Reloading" in line}
+        return {line for line in balancer.control.logs(balancer.service).splitlines() if "Reloading" in line}
 
     earlier_reloads = list_reloads()
     return Fault(
@@ -176,7 +176,7 @@ def keepalived_reloaded(balancer: Balancer) -> Fault:
 
 def _list_processes(balancer: Balancer, program: str) -> dict[str, str]:
     """Map the program's processes to their parents. The official HAProxy image has no pgrep."""
-    output = balancer.containers.must(balancer.service, "sh", "-c", LIST_PROCESSES_SCRIPT)
+    output = balancer.run("sh", "-c", LIST_PROCESSES_SCRIPT)
     parents = {}
     for line in output.splitlines():
         if f" ({program}) " not in line:
@@ -190,7 +190,7 @@ def _list_processes(balancer: Balancer, program: str) -> dict[str, str]:
 def _signal_parent(balancer: Balancer, processes: Mapping[str, str], signal: str) -> None:
     """Signal those of a program's processes that are not the child of another."""
     parents = [pid for pid, parent in processes.items() if parent not in processes]
-    balancer.containers.must(balancer.service, "sh", "-c", f'kill -{signal} "$@"', "sh", *parents)
+    balancer.run("sh", "-c", f'kill -{signal} "$@"', "sh", *parents)
 
 
 def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) -> Fault:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import datetime
 from enum import StrEnum
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.waiting import Budget
@@ -79,24 +79,34 @@ class ServiceControl(Protocol):
     def must(self, service: str, *command: str, user: str = "", within: float | None = None) -> str:
         """Run a command and return its output. Raise ToolFailed if it fails."""
 
-    def write_file(self, service: str, path: str, content: bytes, mode: int) -> None: ...
-    def on_host_of(self, service: str, *command: str) -> str:
-        """Run a command on a stopped service's data and return its output. Raise ToolFailed if it cannot."""
-
     def logs(self, service: str, tail: int = 5000, since: datetime | None = None, until: datetime | None = None) -> str:
         """Return the last ``tail`` lines, or all lines after ``since``."""
 
     def exit_code(self, service: str) -> int: ...
 
 
-class Hosts(Protocol):
-    """The hosts of a run, addressed by a service on them. A host refuses connections while its services are down."""
+@runtime_checkable
+class ServiceFiles(Protocol):
+    """An optional part of a ``ServiceControl``. Servers lack it, because no timer could undo a change to a file."""
+
+    def write_file(self, service: str, path: str, content: bytes, mode: int) -> None: ...
+    def on_host_of(self, service: str, *command: str) -> str:
+        """Run a command on a stopped service's data and return its output. Raise ToolFailed if it cannot."""
+
+
+@runtime_checkable
+class HostPower(Protocol):
+    """An optional part of ``Hosts``. Servers lack it, because nothing could switch them on again."""
 
     def power_off(self, service: str) -> None:
         """Kill every service on the host, and leave its address unreachable."""
 
     def power_on(self, service: str) -> None:
         """Bring the host back if it is off, with the other services that died with it."""
+
+
+class Hosts(Protocol):
+    """The hosts of a run, addressed by a service on them. A host refuses connections while its services are down."""
 
     def is_shared(self, service: str) -> bool:
         """Return whether the host runs other services too."""
@@ -257,6 +267,8 @@ class ClientWire(Protocol):
     def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]: ...
 
 
-# Released names.
-Said = CommandResult
-Containers = ServiceControl
+class Containers(ServiceControl, ServiceFiles, Protocol):
+    """The released name of a ``ServiceControl`` with its optional part."""
+
+
+Said = CommandResult  # the released name

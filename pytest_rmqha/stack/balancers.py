@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.model.protocols import BackendStates, Filter, Hosts, ServiceControl, ServiceState
 from pytest_rmqha.stack.cluster import Node
-from pytest_rmqha.stack.member import Member
+from pytest_rmqha.stack.member import HostedMember
 
 UNRESOLVED = "MAINT (resolution)"
 """HAProxy reports this state for a server whose name does not resolve."""
@@ -48,7 +47,7 @@ DEFAULT_COMMANDS = {
 
 
 @dataclass(frozen=True)
-class Balancer(Member):
+class Balancer(HostedMember):
     """One balancer host."""
 
     service: str
@@ -67,15 +66,7 @@ class Balancer(Member):
 
     def kill(self) -> None:
         """Kill the host: its services and its addresses disappear together."""
-        if self.hosts is None:
-            self.containers.kill(self.service)
-        else:
-            self.hosts.power_off(self.service)
-
-    def start(self) -> None:
-        if self.hosts is not None:
-            self.hosts.power_on(self.service)
-        self.containers.start(self.service)
+        self.kill_host()
 
     @property
     def shares_host(self) -> bool:
@@ -83,9 +74,7 @@ class Balancer(Member):
 
     def dialled(self) -> str:
         """Probe an unused port from another container. The ``PortState`` is REFUSED if the host is up, else SILENT."""
-        if self.hosts is None:
-            return PortState.UNKNOWN
-        return self.hosts.answer(self.address, DISCARD_PORT)
+        return self._probe(DISCARD_PORT)
 
     def signal(self, program: str, signal: str) -> float | None:
         """Signal every process named ``program``, and return the monotonic time of the signal if it is known.
@@ -94,11 +83,11 @@ class Balancer(Member):
         """
         if signal == "KILL":
             # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
-            self.containers.must(self.service, "pkill", "-STOP", "-x", program)
-        uptime = self.containers.must(self.service, "sh", "-c", SIGNAL_SCRIPT, "sh", f"-{signal}", "-x", program)
+            self.run("pkill", "-STOP", "-x", program)
+        uptime = self.run("sh", "-c", SIGNAL_SCRIPT, "sh", f"-{signal}", "-x", program)
         if not uptime.strip():
             return None
-        return self.containers.clock.from_uptime(float(uptime.split()[0]))
+        return self.clock.from_uptime(float(uptime.split()[0]))
 
     def runs(self, program: str) -> bool:
         """Return whether a process named ``program`` exists and is neither stopped nor a zombie."""
@@ -109,14 +98,14 @@ class Balancer(Member):
         return self.state() == ServiceState.RUNNING and self._has_process(program, STOPPED_PROCESS_STATE)
 
     def _has_process(self, program: str, states: str) -> bool:
-        result = self.containers.exec_often(self.service, "pgrep", "-x", "-r", states, program)
+        result = self.control.exec_often(self.service, "pgrep", "-x", "-r", states, program)
         if result.code not in (0, 1):  # 1 means that no process matches
             raise ToolFailed(f"pgrep {program} in {self.service} exited with code {result.code}: {result.err.strip()}")
         return result.code == 0
 
     def boot(self, program: str) -> None:
         """Start ``haproxy`` or ``keepalived`` with the command line that it had when it was last signalled."""
-        self.containers.must(self.service, "sh", "-c", BOOT_SCRIPT, "sh", program, DEFAULT_COMMANDS[program])
+        self.run("sh", "-c", BOOT_SCRIPT, "sh", program, DEFAULT_COMMANDS[program])
 
     def ensure_running(self, program: str) -> None:
         """End a fault that has stopped the program."""

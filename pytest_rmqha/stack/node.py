@@ -13,13 +13,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
 from pytest_rmqha.model.expectations.series import Series, find_series
 from pytest_rmqha.model.protocols import BrokerApi, Disks, Hosts, ServiceControl
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, Services
-from pytest_rmqha.stack.member import Member
+from pytest_rmqha.stack.member import HostedMember
 
 EVALUATED = "rmqha: evaluated"
 """An expression prints this after its result, as proof that it ran to the end."""
@@ -78,7 +77,7 @@ NUMBER = re.compile(r"\d+")  # 60, also in {ongoing_change_to,60}
 
 
 @dataclass(frozen=True)
-class Node(Member):
+class Node(HostedMember):
     """One broker.
 
     After ``kill`` or ``stop`` its host stays up and refuses connections. ``kill_host`` removes the host too.
@@ -91,7 +90,7 @@ class Node(Member):
     api: BrokerApi = field(repr=False, compare=False)
     containers: ServiceControl = field(repr=False, compare=False)
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
-    """Powers its host off and on and probes its ports, or None if the stack cannot."""
+    """Probes its ports and, if it has ``HostPower``, switches its host off and on."""
     called: str = ""
     """The Erlang node name, or empty for ``rabbit@<hostname>``."""
     services: Services = field(default=DEFAULT_SERVICES, repr=False, compare=False)
@@ -131,7 +130,7 @@ class Node(Member):
 
     def read_sockets(self) -> str:
         """Return the broker's TCP sockets, as the table of ``/proc/net/tcp``."""
-        return self.containers.exec_often(self.service, "cat", "/proc/net/tcp", "/proc/net/tcp6").out
+        return self.control.exec_often(self.service, "cat", "/proc/net/tcp", "/proc/net/tcp6").out
 
     def get_disks(self) -> Disks:
         if self.disks is None or self.without_disk:
@@ -140,18 +139,11 @@ class Node(Member):
 
     def kill(self) -> None:
         """Send SIGKILL to the node. This is a crash: the page cache survives, unlike in ``faults.disk.power_cut``."""
-        self.containers.kill(self.service)
-
-    def kill_host(self) -> None:
-        """Send SIGKILL to the node and any other service on its host, and leave its address unreachable."""
-        if self.hosts is None:
-            self.containers.kill(self.service)
-        else:
-            self.hosts.power_off(self.service)
+        self.control.kill(self.service)
 
     def stop(self) -> None:
         """Send SIGTERM, then SIGKILL after 30 s (120 s before Erlang 25), as a service manager does."""
-        self.containers.stop(self.service, grace=self._choose_grace_period())
+        self.control.stop(self.service, grace=self._choose_grace_period())
 
     def _choose_grace_period(self) -> int:
         try:
@@ -164,20 +156,15 @@ class Node(Member):
     def stop_by_itself(self) -> None:
         """Stop the node like ``stop``, but raise ToolFailed if it had to be killed, which is a different fault."""
         grace = self._choose_grace_period()
-        self.containers.stop(self.service, grace=grace)
-        if self.containers.exit_code(self.service) == KILLED:
+        self.control.stop(self.service, grace=grace)
+        if self.control.exit_code(self.service) == KILLED:
             raise ToolFailed(f"{self} did not shut down within {grace} s of SIGTERM and had to be killed")
-
-    def start(self) -> None:
-        if self.hosts is not None:
-            self.hosts.power_on(self.service)
-        self.containers.start(self.service)
 
     def runs_start_script(self) -> bool:
         """Return whether the user's start script is still at work. It may yet stop the broker in order to join it."""
         if not self.has_start_script:
             return False
-        result = self.containers.exec_often(self.service, "sh", "-c", PROCESSES_SCRIPT)
+        result = self.control.exec_often(self.service, "sh", "-c", PROCESSES_SCRIPT)
         try:
             uptime, start_ticks, processes = result.out.split("\n", 2)
             age = float(uptime) - int(start_ticks) / TICKS_PER_SECOND
@@ -190,26 +177,20 @@ class Node(Member):
 
     def dialled(self) -> str:
         """Probe the distribution port from another container, and return its ``PortState``."""
-        if self.hosts is None:
-            return PortState.UNKNOWN
-        return self.hosts.answer(self.address, self.distribution_port)
+        return self._probe(self.distribution_port)
 
     def pause(self) -> float:
         """Freeze the node, leaving its connections open. Return the monotonic time of the request."""
-        return self.containers.pause(self.service)
+        return self.control.pause(self.service)
 
     def unpause(self) -> None:
-        self.containers.unpause(self.service)
-
-    def offline(self, *command: str) -> str:
-        """Run a command on the host of the stopped broker and return its output."""
-        return self.containers.on_host_of(self.service, *command)
+        self.control.unpause(self.service)
 
     def stop_app(self) -> None:
-        self.containers.must(self.service, "rabbitmqctl", "stop_app")
+        self.run("rabbitmqctl", "stop_app")
 
     def start_app(self) -> None:
-        self.containers.must(self.service, "rabbitmqctl", "start_app")
+        self.run("rabbitmqctl", "start_app")
 
     def evaluate(self, expression: str) -> str:
         """Evaluate an Erlang expression on the node and return the printed result, or raise ToolFailed.
@@ -219,10 +200,10 @@ class Node(Member):
         """
         expression = expression.strip()
         program = f'io:format("~p~n{EVALUATED}", [begin {expression.removesuffix(".")} end]).'
-        result = self.containers.exec(self.service, "sh", "-c", ERL_CALL_SCRIPT, "sh", self.name, program)
+        result = self.try_run("sh", "-c", ERL_CALL_SCRIPT, "sh", self.name, program)
         if result.out.endswith(EVALUATED):
             return result.out.removesuffix(EVALUATED)
-        return self.containers.must(self.service, "rabbitmqctl", "eval", expression)
+        return self.run("rabbitmqctl", "eval", expression)
 
     def flush_metadata(self) -> None:
         """Flush Mnesia's log to disk (0.2 s), so that a SIGKILL does not lose recent declarations.

@@ -97,6 +97,9 @@ class FakeContainers:
         self.done.append(f"{service}: {' '.join(command)}")
         return self._run_checked(service, command)
 
+    def write_file(self, service: str, path: str, content: bytes, mode: int) -> None:
+        self.done.append(f"{service}: write {path}")
+
     def on_host_of(self, service: str, *command: str) -> str:
         if self.state(service) != "exited":
             raise ToolFailed(f"{service} is {self.states[service]}")

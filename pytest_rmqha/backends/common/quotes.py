@@ -148,7 +148,7 @@ class BalancerState:
 def _read_listeners(balancer: Balancer) -> set[str]:
     """Return the ``address:port`` of each listening TCP socket."""
     listeners = set()
-    for line in balancer.containers.must(balancer.service, "ss", "-Hltn").splitlines():
+    for line in balancer.run("ss", "-Hltn").splitlines():
         columns = line.split()
         if len(columns) > _LOCAL_ADDRESS_COLUMN and _DOCKER_DNS not in columns[_LOCAL_ADDRESS_COLUMN]:
             listeners.add(columns[_LOCAL_ADDRESS_COLUMN])

@@ -8,11 +8,11 @@ from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.servers.consent import Inspection
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.services import ServerServices
 from pytest_rmqha.backends.servers.traffic import read_traffic
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.protocols import ServiceManager
 from pytest_rmqha.stack.cluster import Cluster, Node
 
 CONNECTIONS_TIMEOUT = 15
@@ -22,7 +22,7 @@ class ServerGuard:
     """Implements ``Guard``. It calls ``stop_faults`` when other clients have arrived."""
 
     def __init__(
-        self, inspection: Inspection, manager: ServerServices, cluster: Cluster, stop_faults: Callable[[], None]
+        self, inspection: Inspection, manager: ServiceManager, cluster: Cluster, stop_faults: Callable[[], None]
     ) -> None:
         self.manager = manager
         self._policy = inspection.policy

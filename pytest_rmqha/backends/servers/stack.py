@@ -29,8 +29,9 @@ from pytest_rmqha.backends.servers.foreign_state import read_foreign_state
 from pytest_rmqha.backends.servers.guard import ServerGuard
 from pytest_rmqha.backends.servers.own_objects import RestrictedManagement
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.services import ServerBalancer, ServerNode, ServerServices
+from pytest_rmqha.backends.servers.services import ServerBalancer, ServerClientHost, ServerNode, ServerServices
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
+from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.timeline import Timeline
@@ -45,6 +46,7 @@ from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.links import Link, Links
+from pytest_rmqha.stack.member import CLIENT
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
 
@@ -97,12 +99,12 @@ class ServerStack(RunningStack):
         self.differences: list[ServerDifference] = []
         self._cleanup_steps = contextlib.ExitStack()
 
-        programs = self._assign_programs()
+        manager = SystemdManager(servers, self._assign_programs(), may_reboot=not settings.no_reboot)
         addresses = {member.service: member.address for member in self.topology.members}
-        self.engine = ServerServices(servers, programs, addresses, load_host, may_reboot=not settings.no_reboot)
+        self.engine = ServerServices(manager, addresses, load_host)
         self.load_client = LoadClient(load_host, self.timeline)
         self._make_handles(servers)
-        self.guard = ServerGuard(inspection, self.engine, self.cluster, self._stop_faults)
+        self.guard = ServerGuard(inspection, manager, self.cluster, self._stop_faults)
         reports.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     def _assign_programs(self) -> dict[str, tuple[str, ...]]:
@@ -183,6 +185,10 @@ class ServerStack(RunningStack):
     @property
     def clock(self) -> RemoteClock:
         return self.engine.load_host.clock
+
+    @property
+    def client(self) -> ServerClientHost:
+        return ServerClientHost(CLIENT, self.engine)
 
     def read_proc(self, name: str) -> str:
         """Return a file in /proc of the load client's host, or an empty string if it cannot be read.
@@ -277,7 +283,7 @@ class ServerStack(RunningStack):
             with contextlib.suppress(HarnessError):  # the audit reports what is left
                 server.undo_all()
         with contextlib.suppress(HarnessError):
-            self.engine.start_stopped_units()
+            self.engine.manager.start_stopped_units()
         with contextlib.suppress(HarnessError):
             brokers = self.inspection.policy.brokers
             survey = brokers[0].survey

@@ -1,4 +1,4 @@
-"""Replaces the private keys that stay on the servers.
+"""Removes private keys and the Erlang cookie from a file on its server, and gives its copy a generated key.
 
 Every certificate is issued again for one new key, with its own names, serial number and dates. Any key file then fits
 any certificate, every chain still verifies, and a check of the dates judges the originals.
@@ -15,32 +15,34 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 KEY_REMOVED = b"@rmqha: private key@"
+"""What ``REDACT`` prints in place of a key."""
 
-# The sed programs from which REDACT is built, quoted for the shell.
-_PRINT_CERTIFICATES = "'/^-----BEGIN CERTIFICATE-----[[:space:]]*$/,/^-----END /p'"
+REDACT = r"""
+file=$1
+cookie_file=$2
 
-# The next three turn the Erlang cookie into a further sed program, so that it is in no argument and no variable.
-# A cookie of fewer than ten characters gives no program, because it may be an ordinary word.
-_SKIP_SHORT_COOKIE = r"'s/[[:space:]]*$//; /.\{10\}/!q'"
-# "SECRET.COOKIE" becomes "SECRET[.]COOKIE". A "^" cannot stand alone in brackets, so it gets a backslash.
-_ESCAPE_COOKIE = r"'s/[^[:alnum:]]/[&]/g; s/\[^]/\\^/g'"
-# That becomes "s/SECRET[.]COOKIE/rmqha-substitute/g".
-_PRINT_AS_PROGRAM = "'s,.*,s/&/rmqha-substitute/g,p; q'"
+if grep -q -e '-----BEGIN .*PRIVATE KEY' "$file"; then
+  sed -n '/^-----BEGIN CERTIFICATE-----[[:space:]]*$/,/^-----END /p' "$file"
+  echo '@rmqha: private key@'
+  exit
+fi
+
+# The cookie must be in no argument and no variable, so it reaches sed through a pipe, as a rule:
+# AB.CDEFGHIJ becomes s/AB[.]CDEFGHIJ/rmqha-substitute/g. One of under ten characters may be an ordinary word.
+print_cookie_rule() {
+  skip_if_short='s/[[:space:]]*$//; /.\{10\}/!q'
+  escape='s/[^[:alnum:]]/[&]/g; s/\[^]/\\^/g'  # a ^ cannot stand alone in brackets, so it gets a backslash
+  print_as_rule='s,.*,s/&/rmqha-substitute/g,p; q'
+  sed -n -e "$skip_if_short" -e "$escape" -e "$print_as_rule" "$cookie_file" 2>/dev/null
+}
 
 # A cookie of any length is replaced where it is assigned, as in RABBITMQ_ERLANG_COOKIE="abc" or -setcookie abc.
-_QUOTES = "\"'\\''"  # both quotation marks, as they are written within the shell's single quotes
-_ASSIGNMENT = rf"(ERLANG_COOKIE *[=:]|-setcookie|--erlang-cookie)[ =]*\\?[{_QUOTES}]?"
-_VALUE = rf"[^ {_QUOTES}\\]+"
-_REPLACE_ASSIGNED_COOKIE = rf"'s/({_ASSIGNMENT}){_VALUE}/\1rmqha-substitute/g'"
+quotes=\"\'
+backslash='\\'
+assignment="(ERLANG_COOKIE *[=:]|-setcookie|--erlang-cookie)[ =]*${backslash}?[${quotes}]?"
+value="[^ ${quotes}${backslash}]+"
 
-REDACT = f"""
-if grep -q -e '-----BEGIN .*PRIVATE KEY' "$1"; then
-  sed -n {_PRINT_CERTIFICATES} "$1"
-  echo '{KEY_REMOVED.decode()}'
-else
-  sed -n -e {_SKIP_SHORT_COOKIE} -e {_ESCAPE_COOKIE} -e {_PRINT_AS_PROGRAM} "$2" 2>/dev/null |
-    sed -E -f - -e {_REPLACE_ASSIGNED_COOKIE} "$1"
-fi
+print_cookie_rule | sed -E -f - -e "s/(${assignment})${value}/\1rmqha-substitute/g" "$file"
 """
 """Prints the file ``$1`` without its secrets, before it leaves its server.
 

@@ -27,7 +27,7 @@ from pytest_rmqha.backends.containers.adapters.persistent_shell import Persisten
 from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.protocols import ServiceFiles, ServiceState
 
 SERVICE = "com.docker.compose.service"
 ROLE_LABEL = "rmqha.role"
@@ -65,7 +65,7 @@ def run_once(client: docker.DockerClient, image: str, *, within: float, **option
         container.remove(force=True, v=True)
 
 
-class Engine:
+class Engine(ServiceFiles):
     """The containers of one run. ``timeout`` bounds each call to the engine, in seconds."""
 
     def __init__(self, run: str, timeout: float = 60) -> None:

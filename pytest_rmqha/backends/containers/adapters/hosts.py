@@ -28,7 +28,7 @@ from pytest_rmqha.backends.containers.adapters.engine import HOST_ROLE, ROLE_LAB
 from pytest_rmqha.backends.containers.adapters.seal import REPORT, Namespace, require_sealed
 from pytest_rmqha.base import dialling
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
-from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.model.protocols import HostPower, ServiceState
 from pytest_rmqha.model.topology import HostSpec, Topology
 
 SWITCH = "rmqha-switch"
@@ -63,7 +63,7 @@ class Host:
         return f"rmqha-host-{self.spec.address}"
 
 
-class ContainerHosts:
+class ContainerHosts(HostPower):
     """The hosts of one run. ``switch_addresses`` are the gateway's and the link proxies'."""
 
     def __init__(

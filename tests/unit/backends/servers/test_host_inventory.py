@@ -12,6 +12,7 @@ from pytest_rmqha.backends.servers.comparison import compare
 from pytest_rmqha.backends.servers.foreign_state import read_foreign_state
 from pytest_rmqha.backends.servers.proposal import propose
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerServices
+from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.faults.vip import haproxy_killed
@@ -307,7 +308,7 @@ def test_script_fails_if_its_tool_cannot_read(tmp_path, replace_tool, tool):
 
 def make_services(site):
     servers = site.inspect().policy.servers
-    return ServerServices(servers, {"mq1": ("rabbitmq",), "edge1": ("haproxy", "keepalived")}, {}, None)
+    return ServerServices(SystemdManager(servers, {"mq1": ("rabbitmq",), "edge1": ("haproxy", "keepalived")}), {}, None)
 
 
 def test_heal_and_timer_start_every_unit_that_has_stopped(site):

@@ -11,8 +11,9 @@ import pytest
 from pytest_rmqha.backends.servers import firewall
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.server import LIST_TIMERS
-from pytest_rmqha.backends.servers.services import ServerBalancer, ServerServices
+from pytest_rmqha.backends.servers.services import ServerBalancer, ServerNode, ServerServices
 from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import ToolFailed
@@ -75,15 +76,20 @@ def test_secret_is_not_recorded(server):
 @pytest.mark.parametrize(
     "action",
     [
-        lambda services: services.exec("mq1", "rabbitmqctl", "reset"),
-        lambda services: services.write_file("mq1", "/etc/x", b"", 0o600),
-        lambda services: services.on_host_of("mq1", "rm"),
-        lambda services: services.power_off("mq1"),
+        lambda node: node.run("rabbitmqctl", "reset"),
+        lambda node: node.run("true", user="root"),
+        lambda node: node.write_file("/etc/x", b"", 0o600),
+        lambda node: node.offline("rm"),
+        lambda node: node.kill_host(),
+        lambda node: node.control.kill("mq1", "SIGHUP"),
+        lambda node: node.control.kill("edge1"),
     ],
 )
 def test_fault_that_no_timer_can_undo_is_refused(server, action):
+    manager = SystemdManager({"mq1": server, "edge1": server}, {"mq1": ("rabbitmq",), "edge1": ("haproxy",)})
+    services = ServerServices(manager, {}, None)
     with pytest.raises(ToolFailed, match="not allowed on servers"):
-        action(ServerServices({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None))
+        action(ServerNode("mq1", "mq1", "198.18.70.11", None, services, services))
     assert server.ssh.commands == []
 
 
@@ -167,7 +173,7 @@ def test_refusal_is_recognised_in_any_language(server, monkeypatch):
 def test_only_the_unit_says_whether_a_balancers_program_runs(server, unit, runs, has_stopped):
     server.survey.programs["haproxy"] = server.survey.programs["rabbitmq"]
     server.ssh.answers = {"systemctl show": unit, "ps -C": "S", "pgrep": "7"}
-    services = ServerServices({"edge1": server}, {"edge1": ("haproxy",)}, {}, None)
+    services = ServerServices(SystemdManager({"edge1": server}, {"edge1": ("haproxy",)}), {}, None)
     balancer = ServerBalancer("edge1", "edge1", "198.18.70.21", services, None, None)
 
     assert (balancer.runs("haproxy"), balancer.has_stopped("haproxy")) == (runs, has_stopped)
@@ -175,5 +181,5 @@ def test_only_the_unit_says_whether_a_balancers_program_runs(server, unit, runs,
 
 def test_declined_reboot_is_refused_even_without_a_fault(server):
     with pytest.raises(ToolFailed, match="--no-reboot"):
-        ServerServices({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None, may_reboot=False).reboot("mq1")
+        SystemdManager({"mq1": server}, {"mq1": ("rabbitmq",)}, may_reboot=False).reboot("mq1")
     assert server.ssh.commands == []

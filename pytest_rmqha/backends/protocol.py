@@ -1,17 +1,18 @@
 """Defines what a back end implements. ``containers/backend`` and ``servers/backend`` do so, and ``choice`` picks one.
 
 A ``Backend`` creates a stack, and ``ManagedStack`` is the life cycle of that stack. Scenarios see it as a
-``LeasedStack``, whose members reach their services, logs and hosts through the protocols in ``outside``.
+``LeasedStack``, whose members reach their services, logs and hosts through the protocols in ``model.protocols``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, cast
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
@@ -24,7 +25,8 @@ from pytest_rmqha.procedures.rollout.steps import RolloutStep
 from pytest_rmqha.procedures.upgrade.backup import RejectedEntry
 from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
 from pytest_rmqha.results.runs.records import Facts
-from pytest_rmqha.scenarios.stage import LeasedStack
+from pytest_rmqha.scenarios.leased_stack import Disposable, LeasedStack
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.node import Node
 
@@ -135,13 +137,51 @@ class UpgradeControl(ChangeControl, Protocol):
         """Make the upgraded cluster the one under test, so that a rebuild has the new version too."""
 
 
-class ManagedStack(LeasedStack, Protocol):
-    """A stack as its owner sees it. Only a ``disposable`` one is rebuilt, varied, rolled out to or kept."""
+def get_change(stage: Stage) -> ChangeControl:
+    """Return the control of the scenario's rollout or upgrade. The scenario's markers decide which it has."""
+    return cast(ChangeControl, stage.rollout)
+
+
+def get_rollout(stage: Stage) -> RolloutControl:
+    return cast(RolloutControl, stage.rollout)
+
+
+def get_upgrade(stage: Stage) -> UpgradeControl:
+    return cast(UpgradeControl, stage.rollout)
+
+
+class Rebuildable(Disposable, Protocol):
+    """What the owner can do only to a disposable stack."""
 
     failed_rebuilds: int
     """The number of rebuilds that have failed in a row."""
     is_upgraded: bool
     """Whether the stack has adopted the target of an upgrade."""
+
+    @property
+    def tested_configuration(self) -> Configuration:
+        """Return the files under test. After the start of a rollout, ``configuration`` may be the deployed ones."""
+
+    def rebuild(self, variant: str | None = None, /) -> None:
+        """Replace the stack with a new one of the tested release, with the shipped ``variant`` if one is named."""
+
+    def enter_variant(self, name: str | None) -> None:
+        """Make the stack run this shipped variant of its configuration, or with None the plain configuration."""
+
+    def start_rollout(self, deployed: Configuration, /) -> RolloutControl:
+        """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
+
+    def start_upgrade(self) -> UpgradeControl:
+        """Give the stack the user's feature flags, which may take a rebuild."""
+
+    def keep(self) -> list[str]:
+        """Leave the stack running, and return the instructions for using and removing it."""
+
+
+class ManagedStack(LeasedStack, Protocol):
+    """A stack as its owner sees it, who starts it, leases it to scenarios, audits it and removes it."""
+
+    leases: int
     dump_policy: str
     """The value of ``--rmq-dump``."""
     imported: ConfigFile | None
@@ -156,8 +196,7 @@ class ManagedStack(LeasedStack, Protocol):
         """The configuration that the stack runs now."""
 
     @property
-    def tested_configuration(self) -> Configuration:
-        """Return the files under test. After the start of a rollout, ``configuration`` may be the deployed ones."""
+    def disposable(self) -> Rebuildable | None: ...
 
     def follow_load(self, on_load: Callable[[float, int, int], None]) -> None:
         """Have ``on_load`` called, in another thread, with the time and the confirmed and delivered totals."""
@@ -180,20 +219,9 @@ class ManagedStack(LeasedStack, Protocol):
     def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None:
         """Save masked logs and state in ``evidence/NAME``, as ``dump_policy`` allows. An ``error`` marks a failure."""
 
-    def rebuild(self, variant: str | None = None, /) -> None:
-        """Replace the stack with a new one of the tested release, with the shipped ``variant`` if one is named."""
-
-    def enter_variant(self, name: str | None) -> None:
-        """Make the stack run this shipped variant of its configuration, or with None the plain configuration."""
-
-    def start_rollout(self, deployed: Configuration, /) -> RolloutControl:
-        """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
-
-    def start_upgrade(self) -> UpgradeControl:
-        """Give the stack the user's feature flags, which may take a rebuild."""
-
-    def keep(self) -> list[str]:
-        """Leave the stack running, and return the instructions for using and removing it."""
+    def replace_stalled_watchers(self) -> tuple[str, ...]: ...
+    def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]: ...
+    def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]: ...
 
     def disconnect(self) -> None:
         """Stop watching the stack, and leave it running."""

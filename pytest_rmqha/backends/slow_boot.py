@@ -66,7 +66,7 @@ class BootExtender:
         lately = engine_clock.to_utc(now() - EXTENSION_STEP)
         brokers = []
         for node in self.nodes:
-            log = node.control.logs(node.service, since=engine_clock.to_utc(began))
+            log = node.service_control.logs(node.service, since=engine_clock.to_utc(began))
             if len(ENDED.findall(log)) > MAX_FAILED_BOOTS:
                 return []
             progressed_at = find_last_progress(log)

@@ -112,7 +112,7 @@ class CompanionRun(FaultSharing):
     def _is_fault_fresh(self) -> bool:
         """Return whether the accepted fault, and no other, is in effect and was confirmed a moment ago."""
         chaos = self._lead.chaos
-        if chaos.active != (self._fault,) or self._fault not in chaos.landed:
+        if chaos.active != (self._fault,) or self._fault not in chaos.confirmed:
             return False
         confirmed_at = max(event.at for event in self._lead.events if event.kind == EventKind.FAULT_SEEN)
         return clock.now() - confirmed_at <= MAX_DELAY

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers.logs import blamed_on_the_version
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp
@@ -37,7 +38,7 @@ def _add_unhealthy_hosts(stack: LeasedStack, error: StackNotUp | InvariantNotUph
         error.symptoms = tuple(dict.fromkeys(symptoms))
 
 
-def explain_unsteady_state(stack: LeasedStack, stage: Stage, error: InvariantNotUpheld) -> InvariantNotUpheld:
+def explain_unsteady_state(stack: ManagedStack, stage: Stage, error: InvariantNotUpheld) -> InvariantNotUpheld:
     """Add a diagnosis to the error. Return it, or a new failure if known RabbitMQ bugs are to blame."""
     known_bugs: tuple[str, ...] = ()
     with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog
@@ -29,7 +30,7 @@ from pytest_rmqha.execution.failure_causes import (
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage
+from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 __all__ = ["ENDS_THE_SESSION", "LOGS", "Withdrawn", "add_diagnosis", "blame_version", "explain_by_known_bugs", "lease"]
@@ -50,7 +51,7 @@ class Withdrawn(NoVerdict):
 
 @contextlib.contextmanager
 def lease(
-    stack: LeasedStack, name: str, chaos: Callable[[], Chaos], allowed_logs: Sequence[AllowedLog] = ()
+    stack: ManagedStack, name: str, chaos: Callable[[], Chaos], allowed_logs: Sequence[AllowedLog] = ()
 ) -> Iterator[Stage]:
     """Lease the stack to one scenario. Raise InvariantNotUpheld if it is not healthy within 60 s afterwards.
 
@@ -82,7 +83,7 @@ def lease(
     _end_completed(stack, stage, vhost)
 
 
-def _prepare(stack: LeasedStack, name: str, vhost: str) -> None:
+def _prepare(stack: ManagedStack, name: str, vhost: str) -> None:
     """Wait for steady state, and create the scenario's vhost."""
     try:
         with stack.timeline.waiting("steady state before"):
@@ -97,7 +98,7 @@ def _prepare(stack: LeasedStack, name: str, vhost: str) -> None:
         raise
 
 
-def _end_aborted(stack: LeasedStack, stage: Stage, vhost: str, error: BaseException) -> None:
+def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseException) -> None:
     """End the lease of a scenario that raised ``error``. Raise only a failure that outweighs it."""
     stage.is_broken_off = True
     if isinstance(error, InvariantNotUpheld):
@@ -117,7 +118,7 @@ def _end_aborted(stack: LeasedStack, stage: Stage, vhost: str, error: BaseExcept
         error.add_note(f"The stack was also unhealthy afterwards: {type(failure).__name__}: {failure}")
 
 
-def _end_completed(stack: LeasedStack, stage: Stage, vhost: str) -> None:
+def _end_completed(stack: ManagedStack, stage: Stage, vhost: str) -> None:
     _save_evidence(stack, stage.name, error=None)
     try:
         _release(stack, stage, vhost)
@@ -128,13 +129,13 @@ def _end_completed(stack: LeasedStack, stage: Stage, vhost: str) -> None:
         raise
 
 
-def _save_evidence(stack: LeasedStack, name: str, error: BaseException | None) -> None:
+def _save_evidence(stack: ManagedStack, name: str, error: BaseException | None) -> None:
     with contextlib.suppress(Exception):  # missing evidence does not change the verdict
         text = "" if error is None else "".join(traceback.format_exception(error))
         stack.dump(name, text)
 
 
-def _make_vhost(stack: LeasedStack, vhost: str) -> None:
+def _make_vhost(stack: ManagedStack, vhost: str) -> None:
     api = stack.cluster.any_answering().api
     try:
         api.put_vhost(vhost)
@@ -146,7 +147,7 @@ def _make_vhost(stack: LeasedStack, vhost: str) -> None:
         raise
 
 
-def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
+def _release(stack: ManagedStack, stage: Stage, vhost: str) -> None:
     """Heal and audit the stack, and always delete the vhost, so that one failed scenario does not fail the next."""
     stack.needs_rebuild = True
     try:
@@ -176,10 +177,10 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
             stage.stack.needs_rebuild = True  # servers cannot be rebuilt, so they get no further fault
 
 
-def _audit(stack: LeasedStack, stage: Stage) -> None:
+def _audit(stack: ManagedStack, stage: Stage) -> None:
     """Run every audit, even after one has failed, and decide whether the stack needs a rebuild."""
     failures = _collect_failures(lambda: _reset_load_client(stage), lambda: _await_steady(stack, stage))
-    stack.needs_rebuild = bool(failures) or stage.is_used_up
+    stack.needs_rebuild = bool(failures) or stage.is_rebuild_requested
     if guard := stack.guard:
         failures += _collect_failures(guard.after_scenario)
         if failures or stage.chaos.stayed_down:
@@ -216,7 +217,7 @@ def _reset_load_client(stage: Stage) -> None:
         stage.wire.ask("reset", within=30)
 
 
-def _check_watchers(stack: LeasedStack, stage: Stage) -> None:
+def _check_watchers(stack: ManagedStack, stage: Stage) -> None:
     if stalled := stack.replace_stalled_watchers():
         stage.is_timeline_incomplete = True
         raise HarnessError(f"the watcher of {', '.join(stalled)} stopped, so the timeline is incomplete")
@@ -224,7 +225,7 @@ def _check_watchers(stack: LeasedStack, stage: Stage) -> None:
         raise HarnessError("a watcher stopped during a shared fault, so the timeline is incomplete")
 
 
-def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
+def _audit_logs(stack: ManagedStack, stage: Stage) -> None:
     messages = stack.unexpected_logs(stage.started, stage.allowed_logs)
     if not messages:
         return
@@ -238,7 +239,7 @@ def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
     raise error
 
 
-def _try_to_delete_vhost(stack: LeasedStack, vhost: str) -> None:
+def _try_to_delete_vhost(stack: ManagedStack, vhost: str) -> None:
     """Delete the vhost, or else ask for a rebuild. An error here must not hide the scenario's failure."""
     try:
         _delete_vhost(stack, vhost)
@@ -246,7 +247,7 @@ def _try_to_delete_vhost(stack: LeasedStack, vhost: str) -> None:
         stack.needs_rebuild = True
 
 
-def _delete_vhost(stack: LeasedStack, vhost: str) -> None:
+def _delete_vhost(stack: ManagedStack, vhost: str) -> None:
     """Delete the vhost, in up to three attempts: a broker that has just restarted may be slow to answer."""
     for attempt in range(1, DELETE_ATTEMPTS + 1):
         try:
@@ -259,13 +260,13 @@ def _delete_vhost(stack: LeasedStack, vhost: str) -> None:
             return
 
 
-def _delete_vhost_once(stack: LeasedStack, vhost: str) -> None:
+def _delete_vhost_once(stack: ManagedStack, vhost: str) -> None:
     """Delete the vhost, and any further vhosts of the scenario, which are named ``VHOST.something``."""
     stack.cluster.delete_vhosts(f"{vhost}.")
     stack.cluster.any_answering().api.delete_vhost(vhost)
 
 
-def _await_steady(stack: LeasedStack, stage: Stage) -> None:
+def _await_steady(stack: ManagedStack, stage: Stage) -> None:
     """Wait for steady state. A known RabbitMQ bug in a log is named in the failure, but does not excuse it."""
     steady = replace(stack.steady, aborted_vhost=stage.cluster.vhost) if stage.is_broken_off else stack.steady
     if not stage.judges_classic_queues:
@@ -293,17 +294,17 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
         _await_classic_queues(stack, stage, within)
 
 
-def _await_classic_queues(stack: LeasedStack, stage: Stage, within: Budget) -> None:
+def _await_classic_queues(stack: ManagedStack, stage: Stage, within: Budget) -> None:
     """Ask for a rebuild unless classic queues recover. They cannot fail this scenario, but the next one needs them."""
     try:
         stack.steady.wait(within=within, error=StackNotUp, what="classic queues to recover")
     except StackNotUp as error:
         note = f"classic queues are not judged here; the stack is rebuilt: {error}"
         stack.timeline.add(EventKind.NOTE, stage.name, note)
-        stage.is_used_up = True
+        stage.request_rebuild()
 
 
-def _withdraw(stack: LeasedStack, stage: Stage, vhost: str) -> None:
+def _withdraw(stack: ManagedStack, stage: Stage, vhost: str) -> None:
     """Make the safety checks, and remove the scenario's clients and queues."""
     try:
         with _checking_safety(stage), stage.clean_up:
@@ -313,7 +314,7 @@ def _withdraw(stack: LeasedStack, stage: Stage, vhost: str) -> None:
     stack.timeline.add(EventKind.SCENARIO_END, stage.name)
 
 
-def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:
+def _abandon(stack: ManagedStack, stage: Stage, vhost: str) -> None:
     """Heal and delete the vhost without waiting for steady state, as no scenario follows."""
     stack.needs_rebuild = True
     try:

@@ -91,7 +91,9 @@ def leave_or_keep(stack: ManagedStack, settings: Settings, *, is_up: bool, faile
     leave = stack.disconnect if settings.reuse else stack.down
     if is_up and (settings.reuse or should_keep):
         try:
-            return stack.keep()
+            if stack.disposable is None:
+                raise UserInputError("--rmq-keep", "servers", "a copy", "omit it")
+            return stack.disposable.keep()
         except BaseException:
             leave()
             raise

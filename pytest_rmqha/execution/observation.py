@@ -59,7 +59,7 @@ class Observed:
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
         """Capture the stage. ``is_over`` is False if the experiment was aborted before it drained its queues."""
-        fault_titles = tuple(fault.title for fault in stage.chaos.landed)
+        fault_titles = tuple(fault.title for fault in stage.chaos.confirmed)
         with contextlib.suppress(HarnessError):  # an unreachable broker gets no lane in the chart
             stage.stack.note_changes(stage.started, stage.cluster.vhost)
         ended = clock.now()

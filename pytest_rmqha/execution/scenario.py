@@ -18,7 +18,8 @@ from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.report import allure
-from pytest_rmqha.scenarios.stage import LeasedStack, Stage
+from pytest_rmqha.scenarios.leased_stack import require_disposable
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.workload.load import Load
 
@@ -26,14 +27,14 @@ from pytest_rmqha.workload.load import Load
 def prepare_stack(stack: ManagedStack, variant: str | None = None, *, is_fresh: bool = False) -> None:
     """Rebuild the cluster if it is dirty or a fresh one is required, and switch to the variant."""
     if stack.needs_rebuild or (is_fresh and stack.leases):
-        stack.rebuild(variant)
-    else:
-        stack.enter_variant(variant)
+        require_disposable(stack.disposable).rebuild(variant)
+    elif stack.disposable is not None or variant is not None:
+        require_disposable(stack.disposable).enter_variant(variant)
 
 
 @contextlib.contextmanager
 def open_stage(
-    stack: LeasedStack, settings: Settings, name: str, allowed_logs: Sequence[AllowedLog], *, is_loaded: bool
+    stack: ManagedStack, settings: Settings, name: str, allowed_logs: Sequence[AllowedLog], *, is_loaded: bool
 ) -> Iterator[Stage]:
     """Lease the stack and watch for starvation. The caller must judge ``stage.safety`` afterwards."""
     queues = stack.steady.queue_count

@@ -69,19 +69,21 @@ class Chaos:
         self._sleep = sleep
         self._queue_count = queue_count
         self._active: list[Fault] = []
-        self._landed: list[Fault] = []
+        self._confirmed: list[Fault] = []
         self._refused: list[Fault] = []
 
     @property
     def missed(self) -> tuple[str, ...]:
         """Return the titles of the faults that were requested but never confirmed in effect."""
-        landed = {fault.title for fault in self._landed}
-        return tuple(dict.fromkeys(fault.title for fault in self._refused if fault.title not in landed))
+        confirmed = {fault.title for fault in self._confirmed}
+        return tuple(dict.fromkeys(fault.title for fault in self._refused if fault.title not in confirmed))
 
     @property
-    def landed(self) -> tuple[Fault, ...]:
+    def confirmed(self) -> tuple[Fault, ...]:
         """Return the faults that were confirmed in effect, oldest first."""
-        return tuple(self._landed)
+        return tuple(self._confirmed)
+
+    landed = confirmed  # the released name
 
     @property
     def active(self) -> tuple[Fault, ...]:
@@ -202,7 +204,7 @@ class Chaos:
             if isinstance(error, FaultNotInjected):
                 raise
             raise FaultNotInjected(f"injecting “{fault}” failed: {type(error).__name__}: {error}") from error
-        self._landed.append(fault)
+        self._confirmed.append(fault)
         self._record(EventKind.FAULT_SEEN, fault, after=self._clock() - began, stops_cluster=fault.stops_cluster)
 
     def _record_injection(self, fault: Fault, began: float, reported_at: object) -> None:

@@ -10,10 +10,12 @@ from collections.abc import Callable
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import shows_latency
+from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.links import STREAMS, Detour
+from pytest_rmqha.stack.node import Node
 
 
 def greeting_after(endpoint: str, timeout: float = 5.0) -> float | None:
@@ -92,3 +94,20 @@ def _degrade(title: str, detour: Detour, inject: Callable[[], object], in_effect
         gone_within=seconds(20),
         targets=(detour.source,),
     )
+
+
+def require_l7_check(balancer: Balancer, broker: Node, address: str) -> None:
+    """Raise NoVerdict unless the balancer would notice a dead broker through a detour to its AMQP ``address``."""
+    checks = balancer.page.checks()
+    servers = balancer.servers_of(broker, broker.services.amqp.port)
+    if not servers:
+        raise NoVerdict(f"{balancer} has no server at {address}")
+
+    server_checks = {server: checks.get(server) or "no check" for server in sorted(servers)}
+    weak_checks = {server: check for server, check in server_checks.items() if not check.startswith("L7")}
+    if weak_checks:
+        names = ", ".join(f"{server} ({check})" for server, check in weak_checks.items())
+        raise NoVerdict(
+            f"{balancer} has no L7 health check for {names}: an L4 check through a link proxy always succeeds, "
+            "so it would report a dead broker as UP"
+        )

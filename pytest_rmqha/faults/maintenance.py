@@ -57,7 +57,7 @@ def proxy_stopped(proxy: Balancer) -> Fault:
     """Stop the proxy's service with SIGTERM, and heal by starting it."""
     return Fault(
         title=f"{proxy} restarted",
-        inject=lambda: proxy.control.stop(proxy.service, grace=10),
+        inject=lambda: proxy.service_control.stop(proxy.service, grace=10),
         heal=proxy.start,
         in_effect=lambda: proxy.state() == ServiceState.STOPPED,
         is_gone=lambda: proxy.state() == ServiceState.RUNNING,

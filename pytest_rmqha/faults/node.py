@@ -44,7 +44,7 @@ def _raise_if_boot_failed(cluster: Cluster) -> None:
 
 
 def _has_given_up(node: Node) -> bool:
-    return node.state() == ServiceState.STOPPED and GAVE_UP in node.control.logs(node.service, tail=1)
+    return node.state() == ServiceState.STOPPED and GAVE_UP in node.service_control.logs(node.service, tail=1)
 
 
 def has_exited(node: Node) -> bool:

@@ -24,11 +24,11 @@ TOLERATED_FAILURES = 2
 
 def _keeps_failing(node: Node) -> bool:
     """Return whether the restart loop has logged several failed boots. The container keeps running between them."""
-    return not node.answers() and node.control.logs(node.service).count(BROKER_ENDED) > TOLERATED_FAILURES
+    return not node.answers() and node.service_control.logs(node.service).count(BROKER_ENDED) > TOLERATED_FAILURES
 
 
 def _explain_failed_boot(node: Node) -> InvariantNotUpheld:
-    log = node.control.logs(node.service, LOG_LINES)
+    log = node.service_control.logs(node.service, LOG_LINES)
     error = InvariantNotUpheld(f"{node} failed to boot after the upgrade\nIts log ends with:\n{log}")
     error.hosts = (node.service,)
     return error

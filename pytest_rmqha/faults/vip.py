@@ -160,7 +160,7 @@ def keepalived_reloaded(balancer: Balancer) -> Fault:
     """Send SIGHUP to keepalived's parent process, as ``systemctl reload`` does. Its log confirms the reload."""
 
     def list_reloads() -> set[str]:
-        return {line for line in balancer.control.logs(balancer.service).splitlines() if "Reloading" in line}
+        return {line for line in balancer.service_control.logs(balancer.service).splitlines() if "Reloading" in line}
 
     earlier_reloads = list_reloads()
     return Fault(

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.protocol import ChangeControl, ManagedStack, RolloutControl
+from pytest_rmqha.backends.protocol import ChangeControl, ManagedStack, Rebuildable, RolloutControl
 from pytest_rmqha.errors import (
     FaultWithheld,
     InvariantNotUpheld,
@@ -35,6 +35,7 @@ from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.scenarios.experiment import get_declaration
+from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.companions import find_companion_test
@@ -196,10 +197,10 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
     marks = item.stash[MARKS]
     rollout: ChangeControl | None
     if "rollout" in marks.requires:
-        rollout = _start_rollout(config, stack)
+        rollout = _start_rollout(config, require_disposable(stack.disposable))
     elif "upgrade" in marks.requires and marks.has(Trait.REHEARSAL):
         make_ready(stack, marks)
-        rollout = stack.start_upgrade()
+        rollout = require_disposable(stack.disposable).start_upgrade()
         reduce_queues(item, stack)
     else:
         rollout = None
@@ -208,7 +209,8 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
 
     with _open_stage_of(item, stack, name, is_loaded=load is not None) as stage:
         stage.rollout = rollout
-        stage.is_used_up = rollout is not None
+        if rollout is not None:
+            stage.request_rebuild()
         with carry_load(stage, load):
             yield stage
 
@@ -244,7 +246,7 @@ def _describe_overload(item: pytest.Item) -> str:
     return item.config.stash[CPU].describe_overload() if is_watched else ""
 
 
-def _start_rollout(config: pytest.Config, stack: ManagedStack) -> RolloutControl:
+def _start_rollout(config: pytest.Config, stack: Rebuildable) -> RolloutControl:
     try:
         return stack.start_rollout(read_deployed(config.stash[SETTINGS], stack.tested_configuration))
     except UserInputError as error:
@@ -254,7 +256,7 @@ def _start_rollout(config: pytest.Config, stack: ManagedStack) -> RolloutControl
 
 def make_ready(stack: ManagedStack, marks: Marks) -> None:
     """Rebuild the cluster if it is dirty or the test requires a fresh one, and switch to the variant of the test."""
-    if stack.failed_rebuilds >= MAX_REBUILDS:
+    if stack.disposable is not None and stack.disposable.failed_rebuilds >= MAX_REBUILDS:
         pytest.exit(
             f"rebuilding the stack failed {MAX_REBUILDS} times in a row; the remaining scenarios cannot run",
             returncode=pytest.ExitCode.TESTS_FAILED,

@@ -94,5 +94,5 @@ def require_upgraded_stack(item: pytest.Item, stack: ManagedStack | None) -> Non
     is_scenario = MARKS in item.stash and item.stash[MARKS].ids
     if not item.config.stash[SETTINGS].upgrade_first or not is_scenario or is_upgrade(item):
         return
-    if stack is None or not stack.is_upgraded:
+    if stack is None or stack.disposable is None or not stack.disposable.is_upgraded:
         deselect(item, NOT_UPGRADED)

@@ -98,7 +98,7 @@ class Balancer(HostedMember):
         return self.state() == ServiceState.RUNNING and self._has_process(program, STOPPED_PROCESS_STATE)
 
     def _has_process(self, program: str, states: str) -> bool:
-        result = self.control.exec_often(self.service, "pgrep", "-x", "-r", states, program)
+        result = self.service_control.exec_often(self.service, "pgrep", "-x", "-r", states, program)
         if result.code not in (0, 1):  # 1 means that no process matches
             raise ToolFailed(f"pgrep {program} in {self.service} exited with code {result.code}: {result.err.strip()}")
         return result.code == 0

@@ -25,46 +25,48 @@ class Member:
 
     service: str
     containers: ServiceControl
-    """The released name of ``control``, under which the constructors take it."""
+    """The released name of ``service_control``, under which the constructors take it."""
 
     @property
-    def control(self) -> ServiceControl:
+    def service_control(self) -> ServiceControl:
         """Controls the service, whether it is a container or a set of systemd units."""
         return self.containers
 
     @property
     def clock(self) -> RemoteClock:
         """Converts the times that the service reports."""
-        return self.control.clock
+        return self.service_control.clock
 
     def stop_service(self) -> None:
         """Stop the service and keep it from restarting. Unlike ``Node.stop``, this does not ask it anything first."""
-        self.control.stop(self.service)
+        self.service_control.stop(self.service)
 
     def state(self) -> str:
         """Return the value of a ``ServiceState``."""
-        return self.control.state(self.service)
+        return self.service_control.state(self.service)
 
     def write_file(self, path: str, content: bytes | str, mode: int = 0o644) -> None:
-        if not isinstance(self.control, ServiceFiles):
+        if not isinstance(self.service_control, ServiceFiles):
             refuse_on_servers(f"writing {path} with mode {mode:o}")
-        self.control.write_file(self.service, path, content.encode() if isinstance(content, str) else content, mode)
+        self.service_control.write_file(
+            self.service, path, content.encode() if isinstance(content, str) else content, mode
+        )
 
     def try_run(self, *command: str, user: str = "") -> CommandResult:
         """Run a command beside the service, and return its result whatever the exit code."""
-        return self.control.exec(self.service, *command, user=user)
+        return self.service_control.exec(self.service, *command, user=user)
 
     def run(self, *command: str, user: str = "", within: float | None = None) -> str:
         """Run a command beside the service, and return its output. Raise ToolFailed if it fails."""
         if within is None:
-            return self.control.must(self.service, *command, user=user)
-        return self.control.must(self.service, *command, user=user, within=within)
+            return self.service_control.must(self.service, *command, user=user)
+        return self.service_control.must(self.service, *command, user=user, within=within)
 
     def read_log(self, since: float) -> tuple[str, ...]:
         """Return the lines logged since a time of the run's clock, without time stamps, out of the last 20,000."""
         begin = self.clock.to_utc(since).strftime(STAMP)
         messages = []
-        for line in self.control.logs(self.service, MAX_LOG_LINES).splitlines():
+        for line in self.service_control.logs(self.service, MAX_LOG_LINES).splitlines():
             logged_at = line[: len(begin)]
             if logged_at >= begin:  # these time stamps sort as text
                 _stamp, _, message = line.partition(" ")
@@ -73,7 +75,7 @@ class Member:
 
     def read_whole_log(self) -> str:
         """Return the log however long it is, with time stamps."""
-        return self.control.logs(self.service, since=self.clock.to_utc(0))
+        return self.service_control.logs(self.service, since=self.clock.to_utc(0))
 
 
 class HostedMember(Member):
@@ -85,7 +87,7 @@ class HostedMember(Member):
     def kill_host(self) -> None:
         """Send SIGKILL to this service and any other on its host, and leave its address unreachable."""
         if self.hosts is None:
-            self.control.kill(self.service)
+            self.service_control.kill(self.service)
         elif isinstance(self.hosts, HostPower):
             self.hosts.power_off(self.service)
         else:
@@ -94,13 +96,13 @@ class HostedMember(Member):
     def start(self) -> None:
         if isinstance(self.hosts, HostPower):
             self.hosts.power_on(self.service)
-        self.control.start(self.service)
+        self.service_control.start(self.service)
 
     def offline(self, *command: str) -> str:
         """Run a command on the data of the stopped service and return its output."""
-        if not isinstance(self.control, ServiceFiles):
+        if not isinstance(self.service_control, ServiceFiles):
             refuse_on_servers(f"{command[0]} on the data of {self.service}")
-        return self.control.on_host_of(self.service, *command)
+        return self.service_control.on_host_of(self.service, *command)
 
     def _probe(self, port: int) -> str:
         if self.hosts is None:

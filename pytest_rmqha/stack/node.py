@@ -130,7 +130,7 @@ class Node(HostedMember):
 
     def read_sockets(self) -> str:
         """Return the broker's TCP sockets, as the table of ``/proc/net/tcp``."""
-        return self.control.exec_often(self.service, "cat", "/proc/net/tcp", "/proc/net/tcp6").out
+        return self.service_control.exec_often(self.service, "cat", "/proc/net/tcp", "/proc/net/tcp6").out
 
     def get_disks(self) -> Disks:
         if self.disks is None or self.without_disk:
@@ -139,11 +139,11 @@ class Node(HostedMember):
 
     def kill(self) -> None:
         """Send SIGKILL to the node. This is a crash: the page cache survives, unlike in ``faults.disk.power_cut``."""
-        self.control.kill(self.service)
+        self.service_control.kill(self.service)
 
     def stop(self) -> None:
         """Send SIGTERM, then SIGKILL after 30 s (120 s before Erlang 25), as a service manager does."""
-        self.control.stop(self.service, grace=self._choose_grace_period())
+        self.service_control.stop(self.service, grace=self._choose_grace_period())
 
     def _choose_grace_period(self) -> int:
         try:
@@ -156,15 +156,15 @@ class Node(HostedMember):
     def stop_by_itself(self) -> None:
         """Stop the node like ``stop``, but raise ToolFailed if it had to be killed, which is a different fault."""
         grace = self._choose_grace_period()
-        self.control.stop(self.service, grace=grace)
-        if self.control.exit_code(self.service) == KILLED:
+        self.service_control.stop(self.service, grace=grace)
+        if self.service_control.exit_code(self.service) == KILLED:
             raise ToolFailed(f"{self} did not shut down within {grace} s of SIGTERM and had to be killed")
 
     def runs_start_script(self) -> bool:
         """Return whether the user's start script is still at work. It may yet stop the broker in order to join it."""
         if not self.has_start_script:
             return False
-        result = self.control.exec_often(self.service, "sh", "-c", PROCESSES_SCRIPT)
+        result = self.service_control.exec_often(self.service, "sh", "-c", PROCESSES_SCRIPT)
         try:
             uptime, start_ticks, processes = result.out.split("\n", 2)
             age = float(uptime) - int(start_ticks) / TICKS_PER_SECOND
@@ -181,10 +181,10 @@ class Node(HostedMember):
 
     def pause(self) -> float:
         """Freeze the node, leaving its connections open. Return the monotonic time of the request."""
-        return self.control.pause(self.service)
+        return self.service_control.pause(self.service)
 
     def unpause(self) -> None:
-        self.control.unpause(self.service)
+        self.service_control.unpause(self.service)
 
     def stop_app(self) -> None:
         self.run("rabbitmqctl", "stop_app")

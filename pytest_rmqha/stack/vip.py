@@ -44,7 +44,7 @@ class Vip:
 
     def _is_on_interface(self, balancer: Balancer) -> bool:
         # A command's output is occasionally lost. A list of all addresses reveals that, as it must include loopback.
-        result = balancer.control.exec_often(balancer.service, "ip", "-4", "-o", "addr", "show")
+        result = balancer.service_control.exec_often(balancer.service, "ip", "-4", "-o", "addr", "show")
         if result.code != 0 or " inet " not in f" {result.out}":
             output = truncate(result.err.strip() or result.out.strip() or "no output", 200)
             raise ToolFailed(f"could not list the addresses of {balancer} (exit code {result.code}): {output}")

@@ -314,6 +314,7 @@ class FakeStack:
         self.front = world.vip.address
         self.load_password = "secret"
         self.guard = None
+        self.disposable: FakeStack | None = self
         self.api = world.apis[0]
         self.dumps: list[str] = []
         self.blind: tuple[str, ...] = ()

@@ -26,11 +26,10 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.protocols import ClientWire, ServiceControl
 from pytest_rmqha.model.topology import ServiceEndpoint, Services, Topology
-from pytest_rmqha.procedures.rollout.state import State, read_state
 from pytest_rmqha.results.runs import saved_config
 from pytest_rmqha.results.runs.commit import read_commit
 from pytest_rmqha.results.runs.records import Facts
-from pytest_rmqha.scenarios.stage import Guard
+from pytest_rmqha.scenarios.leased_stack import Guard
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Links
@@ -66,7 +65,6 @@ class RunningStack:
     logs: MemberLogs
     needs_rebuild: bool
     deleted_queues: set[tuple[str, str]]  # (vhost, name) of the user's queues that the run has deleted
-    is_upgraded: bool = False
     guard: Guard | None = None  # only servers have one
 
     @property
@@ -117,10 +115,6 @@ class RunningStack:
     @property
     def client(self) -> ClientHost:
         return ClientHost(CLIENT, self.engine)
-
-    @property
-    def tested_configuration(self) -> Configuration:
-        return self.configuration
 
     def follow_load(self, on_load: Callable[[float, int, int], None]) -> None:
         self.load_client.on_load = on_load
@@ -193,13 +187,6 @@ class RunningStack:
 
     def note_changes(self, since: float, vhost: str) -> None:
         self.logs.record_changes(since, vhost)
-
-    def read_state(self) -> State:
-        return read_state(self.cluster, self.balancers)
-
-    @property
-    def upgrade_series(self) -> Series | None:
-        return None
 
     def _make_api(self, address: str, way: ServiceEndpoint, amqp: ServiceEndpoint) -> Management:
         return Management(address, ADMIN, self.secrets.admin, way=way, amqp=amqp)

@@ -69,6 +69,6 @@ class ExitMonitor:
                 yield Problem(f"the container of {host} exited", hosts=[host])
                 continue
             for program, started in self._programs.items():
-                if not balancer.runs(program) and started.search(balancer.control.logs(host)):
+                if not balancer.runs(program) and started.search(balancer.service_control.logs(host)):
                     symptom = Symptom.HAPROXY if program == "haproxy" else ""
                     yield Problem(f"{program} exited on {host}", symptom, [host])

@@ -87,6 +87,7 @@ class Parts(RunningStack):
     """How often the stack has been lent to a scenario since it was built."""
     needs_rebuild: bool = False
     """Whether a scenario has left the stack unhealthy, so that it needs a rebuild."""
+    is_upgraded: bool = field(default=False, init=False)
     failed_rebuilds: int = 0
     upgrade_path: UpgradePath | None = None
     initial_flags: frozenset[str] | None = None

@@ -42,7 +42,7 @@ from pytest_rmqha.config.source.findings import refuse
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.procedures.rollout.state import State
+from pytest_rmqha.procedures.rollout.state import State, read_state
 from pytest_rmqha.results.runs.records import Facts
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.features import read_enabled
@@ -64,6 +64,10 @@ class Stack(Parts):
         return self.engine.clock
 
     engine_clock = clock
+
+    @property
+    def disposable(self) -> Stack:
+        return self
 
     @property
     def tested_configuration(self) -> Configuration:
@@ -232,7 +236,7 @@ class Stack(Parts):
             stack=self,
             deployed=release,
             tested=self.tested,
-            deployed_state=self.read_state(),
+            deployed_state=read_state(self.cluster, self.balancers),
             tested_state=self.tested_state,
             booted_at=booted_at,
         )
@@ -271,7 +275,7 @@ class Stack(Parts):
             with self._timed("files in place"):
                 bring_up.require_unchanged_files(self)
             if self.rolls_out and self.configuration is self.tested.configuration:
-                self.tested_state = self.read_state()
+                self.tested_state = read_state(self.cluster, self.balancers)
             self.connect()
             if "control" not in self.took:  # a rebuild has the same settings
                 with self._timed("control"):

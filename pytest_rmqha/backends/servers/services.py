@@ -145,29 +145,29 @@ def _is_administrative(command: Sequence[str]) -> bool:
 class ServerClientHost(ClientHost):
     """The host of the load client. It is the only one on which a scenario can write a file."""
 
-    control: ServerServices
+    service_control: ServerServices
 
     def write_file(self, path: str, content: bytes | str, mode: int = 0o644) -> None:  # noqa: ARG002
-        self.control.load_host.write_file(path, content.encode() if isinstance(content, str) else content)
+        self.service_control.load_host.write_file(path, content.encode() if isinstance(content, str) else content)
 
 
 class ServerNode(Node):
     """A broker that shares its host with other programs, at least sshd. Its sockets are those of its user."""
 
-    control: ServerServices
+    service_control: ServerServices
 
     def read_sockets(self) -> str:
-        uid = self.control.servers[self.service].survey.programs[RABBITMQ].uid
+        uid = self.service_control.servers[self.service].survey.programs[RABBITMQ].uid
         return self.try_run("sh", "-c", BROKER_SOCKETS_SCRIPT, "sh", str(uid)).out
 
 
 class ServerBalancer(Balancer):
     """A balancer whose programs systemd starts and stops. Only their units count, because the host may run others."""
 
-    control: ServerServices
+    service_control: ServerServices
 
     def signal(self, program: str, signal: str) -> float | None:
-        unit = self.control.manager.get_target(self.service, program)
+        unit = self.service_control.manager.get_target(self.service, program)
         actions: dict[str, Callable[[], float]] = {
             "KILL": unit.kill,
             "TERM": unit.stop,
@@ -177,11 +177,11 @@ class ServerBalancer(Balancer):
         return actions[signal]()
 
     def boot(self, program: str) -> None:
-        self.control.manager.start_program(self.service, program)
+        self.service_control.manager.start_program(self.service, program)
 
     def ensure_running(self, program: str) -> None:
         """Heal even if something else has started the program: its timer is still armed, and other units stopped."""
-        unit = self.control.manager.get_unit(self.service, program)
+        unit = self.service_control.manager.get_unit(self.service, program)
         if unit.has_fault or not self.runs(program):
             unit.start()
 
@@ -194,7 +194,7 @@ class ServerBalancer(Balancer):
         return status is not None and status.is_frozen
 
     def _read_unit(self, program: str) -> UnitStatus | None:
-        server = self.control.servers[self.service]
+        server = self.service_control.servers[self.service]
         if program not in server.survey.programs or self.state() != ServiceState.RUNNING:
             return None
         return server.read_unit(program)

@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from string import Template
-from typing import NoReturn
 
 from pytest_rmqha.backends import machine
 from pytest_rmqha.backends.adapters import tunnel
@@ -66,6 +65,7 @@ class ServerStack(RunningStack):
     """
 
     engine: ServerServices
+    disposable = None
 
     def __init__(
         self,
@@ -92,7 +92,6 @@ class ServerStack(RunningStack):
 
         self.leases = 0
         self.needs_rebuild = False
-        self.failed_rebuilds = 0
         self.deleted_queues = set()
         self.hosts = inspection.hosts
         self.traces: list[str] | None = None
@@ -368,19 +367,6 @@ class ServerStack(RunningStack):
             also_affected=tuple(sorted(self.inspection.policy.agreed)),
             unexplained_addresses=self.inspection.unexplained,
         )
-
-    def keep(self) -> NoReturn:
-        raise UserInputError("--rmq-keep", "servers", "a copy", "omit it")
-
-    def enter_variant(self, name: str | None) -> None:
-        if name is not None:
-            self.rebuild(name)
-
-    def rebuild(self, *_: object) -> NoReturn:
-        raise HarnessError("servers are never rebuilt, reconfigured or upgraded, so no further scenario can run")
-
-    # Scenarios that need these require a disposable stack, so they are deselected.
-    upgrade = detour = prepare_application = start_rollout = start_upgrade = rebuild
 
 
 def _is_link_open(path: LinkPath, timeout: float) -> bool:

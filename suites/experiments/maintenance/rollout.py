@@ -22,10 +22,10 @@ from experiments.maintenance.traffic import (
     run_traffic,
 )
 from experiments.workloads.queue_load import QueueLoad
-from pytest_rmqha.backends.protocol import Release
+from pytest_rmqha.backends.protocol import Release, get_change, get_rollout
 from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.model.topology import HAPROXY
-from pytest_rmqha.procedures.rollout.state import State, StateComparison, compare_states, find_temporary
+from pytest_rmqha.procedures.rollout.state import State, StateComparison, compare_states, find_temporary, read_state
 from pytest_rmqha.procedures.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start, plan_steps
 from pytest_rmqha.procedures.rollout.timers import time_health_checks, time_vrrp
 from pytest_rmqha.testing import (
@@ -111,7 +111,7 @@ class RolloutAndRollback:
 @experiment(seconds=150, under_load=True)
 def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
     """Roll the tested files out under load, roll them back, and compare each end state with a fresh boot."""
-    rollout = stage.rollout
+    rollout = get_rollout(stage)
     with run_traffic(stage, "the rollout", lambda kinds: QueueChoice(choose_filled(kinds))) as traffic:
         load = traffic.load
         steps = plan_steps(rollout.deployed.configuration, rollout.tested.configuration)
@@ -145,7 +145,7 @@ def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
 
 def _find_temporary_objects(stage: Stage) -> set[str]:
     """Return the objects whose absence is not the rollout's fault, such as a queue whose ``x-expires`` has passed."""
-    rollout = stage.rollout
+    rollout = get_rollout(stage)
     boot_states = (rollout.deployed_state, rollout.tested_state)
     uptime = clock.now() - rollout.booted_at
     return find_temporary(boot_states, uptime, stage.stack.deleted_queues)
@@ -153,7 +153,7 @@ def _find_temporary_objects(stage: Stage) -> set[str]:
 
 def _plan_rollback(stage: Stage, forward: Pass) -> list[RolloutStep]:
     """Return the steps that undo the rollout in reverse, so that the rollback passes through the same states."""
-    steps = plan_steps(stage.rollout.tested.configuration, stage.rollout.deployed.configuration)
+    steps = plan_steps(get_change(stage).tested.configuration, get_change(stage).deployed.configuration)
     if not forward.has_stopped_early:
         # The sort is stable, so the VIP's holder still comes last within its phase.
         return sorted(put_standby_first(stage, steps), key=lambda step: step.phase, reverse=True)
@@ -187,7 +187,7 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], relea
         results.append(result)
         if result.problem:
             return Pass(tuple(results), state=None)
-    return Pass(tuple(results), state=stage.stack.read_state())
+    return Pass(tuple(results), state=read_state(stage.stack.cluster, stage.balancers))
 
 
 def run_step(stage: Stage, load: QueueLoad, step: RolloutStep, release: Release) -> StepResult:
@@ -218,7 +218,7 @@ def _get_member(stage: Stage, step: RolloutStep) -> Balancer | Node:
 
 def _apply(stage: Stage, step: RolloutStep, release: Release) -> None:
     """Apply one step: import the definitions, or give a member its files and then reload or restart it."""
-    rollout = stage.rollout
+    rollout = get_change(stage)
     if step.phase == DEFINITIONS:
         _import_definitions(stage, release)
         return
@@ -275,7 +275,7 @@ def _import_definitions(stage: Stage, release: Release) -> None:
 
     def inject() -> None:
         nonlocal refused
-        refused = stage.rollout.import_definitions(release)
+        refused = get_change(stage).import_definitions(release)
 
     fault = Fault(
         title="definitions imported",
@@ -291,8 +291,8 @@ def _import_definitions(stage: Stage, release: Release) -> None:
 
 def _time_reaction(stage: Stage, step: RolloutStep) -> float:
     """Return the seconds that the slowest timer needs to react to the mixed state after this step."""
-    deployed = stage.rollout.deployed.configuration
-    tested = stage.rollout.tested.configuration
+    deployed = get_change(stage).deployed.configuration
+    tested = get_change(stage).tested.configuration
     timers = [MIN_HOLD, time_health_checks(deployed, tested)]
     if step.phase == PROXIES:
         timers.append(time_vrrp(deployed, tested))

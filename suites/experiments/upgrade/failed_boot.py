@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from experiments.upgrade.application import WatchedApplication
 from experiments.upgrade.declarations import MAKE_DURABLE, TRANSIENT_QUEUES, locate_transient_queue
 from experiments.upgrade.record import StepRecord
-from pytest_rmqha.backends.protocol import UpgradeControl
+from pytest_rmqha.backends.protocol import get_upgrade
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.model.queues.queue import Queue
@@ -32,7 +32,7 @@ def remove_cause(stage: Stage, record: StepRecord, node: Node, application: Watc
 
     Return False if its log has no failed boot. Raise InvariantNotUpheld if the copy cannot work around the cause.
     """
-    control: UpgradeControl = stage.rollout
+    control = get_upgrade(stage)
     summary = f"RabbitMQ {record.step.after.version} does not start"
     boot_error = find_boot_error(node.read_log(stage.started))
 
@@ -62,7 +62,7 @@ def _remove_transient_queues(
     queues = [Queue.from_api(entry) for entry in api.queues() if not entry["durable"] and not entry["exclusive"]]
     application.stop(record)
 
-    sources = Sources(stage.rollout.tested.configuration)
+    sources = Sources(get_upgrade(stage).tested.configuration)
     locations = []
     for queue in queues:
         api.delete_queue(queue.vhost, queue.name)

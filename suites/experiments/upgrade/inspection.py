@@ -15,10 +15,10 @@ from experiments.upgrade.declarations import (
 )
 from experiments.upgrade.record import StepRecord
 from experiments.workloads.user_queues import EFFECTIVE_POLICY, list_shovels, with_policies
-from pytest_rmqha.backends.protocol import UpgradeControl
+from pytest_rmqha.backends.protocol import get_upgrade
 from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.model.queues.queue import Queue, describe
-from pytest_rmqha.procedures.rollout.state import find_temporary
+from pytest_rmqha.procedures.rollout.state import find_temporary, read_state
 from pytest_rmqha.procedures.upgrade.backup import explain_rejected, omit_consequences
 from pytest_rmqha.procedures.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
@@ -57,7 +57,7 @@ class Inspector:
         self.snapshot = take_snapshot(stage)
         self._first_state = self.snapshot.state
         deleted = {describe("queue", vhost, name) for vhost, name in stage.stack.deleted_queues}
-        self._control: UpgradeControl = stage.rollout
+        self._control = get_upgrade(stage)
         declarations = collect_declarations(self.snapshot.state, sources, deleted)
         self._declarations = omit_replaced_check(declarations, Sources(self._control.deployed.configuration), sources)
         self._blamed: set[str] = set()
@@ -201,7 +201,7 @@ class Inspector:
 def take_snapshot(stage: Stage) -> ClusterSnapshot:
     """Read the cluster. Raise NoVerdict if a part is missing, because nothing could be found changed in it."""
     queues = read_user_queues(stage)
-    state = stage.stack.read_state()
+    state = read_state(stage.stack.cluster, stage.balancers)
     brokers_with_settings = {entry.get("broker") for entry in state.values()}
     unread = [node for node in stage.cluster.nodes if node.service not in brokers_with_settings]
     require(not unread, f"the running settings of {format_list(unread)} could not be read")

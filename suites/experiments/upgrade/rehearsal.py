@@ -25,7 +25,7 @@ from experiments.upgrade.mirroring import find_mirroring, is_mirrored, remove_mi
 from experiments.upgrade.procedure import Procedure
 from experiments.upgrade.record import Rehearsal, StepRecord, summarise
 from experiments.workloads.queue_load import to_target
-from pytest_rmqha.backends.protocol import UpgradeControl
+from pytest_rmqha.backends.protocol import UpgradeControl, get_upgrade
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import is_timeout
 from pytest_rmqha.errors import DiagnosedError
@@ -56,7 +56,7 @@ WORKED_AROUND = "where it could, the copy left out what stops the upgrade, in or
 @experiment(seconds=180)
 def rehearse_upgrade(stage: Stage) -> Rehearsal:
     """Upgrade the stack step by step, and ask each version what the applications will ask."""
-    control: UpgradeControl = stage.rollout
+    control = get_upgrade(stage)
     rehearsal = Rehearsal([StepRecord(step) for step in control.steps])
     stage.may_mirror = stage.may_mirror and stage.upgrade_series.has_mirrors  # for the test queues
     try:
@@ -192,7 +192,7 @@ def _record_error(stage: Stage, rehearsal: Rehearsal, error: DiagnosedError) -> 
         rehearsal.error = NoVerdict(explain_overload(overload, summarise(error)))
     else:
         add_diagnosis(stage.stack, error, stage)
-        location = locate_failure(error, record.step.kind, Sources(stage.rollout.tested.configuration))
+        location = locate_failure(error, record.step.kind, Sources(get_upgrade(stage).tested.configuration))
         text = "; ".join([summarise(error), *error.findings])
         record.findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))
 

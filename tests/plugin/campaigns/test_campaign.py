@@ -46,7 +46,7 @@ def episodes(request, monkeypatch):
     stack = Mock(timeline=Timeline(), topology=request.config.stash[TOPOLOGY], diagnoses=lambda *_: ())
 
     def open_lease(_item, _stack, name, _load):
-        return contextlib.nullcontext(Stage(name, stack, Mock(), SimpleNamespace(landed=()), 0.0))
+        return contextlib.nullcontext(Stage(name, stack, Mock(), SimpleNamespace(confirmed=()), 0.0))
 
     monkeypatch.setattr(module, "open_lease", open_lease)
     monkeypatch.setattr(shipped, "time", SimpleNamespace(monotonic=lambda: 60.0 * len(minutes)))

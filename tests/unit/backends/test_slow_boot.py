@@ -54,7 +54,7 @@ def make_broker(lines_by_age: dict[int, str]) -> Mock:
         at = datetime.now(UTC) - timedelta(seconds=age)
         log += f"{at:%Y-%m-%dT%H:%M:%S.%f}123Z {text}\n"
     broker = Mock(service="mq3")
-    broker.containers.logs.return_value = log
+    broker.service_control.logs.return_value = log
     return broker
 
 
@@ -114,7 +114,7 @@ def test_empty_log_extends_a_wait_only_for_a_starting_broker(state: str, answers
 
 def test_unreadable_log_extends_nothing() -> None:
     broker = make_broker({})
-    broker.containers.logs.side_effect = ToolFailed("no log")
+    broker.service_control.logs.side_effect = ToolFailed("no log")
     assert not is_extended(broker)
 
 

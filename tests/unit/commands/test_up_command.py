@@ -24,6 +24,7 @@ class Stack:
 
     def __init__(self, strikes: bool) -> None:
         self.strikes, self.did = strikes, list[str]()
+        self.disposable = self
 
     def up(self) -> None:
         self.did.append("up")

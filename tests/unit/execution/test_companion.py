@@ -128,7 +128,7 @@ def test_failure_of_the_companion_is_its_result_and_spares_the_lead(pair, phase,
 
     (observed,) = pair.recorded
     assert f"failed {phase} the fault" in str(observed.error)
-    assert len(lead.chaos.landed) == 1
+    assert len(lead.chaos.confirmed) == 1
 
 
 @pytest.mark.parametrize("omit", ["during", "recovery"])

@@ -65,6 +65,7 @@ def test_a_dirty_stack_is_rebuilt_first(stack):
 )
 def test_the_stack_is_removed_unless_it_is_kept(monkeypatch, keep, error, is_kept):
     managed = Mock(run_preflight=lambda _: [], keep=Mock(return_value=[]))
+    managed.disposable = managed
     backend = Mock(make_stack=lambda *_: managed)
     managed.start.side_effect = error if error is StackNotUp else None
     monkeypatch.setattr(lifecycle, "get_backend", lambda _: backend)

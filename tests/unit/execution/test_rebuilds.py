@@ -21,6 +21,7 @@ class Unbuildable:
 
     def __init__(self) -> None:
         self.needs_rebuild, self.leases, self.failed_rebuilds, self.tried = True, 1, 0, 0
+        self.disposable = self
 
     def rebuild(self, _variant: str | None) -> None:
         self.failed_rebuilds += 1

@@ -79,7 +79,7 @@ def test_a_fault_lasts_as_long_as_its_block_and_is_on_the_timeline(world: World)
     assert world.broken == set()
     assert world.kinds() == ["fault.injected", "fault.seen", "fault.healed", "fault.gone"]
     assert {event.subject for event in world.timeline.events if event.kind.startswith("fault")} == {"cut"}
-    assert world.chaos.landed == (cut,)
+    assert world.chaos.confirmed == (cut,)
     assert (world.chaos.active, world.chaos.unhealed) == ((), [])
 
 
@@ -121,7 +121,7 @@ def test_unconfirmed_fault_raises_and_is_healed(world: World) -> None:
         pytest.fail("the block must not run")
 
     assert world.done == ["inject cut", "heal cut"]
-    assert world.chaos.landed == ()
+    assert world.chaos.confirmed == ()
     assert world.chaos.active == ()
 
 
@@ -318,7 +318,7 @@ def test_fault_already_in_effect_is_refused_before_injection(world: World) -> No
     with pytest.raises(FaultNotInjected, match="already in effect before it was injected"), world.chaos.inject(blind):
         pytest.fail("the block must not run")
 
-    assert (world.done, world.chaos.landed, world.chaos.active) == ([], (), ())
+    assert (world.done, world.chaos.confirmed, world.chaos.active) == ([], (), ())
     assert world.kinds() == ["note"]
 
 
@@ -327,7 +327,7 @@ def test_probe_that_needs_the_injection_confirms_nothing_before_it(world: World)
     late = world.fault("late", inject=lambda: found.append("x"), in_effect=lambda: found[0] == "x")
 
     with world.chaos.inject(late):
-        assert world.chaos.landed == (late,)
+        assert world.chaos.confirmed == (late,)
 
 
 def test_failed_injection_is_remembered_until_one_of_its_kind_succeeds(world: World) -> None:

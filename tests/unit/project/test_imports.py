@@ -141,7 +141,7 @@ def test_the_suites_do_not_know_the_back_end() -> None:
     assert SUITE_FILES
     for path in SUITE_FILES:
         attributes = {node.attr for node in list_nodes(path) if isinstance(node, ast.Attribute)}
-        assert not attributes & {"containers", "engine"}, path
+        assert not attributes & {"containers", "engine", "service_control"}, path
         assert not imported_packages(path) & {"docker", "testcontainers"}, path
         assert [target for target in own_imports(path) if target.startswith(forbidden)] == [], path
 
@@ -149,6 +149,14 @@ def test_the_suites_do_not_know_the_back_end() -> None:
 def test_scenarios_import_only_the_testing_module() -> None:
     test_files = [path for path in SUITE_FILES if path.name.startswith("test_")]
     assert {path.stem for path in test_files if own_imports(path) - {"testing"}} <= SCENARIOS_WITH_INTERNAL_IMPORTS
+
+
+def test_members_are_not_reached_through_the_name_of_one_back_end() -> None:
+    shared = ("faults/", "stack/", "execution/", "procedures/", "backends/common/", "backends/servers/")
+    for module, path in MODULES.items():
+        if module.startswith(shared) and not module.startswith(("stack/member", "stack/applications/")):
+            attributes = {node.attr for node in list_nodes(path) if isinstance(node, ast.Attribute)}
+            assert "containers" not in attributes, module
 
 
 def test_no_class_name_is_defined_twice() -> None:

@@ -50,7 +50,7 @@ class Brokers:
 class Named:
     def __init__(self, name: str) -> None:
         self.service = self.address = name
-        self.containers = SimpleNamespace(logs=lambda *_, **__: "")
+        self.service_control = SimpleNamespace(logs=lambda *_, **__: "")
 
     def answers(self) -> bool:
         return True  # so that no wait is extended, however busy this machine is

@@ -81,8 +81,8 @@ def test_secret_is_not_recorded(server):
         lambda node: node.write_file("/etc/x", b"", 0o600),
         lambda node: node.offline("rm"),
         lambda node: node.kill_host(),
-        lambda node: node.control.kill("mq1", "SIGHUP"),
-        lambda node: node.control.kill("edge1"),
+        lambda node: node.service_control.kill("mq1", "SIGHUP"),
+        lambda node: node.service_control.kill("edge1"),
     ],
 )
 def test_fault_that_no_timer_can_undo_is_refused(server, action):

@@ -36,14 +36,14 @@ def test_a_reload_without_sessions_is_undecided(suite):
 
 def test_a_reload_is_in_effect_only_with_a_new_process():
     processes = "1 (init) S 0\n7 (haproxy) S 1\n9 (haproxy) S 7\n"
-    balancer = Mock(**{"containers.must.return_value": processes})
+    balancer = Mock(**{"run.return_value": processes})
     fault = haproxy_reloaded(balancer)
 
     fault.inject()
-    assert balancer.containers.must.call_args.args[-2:] == ("sh", "7"), "only the master is signalled"
+    assert balancer.run.call_args.args[-2:] == ("sh", "7"), "only the master is signalled"
     assert not fault.in_effect()
 
-    balancer.containers.must.return_value = f"{processes}31 (haproxy) S 7\n"
+    balancer.run.return_value = f"{processes}31 (haproxy) S 7\n"
     assert fault.in_effect()
 
 

@@ -165,9 +165,11 @@ def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment
         "pytest_rmqha.backends.containers.bring_up.copy_files", lambda _stack, only: done.append(f"copy {only[0]}")
     )
     monkeypatch.setattr(experiment, "_time_reaction", lambda *_: 0.0)
+    monkeypatch.setattr(experiment, "read_state", Mock())
     stage = SimpleNamespace(
         rollout=Rollout(stack, old, old, {}, {}),
         stack=stack,
+        balancers=world.balancers,
         entry_proxies=world.balancers,
         chaos=Chaos(world.timeline),
         timeline=world.timeline,

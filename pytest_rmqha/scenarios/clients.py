@@ -1,0 +1,71 @@
+"""Connects a scenario's clients to the stack, for the ``Stage``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.scenarios.leased_stack import LeasedStack
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.workload.workload import Access, Workload
+
+LOAD_USER = "rmqha-load"
+MAX_PLACED = 20
+"""The number of publishers after which ``place_publishers`` gives up."""
+
+
+def build_access(stack: LeasedStack, cluster: Cluster, host: str | None) -> Access:
+    """Return how the load client connects: through the entry point, or directly to another ``host``."""
+    services = cluster.nodes[0].services
+    front = _format_entry_point(stack.front, cluster)
+    is_direct = bool(host) and host != front
+    endpoint = services.amqp if is_direct else services.front
+    return Access(
+        host=host or front,
+        user=LOAD_USER,
+        password=stack.load_password,
+        vhost=cluster.vhost,
+        port=endpoint.port,
+        tls=endpoint.tls,
+        direct=services.amqp,
+    )
+
+
+def _format_entry_point(front: str, cluster: Cluster) -> str:
+    """Return the entry point's addresses, separated by commas, in a form that differs from any broker's address.
+
+    If a proxy shares a broker's host, "10.0.0.1" means the broker's own port. The proxy is then written as
+    "10.0.0.1,10.0.0.1", which leads to the same host.
+    """
+    if cluster.nodes[0].services.amqp_at_vip and any(node.address == front for node in cluster.nodes):
+        return f"{front},{front}"
+    return front
+
+
+def place_publishers(
+    cluster: Cluster, workload: Workload, queue: str, node: Node, patience: float | None
+) -> tuple[str, ...]:
+    """Open publishers in batches of one per broker, because the API lists a connection up to 5 s late."""
+    batch = len(cluster.nodes)
+    for first in range(0, MAX_PLACED, batch):
+        streams = [f"elsewhere.{number}" for number in range(first, first + batch)]
+        for stream in streams:
+            workload.publish(queue, stream=stream, rate=20, window=100, patience=patience)
+        brokers = _await_connections(cluster, streams, excluded=node)
+        placed = tuple(stream for stream in streams if brokers[stream] == node.name)
+        if placed:
+            return placed
+    return ()
+
+
+def _await_connections(cluster: Cluster, streams: Sequence[str], *, excluded: Node) -> Mapping[str, str]:
+    """Return the broker of each client, once the API lists these streams. The ``excluded`` node is not asked."""
+    return await_match(
+        lambda: cluster.clients(excluded=(excluded,)),
+        lambda brokers: all(stream in brokers for stream in streams),
+        what=f"the connections of {', '.join(streams)} in the API",
+        within=seconds(10),
+        every=0.1,
+        ignore=(ToolFailed,),
+    )

@@ -36,6 +36,7 @@ FORMER_PATHS = {
     "config.deployment": "deployment",
     "config.listens": "config.haproxy.binds",
     "config.origin": "config.loading.origin",
+    "config.rabbitmq.versions": "model.releases",
     "config.suspects": "config.diagnosis.suspects",
     "dialling": "base.dialling",
     "expectations": "model.expectations",

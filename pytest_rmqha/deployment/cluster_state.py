@@ -10,12 +10,11 @@ from pytest_rmqha.deployment.collected import read_collected
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.overrides import Overrides, read_overrides
 from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.feature_flags import KNOWN_FLAGS, is_known_flag
 from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG, Series, find_series, find_unknown_series
 
 PLUGIN_ARCHIVE = ".ez"
-KHEPRI_PREVIEW = "3.13"
-"""The series that can run on Khepri, although ``--rmq-store`` does not offer it there."""
 
 
 def apply_stated_state(deployment: Deployment, overrides: Overrides) -> Deployment:
@@ -35,7 +34,7 @@ def align_khepri_flag(deployment: Deployment, version: str) -> Deployment:
     """
     flags = dict(deployment.feature_flags)
     flags.pop(KHEPRI_FLAG, None)
-    if deployment.store == KHEPRI and find_series(version) == KHEPRI_PREVIEW:
+    if deployment.store == KHEPRI and find_series(version) == releases.KHEPRI_PREVIEW.first_series:
         flags[KHEPRI_FLAG] = True
     return replace(deployment, feature_flags=flags)
 
@@ -44,7 +43,7 @@ def refuse_impossible_store(overrides: Overrides, version: str) -> None:
     """Raise UserInputError if ``rmqha.yaml`` states a store that this version cannot have."""
     store = overrides.stated_store
     name = find_series(version)
-    if not store or name is None or name == KHEPRI_PREVIEW:
+    if not store or name is None or name == releases.KHEPRI_PREVIEW.first_series:
         return
     series = Series(name)
     if store in series.stores:

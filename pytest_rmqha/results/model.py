@@ -164,7 +164,7 @@ class Measured:
     dominating: str = ""
     """A description of the longest phase of the outage."""
     play: str = ""
-    """The stored and released name of ``experiment``."""
+    """The name of the experiment. The tests of one experiment share their measurements."""
     undecided: int = 0
     """The confirmed messages that could not be verified, for the reason in ``why_undecided``."""
     why_undecided: str = ""
@@ -173,7 +173,7 @@ class Measured:
 
     @property
     def experiment(self) -> str:
-        """The name of the experiment, or "" if the test ran its own faults. Its tests share their measurements."""
+        """The name of the experiment, or "" if the test ran its own faults. It is stored as ``play``."""
         return self.play
 
 

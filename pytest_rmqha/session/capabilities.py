@@ -11,7 +11,8 @@ from collections.abc import Callable, Collection, Mapping
 from enum import StrEnum
 
 from pytest_rmqha.backends.protocol import OPTIONAL_CAPABILITIES
-from pytest_rmqha.model.expectations.series import KHEPRI, MNESIA, SERIES, Series, format_series, parse_version
+from pytest_rmqha.model import releases
+from pytest_rmqha.model.expectations.series import KHEPRI, MNESIA, SERIES, Series, format_series
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.topology import HAPROXY, Topology
 
@@ -51,10 +52,11 @@ def _require_mirrors(_topology: Topology, series: Series) -> str:
     return "" if series.has_mirrors else f"requires mirrored queues (RabbitMQ {supported}, not {series.name})"
 
 
-def _require_series(first: str, feature: str) -> SeriesCheck:
+def _require_series(change: releases.Change, feature: str) -> SeriesCheck:
     def check(_topology: Topology, series: Series) -> str:
-        is_supported = parse_version(series.name) >= parse_version(first)
-        return "" if is_supported else f"requires {feature} (RabbitMQ {first} or later, not {series.name})"
+        if change.is_in(series.name):
+            return ""
+        return f"requires {feature} (RabbitMQ {change.first_series} or later, not {series.name})"
 
     return check
 
@@ -136,9 +138,11 @@ SERIES_CHECKS: Mapping[str, SeriesCheck] = {
     "mnesia": _require_store(MNESIA),
     "khepri": _require_store(KHEPRI),
     "ram": _require_ram,
-    "safe_dead_lettering": _require_series("3.10", "at-least-once dead-lettering"),
-    "streams": _require_series("3.9", "streams"),
-    "unsynced_classic_queues": _require_series("4.0", "classic queues that confirm before they sync"),
+    "safe_dead_lettering": _require_series(releases.SAFE_DEAD_LETTERING, "at-least-once dead-lettering"),
+    "streams": _require_series(releases.STREAMS, "streams"),
+    "unsynced_classic_queues": _require_series(
+        releases.UNSYNCED_CLASSIC_QUEUES, "classic queues that confirm before they sync"
+    ),
     "stranded_publishers": _require_stranded_publishers,
     "no_stranded_publishers": _require_no_stranded_publishers,
 }

@@ -1,6 +1,6 @@
 """The table of options. Each row defines a command-line option, its environment variable and its ini key.
 
-pytest loads this module in every project, so it imports no other module of the package in advance.
+pytest loads this module in every project, so it imports only the table of release series in advance.
 """
 
 from __future__ import annotations
@@ -9,11 +9,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-# Copies of the constants in catalogue and expectations.series, which a test keeps equal.
+from pytest_rmqha.model.releases import REFERENCE, SERIES, STORES
+
+# A copy of the constant in the catalogue, which a test keeps equal.
 PROFILES = ("gate", "nightly", "weekly")
-SERIES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
-REFERENCE = "3.10"
-STORES = ("mnesia", "khepri")
 
 WHEN = ("never", "on-failure", "always")
 LANGUAGES = ("en", "zh")

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.series import (
     SERIES,
     Series,
@@ -43,8 +44,6 @@ DEFAULT = "default"
 OF_IMAGE = "detected from "
 """The prefix of the source of a release series that was detected from an image or a deployment."""
 
-WITHOUT_MIRRORS = "4.0"
-"""The first release series without mirrored queues."""
 SEED_LIMIT = 2**31
 FIELDS_WITHOUT_OPTION = frozenset(
     {
@@ -222,7 +221,7 @@ class Settings:
         Before an upgrade to a series without mirrored queues, the files must already be free of mirroring.
         """
         loses_mirrors = self.series.has_mirrors and self.upgrade_line and not Series(self.upgrade_line).has_mirrors
-        return WITHOUT_MIRRORS if loses_mirrors else self.series.configured_like
+        return releases.MIRRORS_REMOVED.first_series if loses_mirrors else self.series.configured_like
 
     @property
     def own_files(self) -> Path | None:

@@ -18,7 +18,7 @@ import requests
 from pytest_rmqha.backends.adapters import declarations, http
 from pytest_rmqha.backends.adapters.queue_depth import AmqpEndpoint
 from pytest_rmqha.errors import NoAnswer, PortRefused, ToolFailed
-from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 
@@ -26,7 +26,6 @@ JSON = Any
 SEEDED = ("vhost-limits", "operator_policy")
 """The parameters that ``default_limits`` and ``default_policies`` give to each new vhost."""
 
-OMITS_INTERNAL_EXCHANGES_SINCE = (4, 3)
 EXCHANGE_COLUMNS = "name,vhost,type,durable,auto_delete,internal,arguments"
 
 CONNECT_TIMEOUT = 2  # seconds
@@ -181,7 +180,7 @@ class Management:
     def definitions(self) -> Mapping[str, JSON]:
         """Return the export, with the internal exchanges even where the broker omits them."""
         export: dict[str, JSON] = self.get("definitions", timeout=10)
-        if parse_version(export.get("rabbitmq_version", "")) >= OMITS_INTERNAL_EXCHANGES_SINCE:
+        if releases.EXPORT_WITHOUT_INTERNAL_EXCHANGES.is_in(export.get("rabbitmq_version", "")):
             others = [exchange for exchange in export["exchanges"] if not exchange.get("internal")]
             export["exchanges"] = [*others, *self._list_internal_exchanges()]
         return export

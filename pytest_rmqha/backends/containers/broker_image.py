@@ -11,12 +11,11 @@ from collections.abc import Iterator, Sequence
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.image_spec import PACKAGED, find_packaged_series, official_image
 from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
 
-REWRITES_SETTINGS = ("3.8",)
-"""The official entrypoint of these series can write its defaults into rabbitmq.conf, where they cannot be hidden."""
 PERMITS_TRANSIENT_QUEUES = ("4.3",)
 """Debian's build of these series permits transient queues that are not exclusive. Upstream's refuses them."""
 TRANSIENT_QUEUES = "transient_nonexcl_queues"
@@ -29,7 +28,7 @@ def prefers_official_image(settings: Settings, topology: Topology, deployment: D
         return False
     if deployment is not None and deployment.runs_debian_build:
         return False
-    return settings.version in PACKAGED and settings.version not in REWRITES_SETTINGS
+    return settings.version in PACKAGED and releases.IMAGE_KEEPS_SETTINGS.is_in(settings.version)
 
 
 def hides_image_settings(settings: Settings, topology: Topology, deployment: Deployment | None) -> bool:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.model.expectations.series import Series, parse_version
+from pytest_rmqha.model import releases
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.queue import Queue
 
 MIRRORING = '"ha-mode": "all" and "ha-sync-mode": "automatic"'
@@ -10,8 +11,6 @@ REDECLARE = "A queue's type cannot change: drain and delete the queue first, and
 CLASSIC_ARGUMENTS = ("x-max-priority", "x-queue-mode", "x-queue-version", "x-queue-master-locator")
 """Quorum queues reject or ignore these."""
 ADD_REPLICA = {"quorum": "rabbitmq-queues add_member", "stream": "rabbitmq-streams add_replica"}
-STRICT_PRIORITIES_SINCE = (4, 3)
-"""See https://www.rabbitmq.com/docs/quorum-queues#priorities."""
 
 
 def advise_replication(queue: Queue, series: Series) -> str:
@@ -52,7 +51,7 @@ def _advise_quorum(queue: Queue, series: Series) -> str:
     without = f", and without {', '.join(unsupported)}" if unsupported else ""
     sentences = [f'Declare the queue with "x-queue-type": "quorum"{without}.']
     if "x-max-priority" in queue.arguments:
-        is_strict = parse_version(series.name) >= STRICT_PRIORITIES_SINCE
+        is_strict = releases.STRICT_PRIORITIES.is_in(series.name)
         levels = "the priorities 0 to 31" if is_strict else "two priorities: normal (0 to 4) and high"
         sentences.append(f"A quorum queue always has {levels}.")
     if queue.setting("overflow") == "reject-publish-dlx":

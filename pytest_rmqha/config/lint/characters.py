@@ -8,10 +8,10 @@ import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_rmqha.config.rabbitmq.broker_settings import find_quoted_values
-from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.comments import is_cuttlefish
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.config.source.findings import Finding, make_finding
+from pytest_rmqha.model import releases
 
 INSPECTION = "file inspection"
 CUTTLEFISH_GRAMMAR = "conf_parse.peg"
@@ -31,8 +31,6 @@ _PASTED = re.compile(
 
 _TEMPLATE = re.compile(r"\{\{[^{}]*\}\}|\{%.*?%\}|<%.*?%>")
 """Matches Jinja, Go template and ERB placeholders: ``{{ vip }}``, ``{% if tls %}``, ``<%= vip %>``."""
-STRIPS_QUOTES_SINCE = (3, 13)
-"""Single quotes are stripped since 3.13.7, which ships cuttlefish 3.4.0 (release notes)."""
 
 
 def check_characters(files: Sequence[ConfigFile]) -> Iterator[Finding]:
@@ -86,7 +84,7 @@ def _check_quoted_values(file: ConfigFile, series: str) -> Iterator[Finding]:
             yield make_finding(
                 file, number, "the double quotes become part of the value; remove them", CUTTLEFISH_GRAMMAR
             )
-        elif is_older_than(series, STRIPS_QUOTES_SINCE):
+        elif releases.QUOTE_STRIPPING.is_missing_from(series):
             text = "before RabbitMQ 3.13.7, single quotes become part of the value and # ends it; remove them"
             yield make_finding(file, number, text, CUTTLEFISH_GRAMMAR)
 

@@ -18,11 +18,11 @@ from pytest_rmqha.config.rabbitmq.definitions import (
     parse_definitions,
     read_definitions,
 )
-from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding, select_errors
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
-from pytest_rmqha.model.expectations.series import Series, parse_version
+from pytest_rmqha.model import releases
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_list
 
 SOURCE = "rabbit_definitions.erl"
@@ -36,15 +36,10 @@ REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {
     "bindings": ("vhost", "source", "destination", "destination_type", "routing_key"),
 }
 
-DEFAULTS_SINCE: Mapping[str, tuple[int, int]] = {"queues": (3, 11), "exchanges": (4, 2)}
-"""From here on ``durable`` and ``auto_delete`` are optional (``add_queue_int``; ``add_exchange_int`` in 4.2.2)."""
+OPTIONAL_FLAGS = {"queues": releases.OPTIONAL_QUEUE_FLAGS, "exchanges": releases.OPTIONAL_EXCHANGE_FLAGS}
 VHOST_SECTIONS = ("queues", "exchanges", "bindings")
-VHOST_REQUIRED_SINCE = (3, 13)
-"""A single-vhost export is rejected at boot (``any_orphaned_in_doc``), also by later patches of 3.11 and 3.12."""
 STRICT_SECTIONS = ("permissions", "policies")
 """Sections in which a missing key aborts the import, and with it the boot."""
-NO_DEFAULT_USER_SINCE = (3, 10)
-"""From here on no default user or vhost is created, even if it is the management plugin that loads definitions."""
 
 SIZE_HINT = "cluster_formation.target_cluster_size_hint"
 REPLICATED_QUEUE_TYPES = ("quorum", "stream")
@@ -100,7 +95,7 @@ def _check_sections(file: ConfigFile, body: Mapping[str, Any], series: str) -> I
 
 def _check_required_keys(file: ConfigFile, section: str, entries: Sequence[Entry], series: str) -> Iterator[Finding]:
     optional = []
-    if section in DEFAULTS_SINCE and parse_version(series) >= DEFAULTS_SINCE[section]:
+    if section in OPTIONAL_FLAGS and OPTIONAL_FLAGS[section].is_in(series):
         optional += ["durable", "auto_delete"]
     if section in VHOST_SECTIONS:
         optional.append("vhost")  # reported once for the whole file
@@ -116,7 +111,7 @@ def _check_required_keys(file: ConfigFile, section: str, entries: Sequence[Entry
 
 
 def _report_single_vhost_export(file: ConfigFile, series: str) -> Finding:
-    is_refused = not is_older_than(series, VHOST_REQUIRED_SINCE)
+    is_refused = not releases.VHOST_REQUIRED.is_missing_from(series)
     text = (
         "queues, exchanges or bindings have no vhost, as in an export of a single vhost, "
         "which cannot be imported at boot; export all vhosts"
@@ -140,7 +135,7 @@ def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
     Up to 3.9 it did create them if the management plugin loaded the definitions (``has_configured_definitions_to_load``
     in rabbit_definitions.erl).
     """
-    if is_older_than(series, NO_DEFAULT_USER_SINCE) and "load_definitions" not in read_settings(files).values:
+    if releases.NO_DEFAULT_USER.is_missing_from(series) and "load_definitions" not in read_settings(files).values:
         return
     bodies = {file: read_definitions(file) for file in find_boot_definitions(files)}
     definitions = Definitions(list(bodies.values()), default_queue_type=None)

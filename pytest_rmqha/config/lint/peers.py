@@ -7,10 +7,10 @@ from collections.abc import Collection, Iterator, Mapping
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_name
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
-from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.config.source.findings import Finding, make_finding
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.partitions import STRATEGIES, PartitionOutcome, expect_partition
 from pytest_rmqha.model.expectations.series import MNESIA, Series
 
@@ -19,8 +19,6 @@ NODES = "cluster_formation.classic_config.nodes."
 CLASSIC = ("classic_config", "classic", "config")
 """The names of the backend that reads a static list of nodes (rabbit.schema)."""
 KUBERNETES_BACKENDS = ("k8s", "kubernetes")
-KUBERNETES_API_UNTIL = (4, 1)
-"""From 4.1 on, the plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
 FORMATION_MANUAL = "rabbitmq.com/docs/cluster-formation"
 PAUSE_NODES_PREFIX = "cluster_partition_handling.pause_if_all_down.nodes."
 STRATEGY_KEY = "cluster_partition_handling"
@@ -72,7 +70,7 @@ def _find_required_platform(backend: str, series: str) -> str | None:
     """Return the platform whose API a discovery backend calls."""
     if backend == "aws":
         return "AWS"
-    if backend in KUBERNETES_BACKENDS and is_older_than(series, KUBERNETES_API_UNTIL):
+    if backend in KUBERNETES_BACKENDS and releases.KUBERNETES_WITHOUT_API.is_missing_from(series):
         return "Kubernetes"
     return None
 

@@ -15,16 +15,12 @@ from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
 from pytest_rmqha.config.rabbitmq.json_text import ENTRY_START, KeyLines, find_key_lines, normalise_like_jsx
-from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding
 from pytest_rmqha.config.source.limits import MAX_DEPTH
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
-from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model import releases
 
-STRICT_JSON_SINCE = (3, 11)
-ACCEPTS_BOM_SINCE = (4, 3)
-BOM_DEPENDS_ON_PATCH = (4, 2)
 SOURCE = "rabbit_json.erl"
 
 CLASSIC_QUEUE_TARGETS = ("all", "queues", "classic_queues")
@@ -73,7 +69,7 @@ def read_definitions(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
 
 def check_json(file: ConfigFile, series: str) -> Iterator[Finding]:
     """Report encoding and JSON problems for a release series. An unknown series is treated as a recent one."""
-    is_lenient = is_older_than(series, STRICT_JSON_SINCE)
+    is_lenient = releases.STRICT_JSON.is_missing_from(series)
     severity = WARNING if is_lenient else ERROR
 
     encoding = json.detect_encoding(file.content)
@@ -81,9 +77,9 @@ def check_json(file: ConfigFile, series: str) -> Iterator[Finding]:
         text = f"the file is encoded in {encoding.upper()}, but RabbitMQ reads only UTF-8; save it as UTF-8"
         yield make_finding(file, 1, text, SOURCE, ERROR)
         return
-    if encoding == "utf-8-sig" and is_older_than(series, ACCEPTS_BOM_SINCE):
+    if encoding == "utf-8-sig" and releases.BOM_ACCEPTED.is_missing_from(series):
         text = "begins with a byte order mark (BOM), which RabbitMQ 3.11 to 4.2.4 reject; save it as UTF-8 without BOM"
-        bom_severity = WARNING if parse_version(series) == BOM_DEPENDS_ON_PATCH else severity
+        bom_severity = WARNING if releases.BOM_ACCEPTED_BY_LATE_PATCHES.is_in(series) else severity
         yield make_finding(file, 1, text, SOURCE, bom_severity)
 
     yield from _check_utf8(file, severity)

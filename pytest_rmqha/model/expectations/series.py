@@ -1,6 +1,6 @@
-"""The supported RabbitMQ release series, and the facts about each with their sources.
+"""The facts about a RabbitMQ release series on one metadata store, with their sources.
 
-The facts follow from the version and the metadata store. An unknown series is rejected, because its facts would be
+The facts follow from the table in ``model.releases``. An unknown series is rejected, because its facts would be
 guesses.
 """
 
@@ -14,16 +14,17 @@ from itertools import groupby
 from typing import Generic, TypeVar, cast
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model import releases
+from pytest_rmqha.model.releases import KHEPRI as KHEPRI
+from pytest_rmqha.model.releases import MNESIA as MNESIA
+from pytest_rmqha.model.releases import REFERENCE as REFERENCE
+from pytest_rmqha.model.releases import SERIES as SERIES
+from pytest_rmqha.model.releases import STORES as STORES
+from pytest_rmqha.model.releases import parse_version as parse_version
 
 T = TypeVar("T")
-MNESIA = "mnesia"
-KHEPRI = "khepri"
-STORES = (MNESIA, KHEPRI)
 KHEPRI_FLAG = "khepri_db"
 """The feature flag that moves a cluster to Khepri. It cannot be disabled again."""
-SERIES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
-REFERENCE = "3.10"
-"""The default release series, whose configuration is the reference."""
 
 # The sources of the facts.
 NOTES = "https://github.com/rabbitmq/rabbitmq-server/blob/main/release-notes/"
@@ -81,14 +82,6 @@ def is_patch_release(text: str) -> bool:
 def remove_patch(version: str) -> str:
     """Return ``4.3`` for ``4.3.6``."""
     return ".".join(version.split(".")[:2])
-
-
-def parse_version(version: str) -> tuple[int, ...]:
-    """Return (major, minor) of a version for comparison, or an empty tuple if it has none."""
-    parts = version.split(".")[:2]
-    if len(parts) != 2 or not all(part.isdecimal() for part in parts):
-        return ()
-    return tuple(int(part) for part in parts)
 
 
 def find_newest_series(names: Iterable[str], version: str) -> str | None:
@@ -209,7 +202,7 @@ class Series:
                 "RabbitMQ version",
                 self.version,
                 f"one of the release series {', '.join(SERIES)}",
-                "choose one of these, or add the series with its sources to expectations/series.py",
+                "choose one of these, or add the series with its sources to model/releases.py",
             )
         if not self.store:
             object.__setattr__(self, "store", self._default_store)
@@ -223,49 +216,45 @@ class Series:
     @cached_property
     def name(self) -> str:
         """Return ``major.minor``."""
-        return ".".join(self.version.split(".")[:2])
-
-    @cached_property
-    def _number(self) -> tuple[int, ...]:
-        return parse_version(self.name)
+        return remove_patch(self.version)
 
     @property
     def stores(self) -> tuple[str, ...]:
         """Return the metadata stores that the series supports."""
-        if self._number < (4, 0):
+        if releases.KHEPRI_SUPPORTED.is_missing_from(self.name):
             return (MNESIA,)
-        return STORES if self._number < (4, 3) else (KHEPRI,)
+        return (KHEPRI,) if releases.MNESIA_REMOVED.is_in(self.name) else STORES
 
     @property
     def _default_store(self) -> str:
-        return KHEPRI if self._number >= (4, 2) else MNESIA
+        return KHEPRI if releases.KHEPRI_STABLE.is_in(self.name) else MNESIA
 
     @cached_property
     def facts(self) -> dict[str, Fact]:
         """Return every fact by name. The other attributes are shortcuts for ``facts[name].value``."""
-        number = self._number
-        since_4_0 = number >= (4, 0)
-        since_4_3 = number >= (4, 3)
+        name = self.name
+        lacks_mirrors = releases.MIRRORS_REMOVED.is_in(name)
+        limits_deliveries = releases.DEFAULT_DELIVERY_LIMIT.is_in(name)
+        home_argument = "x-queue-leader-locator" if releases.LEADER_LOCATOR.is_in(name) else "x-queue-master-locator"
+        lacks_mnesia = releases.MNESIA_REMOVED.is_in(name)
         khepri = self.store == KHEPRI
         return {
-            "store": Fact(self.store, NOTES_4_3 if since_4_3 else ENABLE_KHEPRI),
-            "has_mirrors": Fact(False, NOTES_4_0) if since_4_0 else Fact(self.may_mirror, MIRRORING),
-            "has_ram_nodes": Fact(False, NOTES_4_3) if since_4_3 else Fact(not khepri, CLUSTERING),
-            "has_partition_strategies": Fact(not khepri, NOTES_4_3 if since_4_3 else PARTITIONS),
-            "withholds_confirms_in_minority": Fact(khepri and not since_4_3, INFERRED),
-            "allows_transient_queues": Fact(not since_4_3, NOTES_4_3),
-            "delivery_limit": Fact(20, NOTES_4_0) if since_4_0 else Fact(None, QUORUM),
-            "waits_for_disconnected": Fact(since_4_3, LOST_CONSUMER_CODE),
-            "answers_for_dead_homes": Fact(number < (3, 11), NODE_DOWN_CODE),
-            "strands_publishers": Fact(not since_4_0, STALLED_CONFIRMS),
+            "store": Fact(self.store, NOTES_4_3 if lacks_mnesia else ENABLE_KHEPRI),
+            "has_mirrors": Fact(False, NOTES_4_0) if lacks_mirrors else Fact(self.may_mirror, MIRRORING),
+            "has_ram_nodes": Fact(False, NOTES_4_3) if lacks_mnesia else Fact(not khepri, CLUSTERING),
+            "has_partition_strategies": Fact(not khepri, NOTES_4_3 if lacks_mnesia else PARTITIONS),
+            "withholds_confirms_in_minority": Fact(khepri and not lacks_mnesia, INFERRED),
+            "allows_transient_queues": Fact(releases.TRANSIENT_QUEUES_REFUSED.is_missing_from(name), NOTES_4_3),
+            "delivery_limit": Fact(20, NOTES_4_0) if limits_deliveries else Fact(None, QUORUM),
+            "waits_for_disconnected": Fact(releases.DISCONNECTED_CONSUMER_TIMEOUT.is_in(name), LOST_CONSUMER_CODE),
+            "answers_for_dead_homes": Fact(releases.HANGING_DECLARATIONS.is_missing_from(name), NODE_DOWN_CODE),
+            "strands_publishers": Fact(releases.CONFIRMS_AFTER_FAILOVER.is_missing_from(name), STALLED_CONFIRMS),
             "metadata_needs_majority": Fact(khepri, KHEPRI_FAQ),
             "keeps_every_exchange": Fact(khepri, EXCHANGE_RECOVERY_CODE),
             "store_is_by_default": Fact(self.store == self._default_store, FEATURE_FLAGS_CODE),
-            "home_argument": Fact(
-                "x-queue-leader-locator" if since_4_0 else "x-queue-master-locator", LEADER_LOCATOR_CODE
-            ),
-            "forms_alone_in_time": Fact(number < (3, 13), PEER_DISCOVERY_CODE),
-            "flags_change_queue_commands": Fact(since_4_0, MACHINE_UPGRADE_ISSUE),
+            "home_argument": Fact(home_argument, LEADER_LOCATOR_CODE),
+            "forms_alone_in_time": Fact(releases.LONG_PEER_DISCOVERY.is_missing_from(name), PEER_DISCOVERY_CODE),
+            "flags_change_queue_commands": Fact(releases.FLAGGED_QUEUE_COMMANDS.is_in(name), MACHINE_UPGRADE_ISSUE),
             "configured_like": Fact(self._choose_shipped_configuration(), NOTES_4_3 if khepri else FORMATION_LOCK_CODE),
         }
 
@@ -276,9 +265,9 @@ class Series:
         """
         if self.store == KHEPRI:
             return "4.3"
-        if self._number >= (4, 0):
+        if releases.MIRRORS_REMOVED.is_in(self.name):
             return "4.0"
-        return "3.8" if self._number < (3, 9) else REFERENCE
+        return REFERENCE if releases.FORMATION_LOCK.is_in(self.name) else "3.8"
 
 
 Line = Series  # the released name

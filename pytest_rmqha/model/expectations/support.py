@@ -5,27 +5,13 @@ from __future__ import annotations
 from datetime import date
 
 from pytest_rmqha.model.expectations.series import Series
-
-RELEASE_INFORMATION = "https://www.rabbitmq.com/release-information"
-FORMER_TABLE = "https://github.com/rabbitmq/rabbitmq-website/blob/f805c422d3a7/release-information/versions.md"
-END_OF_SUPPORT = {
-    "3.8": (date(2022, 7, 31), FORMER_TABLE),
-    "3.9": (date(2023, 7, 31), FORMER_TABLE),
-    "3.10": (date(2023, 12, 31), RELEASE_INFORMATION),
-    "3.11": (date(2024, 6, 30), RELEASE_INFORMATION),
-    "3.12": (date(2025, 6, 30), RELEASE_INFORMATION),
-    "3.13": (date(2029, 12, 31), RELEASE_INFORMATION),
-    "4.0": (date(2026, 9, 30), RELEASE_INFORMATION),
-    "4.1": (date(2027, 4, 30), RELEASE_INFORMATION),
-    "4.2": (date(2030, 6, 30), RELEASE_INFORMATION),
-    "4.3": (date(2028, 4, 30), RELEASE_INFORMATION),
-}
-"""The last day of commercial support, as published in August 2026, and its source. Community support ends earlier."""
+from pytest_rmqha.model.releases import RELEASES
 
 
 def describe_ended_support(series: str, today: date) -> str:
     """Return when the support of a known series ended, or an empty string if it has not."""
-    last_day, source = END_OF_SUPPORT[series]
+    last_day = RELEASES[series].end_of_support
+    source = RELEASES[series].support_source
     if today <= last_day:
         return ""
     return f"support for RabbitMQ {series}, including commercial support, ended on {last_day} ({source})"

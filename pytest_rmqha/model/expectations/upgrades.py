@@ -3,25 +3,11 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.expectations.series import SERIES, parse_version
+from pytest_rmqha.model.releases import RELEASES, SERIES, parse_version
 
-GUIDE = "https://www.rabbitmq.com/docs/upgrade#rabbitmq-version-upgradability"
-"""The table for 4.2. The paths to 4.3 are in its release notes (``series.NOTES_4_3``)."""
-PATHS: Mapping[str, tuple[str, ...]] = {
-    "3.8": ("3.9",),
-    "3.9": ("3.10",),
-    "3.10": ("3.11",),
-    "3.11": ("3.12",),
-    "3.12": ("3.13",),
-    "3.13": ("4.0", "4.1", "4.2"),
-    "4.0": ("4.1", "4.2"),
-    "4.1": ("4.2",),
-    "4.2": ("4.3",),
-    "4.3": (),
-}
+PATHS = {name: release.upgrades_to for name, release in RELEASES.items()}
 
 
 def series(version: str) -> str:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
-from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.queues.queue import Queue, describe
 from pytest_rmqha.procedures.rollout.state import SHOWN_VALUE, Entry, State, StateDifference, list_differences
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
@@ -28,7 +28,6 @@ Rows = [[Vhost, Name, Limit(Queue)] || Queue <- rabbit_amqqueue:list(),
         {resource, Vhost, queue, Name} <- [amqqueue:get_name(Queue)]],
 base64:encode(iolist_to_binary(rabbit_json:encode(Rows))).
 """
-REPORTS_LIMITS_SINCE = (3, 13)
 
 
 @dataclass(frozen=True)
@@ -43,7 +42,7 @@ class ClusterSnapshot:
 
 def read_delivery_limits(node: Node, queues: Sequence[Queue]) -> dict[str, int]:
     """Return the delivery limits in effect. Older brokers cannot be asked, but have no default either."""
-    if parse_version(node.version) < REPORTS_LIMITS_SINCE:
+    if not releases.READABLE_DELIVERY_LIMITS.is_in(node.version):
         limits = {str(queue): queue.limit("delivery-limit") for queue in queues if queue.type == "quorum"}
     else:
         encoded = node.evaluate(LIST_DELIVERY_LIMITS).strip().strip('<">')

@@ -6,11 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.series import KHEPRI, MNESIA, Series
 from pytest_rmqha.model.expectations.upgrades import find_upgrade_path
-
-MIGRATION_SERIES = "4.2"
-"""The series in which Khepri is stable, and the last one that can run on Mnesia."""
 
 # Typical seconds on two cores, for the plan.
 SECONDS_PER_RESTART = 20
@@ -81,7 +79,7 @@ def plan_upgrade(start: Series, waypoints: Sequence[Waypoint]) -> tuple[UpgradeS
 
     # An upgrade ends with every stable feature flag enabled. A patch release brings no new one.
     end = steps[-1].after
-    if end.name == MIGRATION_SERIES and end.store == MNESIA and start.name != end.name:
+    if releases.KHEPRI_STABLE.is_in(end.name) and end.store == MNESIA and start.name != end.name:
         steps.append(_plan_migration(end))
     return tuple(steps)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.model import releases
 from pytest_rmqha.results.model import PASSED, Manifest
 
 BRING_UP = 32.0
@@ -45,7 +46,7 @@ class Estimates:
 
     def __init__(self, manifests: Sequence[Manifest], *, topology: str, version: str) -> None:
         self._runs = [run for run in manifests if run.subject == topology and run.setting("version") == version]
-        self._factor = 1.0 if version.startswith("3.") else FACTOR_FROM_4
+        self._factor = 1.0 if releases.FASTER_BOOT.is_missing_from(version) else FACTOR_FROM_4
 
     def of(self, nodeids: Sequence[str], fallback: Estimate) -> Estimate:
         """Return the duration of an experiment in the newest run in which its tests passed, or else ``fallback``."""

@@ -14,6 +14,7 @@ from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.model import releases
 from pytest_rmqha.settings.settings import Settings
 
 MEMORY_PER_STACK = 1.5 * 2**30
@@ -88,7 +89,7 @@ def _measure_machine_quickly(settings: Settings) -> MachineSize | None:
 
 def count_stacks(series: str, cores: int, memory: int | None) -> int:
     """Return how many stacks fit, but at least one. ``memory`` is in bytes."""
-    cores_per_stack = 2 if series.startswith("3.") else 1
+    cores_per_stack = 2 if releases.FASTER_BOOT.is_missing_from(series) else 1
     stacks = cores // cores_per_stack
     if memory is not None:
         stacks = min(stacks, int(memory / MEMORY_PER_STACK))

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from experiments.events import find_last_event, get_end_time, list_events
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
-from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model import releases
 from pytest_rmqha.scenarios.experiment import Companion, Steps
 from pytest_rmqha.scenarios.sharing import run_alone
 from pytest_rmqha.stack.node import read_partition_strategy
@@ -52,7 +52,6 @@ PERSISTENT = 100
 TRANSIENT = 40
 
 # Classic queues of version 1 sync before they confirm, as measured on 3.10.8. Those of version 2 do not.
-UNMEASURED_MIRRORS_SINCE = (3, 11)
 CLASSIC_QUEUE_VERSION = "application:get_env(rabbit, classic_queue_default_version, 1)."
 
 # Base64 in an Erlang binary: <<"cHJvZA==">>, or <<>> if it is empty.
@@ -128,7 +127,7 @@ def _is_power_cut_fair(stage: Stage, _cut: Fault) -> bool:
     """
     if not stage.series.has_mirrors:
         return True
-    if parse_version(stage.cluster.nodes[0].version) >= UNMEASURED_MIRRORS_SINCE:
+    if releases.UNMEASURED_MIRROR_SYNC.is_in(stage.cluster.nodes[0].version):
         return False
     return all(node.evaluate(CLASSIC_QUEUE_VERSION).strip() == "1" for node in stage.cluster.nodes)
 

@@ -11,8 +11,8 @@ from pytest_rmqha import cli
 from pytest_rmqha.backends.containers import machine
 from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.model.expectations.series import SERIES
-from pytest_rmqha.model.expectations.support import END_OF_SUPPORT
 from pytest_rmqha.model.notes import KNOWN_RISK
+from pytest_rmqha.model.releases import RELEASES
 from pytest_rmqha.session.notes import list_series_notes
 from pytest_rmqha.settings.settings import resolve
 
@@ -80,7 +80,7 @@ def test_unknown_series_has_no_files_to_export(tmp_path, capsys):
 
 
 def test_every_series_has_an_end_of_support():
-    assert tuple(END_OF_SUPPORT) == SERIES
+    assert all(RELEASES[name].end_of_support for name in SERIES)
 
 
 @pytest.mark.parametrize(

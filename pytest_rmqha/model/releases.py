@@ -1,0 +1,120 @@
+"""The table of RabbitMQ's release series, and of the changes that each one brought.
+
+To support a new series, add its row to ``RELEASES``, and a ``Change`` for each difference that matters to a test.
+``expectations.series`` combines the changes with a metadata store.
+
+pytest loads this module in every project, so it imports no other module of the package.
+"""
+
+from __future__ import annotations
+
+from datetime import date
+from typing import NamedTuple
+
+
+class Release(NamedTuple):
+    """A supported release series."""
+
+    upgrades_to: tuple[str, ...]
+    """The series that one rolling upgrade can reach (rabbitmq.com/docs/upgrade, and the release notes of 4.3)."""
+    end_of_support: date
+    """The last day of commercial support, as published in August 2026. Community support ends earlier."""
+    support_source: str = "https://www.rabbitmq.com/release-information"
+
+
+class Change(NamedTuple):
+    """A behaviour that one series introduced. Every later series has it too, even one that is not known yet."""
+
+    first_series: str
+
+    def is_in(self, version: str) -> bool:
+        """Return whether a series or a full version has the change. Return False if the version is not stated."""
+        return parse_version(version) >= parse_version(self.first_series)
+
+    def is_missing_from(self, version: str) -> bool:
+        """Return whether a series or a full version precedes the change. Return False if the version is not stated."""
+        return bool(parse_version(version)) and not self.is_in(version)
+
+
+def parse_version(version: str) -> tuple[int, ...]:
+    """Return (major, minor) of a version for comparison, or an empty tuple if it has none."""
+    parts = version.split(".")[:2]
+    if len(parts) != 2 or not all(part.isdecimal() for part in parts):
+        return ()
+    return tuple(int(part) for part in parts)
+
+
+FORMER_TABLE = "https://github.com/rabbitmq/rabbitmq-website/blob/f805c422d3a7/release-information/versions.md"
+RELEASES = {
+    "3.8": Release(upgrades_to=("3.9",), end_of_support=date(2022, 7, 31), support_source=FORMER_TABLE),
+    "3.9": Release(upgrades_to=("3.10",), end_of_support=date(2023, 7, 31), support_source=FORMER_TABLE),
+    "3.10": Release(upgrades_to=("3.11",), end_of_support=date(2023, 12, 31)),
+    "3.11": Release(upgrades_to=("3.12",), end_of_support=date(2024, 6, 30)),
+    "3.12": Release(upgrades_to=("3.13",), end_of_support=date(2025, 6, 30)),
+    "3.13": Release(upgrades_to=("4.0", "4.1", "4.2"), end_of_support=date(2029, 12, 31)),
+    "4.0": Release(upgrades_to=("4.1", "4.2"), end_of_support=date(2026, 9, 30)),
+    "4.1": Release(upgrades_to=("4.2",), end_of_support=date(2027, 4, 30)),
+    "4.2": Release(upgrades_to=("4.3",), end_of_support=date(2030, 6, 30)),
+    "4.3": Release(upgrades_to=(), end_of_support=date(2028, 4, 30)),
+}
+SERIES = tuple(RELEASES)
+REFERENCE = "3.10"
+"""The default release series, whose configuration is the reference."""
+
+MNESIA = "mnesia"
+KHEPRI = "khepri"
+STORES = (MNESIA, KHEPRI)
+
+STREAMS = Change("3.9")
+FORMATION_LOCK = Change("3.9")
+IMAGE_KEEPS_SETTINGS = Change("3.9")
+"""Earlier, the official entrypoint can write its defaults into rabbitmq.conf, where they cannot be hidden."""
+
+SAFE_DEAD_LETTERING = Change("3.10")
+NO_DEFAULT_USER = Change("3.10")
+"""No default user or vhost is created, even if it is the management plugin that loads definitions."""
+
+STRICT_JSON = Change("3.11")
+HANGING_DECLARATIONS = Change("3.11")
+"""Declaring a queue whose only node is down hangs, instead of being refused."""
+OPTIONAL_QUEUE_FLAGS = Change("3.11")
+"""A queue's definition needs neither ``durable`` nor ``auto_delete`` (``add_queue_int``)."""
+UNMEASURED_MIRROR_SYNC = Change("3.11")
+"""That classic queues of version 1 sync before they confirm was measured on 3.10.8, but on nothing later."""
+
+KHEPRI_PREVIEW = Change("3.13")
+"""Brokers can run on Khepri, although ``--rmq-store`` offers it only with ``KHEPRI_SUPPORTED``."""
+LONG_PEER_DISCOVERY = Change("3.13")
+READABLE_DELIVERY_LIMITS = Change("3.13")
+QUOTE_STRIPPING = Change("3.13")
+"""Single quotes in rabbitmq.conf are stripped since 3.13.7, which ships cuttlefish 3.4.0 (release notes)."""
+VHOST_REQUIRED = Change("3.13")
+"""A single-vhost export is rejected at boot (``any_orphaned_in_doc``), also by later patches of 3.11 and 3.12."""
+
+MIRRORS_REMOVED = Change("4.0")
+KHEPRI_SUPPORTED = Change("4.0")
+DEFAULT_DELIVERY_LIMIT = Change("4.0")
+LEADER_LOCATOR = Change("4.0")
+CONFIRMS_AFTER_FAILOVER = Change("4.0")
+FLAGGED_QUEUE_COMMANDS = Change("4.0")
+UNSYNCED_CLASSIC_QUEUES = Change("4.0")
+FASTER_BOOT = Change("4.0")
+"""Brokers boot and rejoin sooner, and a stack needs fewer cores."""
+
+KUBERNETES_WITHOUT_API = Change("4.1")
+"""The plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
+
+KHEPRI_STABLE = Change("4.2")
+"""Khepri is the default, and enabling all stable feature flags moves a cluster to it."""
+OPTIONAL_EXCHANGE_FLAGS = Change("4.2")
+"""An exchange's definition needs neither ``durable`` nor ``auto_delete`` (``add_exchange_int`` in 4.2.2)."""
+BOM_ACCEPTED_BY_LATE_PATCHES = Change("4.2")
+
+BOM_ACCEPTED = Change("4.3")
+"""Definitions may begin with a byte order mark (rabbit_json.erl)."""
+MNESIA_REMOVED = Change("4.3")
+TRANSIENT_QUEUES_REFUSED = Change("4.3")
+DISCONNECTED_CONSUMER_TIMEOUT = Change("4.3")
+EXPORT_WITHOUT_INTERNAL_EXCHANGES = Change("4.3")
+STRICT_PRIORITIES = Change("4.3")
+"""See https://www.rabbitmq.com/docs/quorum-queues#priorities."""

@@ -32,6 +32,7 @@ class Experiment:
 
     records: tuple[ScenarioRecord, ...]
     situation: str
+    is_faultless: bool = False
 
     @property
     def title(self) -> str:
@@ -189,7 +190,7 @@ def group_experiments(records: Sequence[ScenarioRecord]) -> list[Experiment]:
     for group in groups.values():
         experiments_per_id.update(list_ids(group))
 
-    experiments = [Experiment(tuple(group), _find_situation(group, experiments_per_id)) for group in groups.values()]
+    experiments = [_build_experiment(tuple(group), experiments_per_id) for group in groups.values()]
     return sorted(experiments, key=lambda experiment: place(list_ids(experiment.records)[0]))
 
 
@@ -202,16 +203,16 @@ def _name_experiment(record: ScenarioRecord) -> str:
     return record.nodeid.partition("[")[0]
 
 
-def _find_situation(group: Sequence[ScenarioRecord], experiments_per_id: Counter[str]) -> str:
-    """Return the situation of the most specific id. One that several experiments share, such as N15, says least."""
+def _build_experiment(group: tuple[ScenarioRecord, ...], experiments_per_id: Counter[str]) -> Experiment:
+    """Describe the tests by their most specific id. One that several experiments share, such as N15, says least."""
     if _failed_at_startup(group[0]):
-        return NOT_STARTED
+        return Experiment(group, NOT_STARTED)
     ids = list_ids(group)
     shipped = [scenario for scenario in catalogue.SHIPPED if scenario.id in ids]
     if not shipped:
-        return ""
+        return Experiment(group, "")
     most_specific = min(shipped, key=lambda scenario: (experiments_per_id[scenario.id], place(scenario.id)))
-    return most_specific.situation
+    return Experiment(group, most_specific.situation, is_faultless=catalogue.Trait.NO_FAULT in most_specific.traits)
 
 
 def _failed_at_startup(record: ScenarioRecord) -> bool:

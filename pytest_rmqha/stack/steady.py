@@ -22,8 +22,6 @@ from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Links
 from pytest_rmqha.stack.vip import Vip
 
-NO_STATISTICS = "has not yet reported partitions and alarms for"
-"""A broker's statistics appear some seconds after it boots."""
 STATISTICS_KEYS = frozenset({"partitions", "mem_alarm", "disk_free_alarm"})
 """These keys of ``/api/nodes`` are missing just after a boot, and when statistics are disabled."""
 NO_CHECK = "no"
@@ -71,7 +69,7 @@ class SteadyState:
 
         if not problems:
             return []
-        only_statistics_lag = all(NO_STATISTICS in problem for problem in problems)
+        only_statistics_lag = all(problem.is_statistics_lag for problem in problems)
         if only_statistics_lag and self.cluster.is_without_partitions_and_alarms():
             return []
         return problems
@@ -180,7 +178,6 @@ class SteadyState:
 
     def _check_replicas(self, node: Node, queue: Mapping[str, Any], replicas: Replicas) -> list[Problem]:
         """Check that the queue's replicas are synchronised, and that there are enough of them."""
-        name = _format_queue(queue)
         is_test_queue = str(queue["vhost"]).startswith(VHOST_PREFIX)
         is_quorum_queue = queue.get("type") == "quorum"
         problems = []
@@ -190,13 +187,13 @@ class SteadyState:
             unsynchronised -= _find_active_members(node, queue)
         if unsynchronised and not self._awaits_manual_sync(queue):
             symptom = NO_SYMPTOM if is_test_queue or is_quorum_queue else Symptom.SYNCHRONISED
-            problems.append(Problem(f"{name} is not synchronised on {format_value(unsynchronised)}", symptom))
+            problems.append(_blame_queue(queue, f"is not synchronised on {format_value(unsynchronised)}", symptom))
 
         expected = _count_expected_replicas(queue, len(self.cluster.nodes))
         if len(replicas.members) < expected:
             symptom = NO_SYMPTOM if is_test_queue else Symptom.REPLICAS
             actual = format_count(len(replicas.members), "replica")
-            problems.append(Problem(f"{name} has {actual} instead of {expected}", symptom))
+            problems.append(_blame_queue(queue, f"has {actual} instead of {expected}", symptom))
         return problems
 
     def _awaits_manual_sync(self, queue: Mapping[str, Any]) -> bool:
@@ -268,15 +265,14 @@ def _check_backends(balancer: Balancer) -> list[Problem]:
 
 def _check_leader(node: Node, queue: Mapping[str, Any], replicas: Replicas, running: frozenset[str]) -> list[Problem]:
     """Check that the queue's leader is on one of the ``running`` nodes, and responds."""
-    name = _format_queue(queue)
     if replicas.leader not in running:
         last_leader = replicas.leader or "unknown"
-        return [Problem(f"{name} has no running leader (state {replicas.state}, last leader {last_leader})")]
+        return [_blame_queue(queue, f"has no running leader (state {replicas.state}, last leader {last_leader})")]
 
     # The state is the leader's last report, and the recorded leader may no longer lead.
     state = queue.get("state", "unknown")
     if state != "running" and not _leader_responds(node, queue):
-        return [Problem(f"{name} does not respond (state {state}, leader {replicas.leader})")]
+        return [_blame_queue(queue, f"does not respond (state {state}, leader {replicas.leader})")]
     return []
 
 
@@ -331,7 +327,8 @@ def _check_partitions_and_alarms(view: Mapping[str, Mapping[str, Any]], services
     for name, entry in view.items():
         hosts = [services[name]] if name in services else []
         if entry.get("running") and not STATISTICS_KEYS.issubset(entry):
-            problems.append(Problem(f"{NO_STATISTICS} {name}", hosts=hosts))
+            text = f"has not yet reported partitions and alarms for {name}"
+            problems.append(Problem(text, hosts=hosts, is_statistics_lag=True))
         if entry.get("partitions"):
             peers = format_value(entry["partitions"])
             problems.append(Problem(f"sees {name} partitioned from {peers}", Symptom.HEALED))
@@ -357,8 +354,10 @@ def _count_expected_replicas(queue: Mapping[str, Any], node_count: int) -> int:
     return min(node_count, requested)
 
 
-def _format_queue(queue: Mapping[str, Any]) -> str:
-    return f"queue {queue['name']} in vhost {queue['vhost']}"
+def _blame_queue(queue: Mapping[str, Any], predicate: str, symptom: Symptom | str = NO_SYMPTOM) -> Problem:
+    vhost = queue["vhost"]
+    name = queue["name"]
+    return Problem(f"queue {name} in vhost {vhost} {predicate}", symptom, queue=(vhost, name))
 
 
 def _format_problems(problems: Sequence[Problem]) -> str:
@@ -373,6 +372,6 @@ def _run_probe(
 ) -> list[Problem]:
     """Run a probe and report its failure as a problem. Problems that name no host are attributed to ``hosts``."""
     try:
-        return [Problem(problem, problem.symptom, problem.hosts or hosts) for problem in probe()]
+        return [problem.attribute_to(hosts) for problem in probe()]
     except (HarnessError, KeyError) as error:
         return [Problem(format_error(error), symptom_on_error, hosts)]

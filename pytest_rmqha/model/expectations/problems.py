@@ -52,19 +52,39 @@ class Problem(str):
     ``symptom`` is empty if no rule applies. ``hosts`` are the services that misbehave.
     """
 
-    __slots__ = ("hosts", "symptom")
+    __slots__ = ("hosts", "is_statistics_lag", "queue", "symptom")
     hosts: tuple[str, ...]
     symptom: Symptom | str
+    queue: tuple[str, str] | None
+    """The vhost and the name of the unhealthy queue, if the problem concerns one."""
+    is_statistics_lag: bool
+    """Whether a broker merely has no statistics yet. They appear some seconds after it boots."""
 
-    def __new__(cls, text: str, symptom: Symptom | str = "", hosts: Iterable[str] = ()) -> Problem:
+    def __new__(
+        cls,
+        text: str,
+        symptom: Symptom | str = "",
+        hosts: Iterable[str] = (),
+        *,
+        queue: tuple[str, str] | None = None,
+        is_statistics_lag: bool = False,
+    ) -> Problem:
         problem = super().__new__(cls, text)
         problem.symptom = symptom
         problem.hosts = tuple(hosts)
+        problem.queue = queue
+        problem.is_statistics_lag = is_statistics_lag
         return problem
 
     def of(self, member: str) -> Problem:
         """Return the problem as reported by ``member``, which is also its host unless it names another."""
-        return Problem(f"{member}: {self}", self.symptom, self.hosts or [member])
+        return self.attribute_to([member], prefix=f"{member}: ")
+
+    def attribute_to(self, hosts: Iterable[str], prefix: str = "") -> Problem:
+        """Return the problem with these hosts, unless it names its own."""
+        return Problem(
+            prefix + self, self.symptom, self.hosts or hosts, queue=self.queue, is_statistics_lag=self.is_statistics_lag
+        )
 
 
 def find_misbehaving_hosts(problems: Iterable[Problem]) -> list[str]:

@@ -63,8 +63,8 @@ LEGEND: Mapping[str, Swatch] = {
 }
 
 
-def draw(title: str, lines: Sequence[str], width: int) -> tuple[list[str], float]:
-    """Return the shapes of the heading and their total height. Empty lines take no room."""
+def draw(title: str, lines: Sequence[Sequence[str]], width: int) -> tuple[list[str], float]:
+    """Return the shapes of the heading and their total height. Each line is a list of parts, and may be empty."""
     room = width - 2 * MARGIN
     shapes = [svg.text(MARGIN, TITLE_BASELINE, title, room=room, size=TITLE_FONT_SIZE, bold=True)]
     y = TITLE_BOTTOM
@@ -77,9 +77,8 @@ def draw(title: str, lines: Sequence[str], width: int) -> tuple[list[str], float
     return shapes + legend, bottom
 
 
-def _wrap(line: str, room: float) -> list[str]:
-    """Break a line at its separators, so that no number is split."""
-    parts = [part for part in line.split(SEPARATOR) if part]
+def _wrap(parts: Sequence[str], room: float) -> list[str]:
+    """Join the parts of a line into rows that fit, so that no number is split."""
     rows: list[str] = []
     for part in parts:
         if rows and svg.width_of(rows[-1] + SEPARATOR + part, FIGURES_FONT_SIZE) <= room:
@@ -104,7 +103,7 @@ def _draw_legend(y: float, width: int) -> tuple[list[str], float]:
     return shapes, y + LINE_HEIGHT
 
 
-def format_figures(figures: Figures, *, has_load: bool, started: datetime, seconds: float) -> str:
+def format_figures(figures: Figures, *, has_load: bool, started: datetime, seconds: float) -> list[str]:
     """Return the line with the start and length of the experiment, its message counts and its longest stalls."""
     millisecond = started.microsecond // 1000
     parts = [f"0 s = {started:%Y-%m-%d %H:%M:%S}.{millisecond:03d} UTC", f"{seconds:.0f} s"]
@@ -117,25 +116,31 @@ def format_figures(figures: Figures, *, has_load: bool, started: datetime, secon
         parts.append(f"{figures.duplicated:,} duplicated")
     parts.append(f"longest publishing stall {format_stall(figures.longest_outage)}")
     parts.append(f"longest delivery stall {format_stall(figures.longest_delivery_gap)}")
-    return SEPARATOR.join(parts)
+    return parts
 
 
-def format_phases(outages: Sequence[OutageMilestones]) -> str:
-    """Return the line with the phases of the longest outage, or "" if no client stalled."""
+def format_phases(outages: Sequence[OutageMilestones]) -> list[str]:
+    """Return the line with the phases of the longest outage, which is empty if no client stalled."""
     outage = worst(outages)
     if outage is None:
-        return ""
-    phases = SEPARATOR.join(str(phase) for phase in outage.phases)
-    return f"longest outage {outage.seconds:.2f} s:  {phases}"
+        return []
+    phases = [str(phase) for phase in outage.phases]
+    return _add_label(f"longest outage {outage.seconds:.2f} s", phases)
 
 
-def format_latencies(kind: TrafficKind, windows: Mapping[LatencyWindow, Percentiles]) -> str:
-    """Return the line with the percentiles of each window, or "" if there are none."""
+def format_latencies(kind: TrafficKind, windows: Mapping[LatencyWindow, Percentiles]) -> list[str]:
+    """Return the line with the percentiles of each window, which is empty if there are none."""
     if not windows:
-        return ""
+        return []
     parts = []
     for window, percentiles in windows.items():
         values = " / ".join(milliseconds(seconds) for seconds in percentiles.by_rank.values())
         parts.append(f"{window} {values}")
     ranks = " / ".join(RANKS)
-    return f"{LATENCY_NAMES[kind]} {ranks} in ms:  {SEPARATOR.join(parts)}"
+    return _add_label(f"{LATENCY_NAMES[kind]} {ranks} in ms", parts)
+
+
+def _add_label(label: str, parts: Sequence[str]) -> list[str]:
+    """Put the label into the first part, so that no row ends with it."""
+    first_part = parts[0] if parts else ""
+    return [f"{label}:  {first_part}", *parts[1:]]

@@ -45,10 +45,8 @@ from pytest_rmqha.results.model import (
     worst,
 )
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
-from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, Trait, find_ids, place
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, place
 
-WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in find_ids(Trait.NO_FAULT))
-"""The situations of the scenarios that inject no fault."""
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
 """The exception types whose message is shown without the type."""
 DESELECTED = {
@@ -153,13 +151,13 @@ def _combine_faultless(experiments: Sequence[Experiment]) -> list[Experiment]:
     faultless_records: list[ScenarioRecord] = []
     with_fault = []
     for experiment in experiments:
-        if experiment.situation in WITHOUT_FAULT:
+        if experiment.is_faultless:
             faultless_records.extend(experiment.records)
         else:
             with_fault.append(experiment)
     if not faultless_records:
         return with_fault
-    return [Experiment(tuple(faultless_records), "no fault"), *with_fault]
+    return [Experiment(tuple(faultless_records), "no fault", is_faultless=True), *with_fault]
 
 
 def _format_title(experiment: Experiment, width: int) -> list[str]:

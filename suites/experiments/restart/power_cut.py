@@ -23,8 +23,9 @@ from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import collect_affected_queues, load_access
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
+from pytest_rmqha.model.expectations.problems import Problem
 from pytest_rmqha.model.queues.plan import MAX_BACKLOG, Target
-from pytest_rmqha.model.queues.queue import Queue, RecoveryPoint, find_recovery_point
+from pytest_rmqha.model.queues.queue import RecoveryPoint, find_recovery_point
 from pytest_rmqha.model.queues.size import extend_for_queues
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
@@ -189,7 +190,7 @@ def _list_progress(samples: Sequence[CounterSample], began: float, cut_at: float
     return progress
 
 
-def _await_healthy(stage: Stage, limit: Budget) -> Sequence[str]:
+def _await_healthy(stage: Stage, limit: Budget) -> Sequence[Problem]:
     """Wait for the stack to become healthy, and return the problems that remain."""
 
     def is_judged_here(vhost: str) -> bool:  # a companion answers for its own queues
@@ -201,14 +202,11 @@ def _await_healthy(stage: Stage, limit: Budget) -> Sequence[str]:
     return poll_until(steady.problems, lambda problems: not problems, what=what, within=within)
 
 
-def _read_back(load: QueueLoad, problems: Sequence[str]) -> History:
+def _read_back(load: QueueLoad, problems: Sequence[Problem]) -> History:
     """Stop publishing and drain the healthy queues. One that has not come back must not hide what the others lost."""
-
-    def has_problem(queue: Queue) -> bool:
-        return any(f"{queue} " in problem for problem in problems)
-
+    unhealthy_queues = {problem.queue for problem in problems}
     load.workload.stop(stream="*")
-    load.readable = [queue for queue in load.readable if not has_problem(queue)]
+    load.readable = [queue for queue in load.readable if (queue.vhost, queue.name) not in unhealthy_queues]
     history, _ = load.collect()
     return history
 

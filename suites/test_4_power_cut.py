@@ -8,13 +8,9 @@ from collections.abc import Callable, Sequence
 import pytest
 from experiments.baseline.declared_resources import inspect_resources, judge_resources
 from experiments.baseline.queue_leader_killed import choose_victim, declare_test_queue
-from experiments.restart.power_cut import (
-    SERVED_WITHIN,
-    PowerCut,
-    check_loss,
-    cut_power_under_load,
-    split_by_recovery_point,
-)
+from experiments.restart.power_cut import SERVED_WITHIN, PowerCut, cut_power_under_load
+from experiments.restart.power_cut_loss import check_loss, describe_loss
+from experiments.restart.recovery_points import split_by_recovery_point
 from experiments.restart.whole_cluster import CLUSTER_KILL, check_healthy
 from experiments.workloads.queue_load import to_target
 from experiments.workloads.user_queues import UserQueues, plan_load, user_queues
@@ -130,7 +126,7 @@ def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):
 
     (stream,) = outage.history.streams
     lost = count_lost(stream)
-    reason = outage.describe_loss(stream) if lost else "no confirmed message was lost"
+    reason = describe_loss(outage, stream) if lost else "no confirmed message was lost"
     judge(check("classic_queue_loses_messages", lost > 0, reason))
 
 

@@ -52,6 +52,7 @@ FORMER_PATHS = {
     "queues": "model.queues",
     "replicas": "model.replicas",
     "report.terminal.layout": "base.text_layout",
+    "results.metrics.fault_intervals": "workload.fault_intervals",
     "rollout": "procedures.rollout",
     "runs": "results.runs",
     "runs.compare": "results.compare",

@@ -22,9 +22,11 @@ from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode, name_check
+from pytest_rmqha.execution.experiment_runner import run_experiment
 from pytest_rmqha.execution.leasing import LOGS
-from pytest_rmqha.execution.observation import Observed, present, run_experiment
+from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.overload import is_timed
+from pytest_rmqha.execution.presentation import present
 from pytest_rmqha.model.notes import NOT_TESTED, Note, merge_notes
 from pytest_rmqha.procedures.campaign.analysis import METRICS, SERVED, list_pairs
 from pytest_rmqha.procedures.campaign.schedule import Repertoire, Schedule

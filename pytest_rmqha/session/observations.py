@@ -13,7 +13,9 @@ from pytest_rmqha.errors import (
     FaultWithheld,
     NoVerdict,
 )
-from pytest_rmqha.execution.observation import Observed, present, to_fault_outages
+from pytest_rmqha.execution.measurement import find_outages, to_fault_outages
+from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.execution.presentation import list_performance_rows, list_properties, present
 from pytest_rmqha.execution.stated_load import judge_load
 from pytest_rmqha.report import allure
 from pytest_rmqha.session.stash import MEASURED, RUN
@@ -28,10 +30,10 @@ def report_observation(item: pytest.Item, observed: Observed) -> None:
     try:
         achieved = observed.load.achieved if observed.load else None
         item.stash[MEASURED] = replace(present(observed, run.folder), play=observed.name, load=achieved)
-        run.facts.setdefault("outages", {})[observed.name] = to_fault_outages(observed.outages())
-        item.user_properties += observed.properties()
+        run.facts.setdefault("outages", {})[observed.name] = to_fault_outages(find_outages(observed))
+        item.user_properties += list_properties(observed)
         allure.write_performance(
-            item.config.getoption("allure_report_dir", None), observed.name, observed.performance()
+            item.config.getoption("allure_report_dir", None), observed.name, list_performance_rows(observed)
         )
     except Exception as error:  # a charting error must not hide the verdict
         problem = f"could not write the chart and ledger of {observed.name}: {type(error).__name__}: {error}"

@@ -26,8 +26,9 @@ from pytest_rmqha.errors import (
     UserInputError,
 )
 from pytest_rmqha.execution.companion import CompanionRun
+from pytest_rmqha.execution.experiment_runner import Observations
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
-from pytest_rmqha.execution.observation import Observations, Observed
+from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
 from pytest_rmqha.execution.scenario import open_stage, prepare_stack
 from pytest_rmqha.execution.stated_load import carry_load

@@ -1,37 +1,81 @@
-"""Reads from the timeline when each fault was in effect, so that a history can show that it covered them."""
+"""Finds the start of a scenario on the timeline, and the interval in which each fault was in effect."""
 
 from __future__ import annotations
 
-import dataclasses
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import takewhile
 
 from pytest_rmqha.base.timeline import Event, EventKind
-from pytest_rmqha.workload.history import Interval
+from pytest_rmqha.workload.history import History, Interval
+
+
+@dataclass(frozen=True)
+class FaultInterval:
+    """When injection and healing began, and when the fault was confirmed gone. Missing times are the period's end."""
+
+    title: str
+    injected: float
+    healed: float
+    gone: float
+    stops_cluster: bool = False
+    """Whether a probe confirmed that the fault had stopped the cluster."""
+
+
+def began_at(history: History, events: Sequence[Event]) -> float:
+    """Return the time of the last ``scenario.begin`` or, without one, of whatever came first."""
+    begins = [event.at for event in events if event.kind == EventKind.SCENARIO_BEGIN]
+    if begins:
+        return max(begins)
+
+    times = [event.at for event in events]
+    workload_start, workload_end = history.window
+    if workload_end > workload_start:
+        times.append(workload_start)
+    return min(times, default=0.0)
+
+
+def find_fault_intervals(events: Sequence[Event], start: float, end: float = math.inf) -> list[FaultInterval]:
+    """Return an interval for each injection since ``start``. A healed fault can be injected again."""
+    fault_events = [event for event in events if event.at >= start and event.kind.startswith("fault.")]
+    fault_events.sort(key=lambda event: event.at)
+
+    intervals = []
+    for index, event in enumerate(fault_events):
+        if event.kind == EventKind.FAULT_INJECTED:
+            intervals.append(_build_interval(event, fault_events[index + 1 :], end))
+    return intervals
 
 
 def list_faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
     """Return the scenario's faults that were in effect after ``start``, or all if the workload began too late."""
-    faults = _list_scenario_faults(events)
-    later_faults = [fault for fault in faults if fault.end > start]
-    return tuple(later_faults or faults)
+    faults = find_fault_intervals(events, began_at(History(()), events))
+    intervals = []
+    for index, fault in enumerate(faults):
+        # One heal ends every earlier injection of the same fault.
+        healed = min(later.healed for later in faults[index:] if later.title == fault.title)
+        intervals.append(Interval(name=fault.title, kind="fault", start=fault.injected, end=healed))
+    later_intervals = [interval for interval in intervals if interval.end > start]
+    return tuple(later_intervals or intervals)
 
 
-def _list_scenario_faults(events: Sequence[Event]) -> list[Interval]:
-    """Return the faults of the latest scenario. One that has not been healed lasts forever."""
-    faults: list[Interval] = []
+def _build_interval(injection: Event, later_events: Sequence[Event], end: float) -> FaultInterval:
+    of_same_fault = (event for event in later_events if event.subject == injection.subject)
+    of_this_injection = list(takewhile(lambda event: event.kind != EventKind.FAULT_INJECTED, of_same_fault))
+    gone = _find_time(of_this_injection, EventKind.FAULT_GONE, default=end)
+    healed = _find_time(of_this_injection, EventKind.FAULT_HEALED, default=gone)
+    return FaultInterval(
+        title=injection.subject,
+        injected=injection.at,
+        healed=min(healed, gone),
+        gone=gone,
+        stops_cluster=any(event.data.get("stops_cluster") for event in of_this_injection),
+    )
+
+
+def _find_time(events: Sequence[Event], kind: EventKind, *, default: float) -> float:
     for event in events:
-        if event.kind == EventKind.SCENARIO_BEGIN:
-            faults = []
-        elif event.kind == EventKind.FAULT_INJECTED:
-            faults.append(Interval(name=event.subject, kind="fault", start=event.at, end=math.inf))
-        elif event.kind == EventKind.FAULT_HEALED:
-            faults = [_apply_heal(fault, event) for fault in faults]
-    return faults
-
-
-def _apply_heal(fault: Interval, heal: Event) -> Interval:
-    """End the fault at the time of the heal, unless it is another fault or has ended already."""
-    if fault.name == heal.subject and heal.at < fault.end:
-        return dataclasses.replace(fault, end=heal.at)
-    return fault
+        if event.kind == kind:
+            return event.at
+    return default

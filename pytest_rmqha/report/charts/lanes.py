@@ -25,8 +25,8 @@ from pytest_rmqha.results.metrics.events import (
     is_peer_down,
     is_vip_taken,
 )
-from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, find_fault_intervals
 from pytest_rmqha.results.metrics.phases import OutageMilestones, OutagePhase
+from pytest_rmqha.workload.fault_intervals import FaultInterval, find_fault_intervals
 
 # All sizes are in pixels. Vertical positions count from the top of a lane.
 HEIGHT = 22

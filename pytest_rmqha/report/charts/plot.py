@@ -11,9 +11,9 @@ from itertools import groupby
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.report.charts import heading, lanes, rate_panel, svg
 from pytest_rmqha.report.charts.lanes import Lane, LaneGroup
-from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_intervals
 from pytest_rmqha.results.metrics.figures import figures
 from pytest_rmqha.results.metrics.latency import latencies
+from pytest_rmqha.workload.fault_intervals import began_at, find_fault_intervals
 from pytest_rmqha.workload.history import History, TrafficKind
 
 # All sizes are in pixels.

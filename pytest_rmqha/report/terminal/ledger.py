@@ -6,11 +6,11 @@ from collections.abc import Mapping, Sequence
 
 from pytest_rmqha.base.text_layout import format_table
 from pytest_rmqha.base.timeline import Event
-from pytest_rmqha.results.metrics.fault_intervals import began_at
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, format_stall, is_open
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, latencies, milliseconds
 from pytest_rmqha.results.metrics.phases import OutageMilestones
+from pytest_rmqha.workload.fault_intervals import began_at
 from pytest_rmqha.workload.history import History, Stream, TrafficGap, TrafficKind
 
 TEXT_COLUMNS = 2

@@ -15,7 +15,7 @@ from enum import StrEnum
 from itertools import accumulate
 
 from pytest_rmqha.base.timeline import Event
-from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_intervals
+from pytest_rmqha.workload.fault_intervals import began_at, find_fault_intervals
 from pytest_rmqha.workload.history import History, TrafficKind
 
 LATENCY_NAMES = {TrafficKind.PUBLISH: "confirm", TrafficKind.DELIVER: "end to end"}

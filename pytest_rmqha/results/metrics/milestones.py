@@ -25,9 +25,9 @@ from pytest_rmqha.results.metrics.events import (
     is_reconnect,
     is_vip_taken,
 )
-from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at, find_fault_intervals
 from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes, StallInterval
+from pytest_rmqha.workload.fault_intervals import FaultInterval, began_at, find_fault_intervals
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 WATCHED = (EventKind.BACKEND, EventKind.VIP, EventKind.PEER)

@@ -10,6 +10,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution import companion as running
 from pytest_rmqha.execution.leasing import lease
+from pytest_rmqha.execution.measurement import find_outages
 from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
@@ -211,8 +212,8 @@ def test_lead_reports_the_faults_that_preceded_its_companion(pair):
             pair.accepts = accepts
             pair.strike(lead)
 
-    assert len(Observed.of(lead, None, None).outages()) == 2
-    assert len(pair.recorded[0].outages()) == 1
+    assert len(find_outages(Observed.of(lead, None, None))) == 2
+    assert len(find_outages(pair.recorded[0])) == 1
 
 
 def test_stalled_watcher_is_an_error_of_both_experiments(pair):

@@ -13,7 +13,9 @@ import pytest
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
-from pytest_rmqha.execution.observation import Observations, Observed, present
+from pytest_rmqha.execution.experiment_runner import Observations
+from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.execution.presentation import list_performance_rows, list_properties, present
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.results.runs.records import Measured, Run
@@ -174,13 +176,13 @@ def make_history() -> History:
 
 
 def test_figures_are_recorded_as_properties() -> None:
-    assert observed(make_history()).properties() == [
+    assert list_properties(observed(make_history())) == [
         ("rmq.play", "p"),
         ("rmq.faults", "a; b"),
         ("rmq.attempted", "3"),
         ("rmq.confirmed", "2"),
     ]
-    assert observed(None).properties() == [("rmq.play", "p"), ("rmq.faults", "a; b")]
+    assert list_properties(observed(None)) == [("rmq.play", "p"), ("rmq.faults", "a; b")]
 
 
 def test_phases_and_percentiles_are_properties_and_metrics() -> None:
@@ -192,13 +194,13 @@ def test_phases_and_percentiles_are_properties_and_metrics() -> None:
     events = (Event(100.0, "scenario.begin", "p"), Event(102.0, "fault.injected", "a"), Event(106.0, "fault.gone", "a"))
     observation = dataclasses.replace(observed(stalled), events=events)
 
-    reported = dict(observation.properties())
+    reported = dict(list_properties(observation))
     assert reported["rmq.outage.1.phase.first_confirm"] == "3.000"
     assert reported["rmq.latency.confirm.before.p99_ms"] == "2.000"
-    rows = observation.performance()
+    rows = list_performance_rows(observation)
     assert {row["key"] for row in rows} >= {"phase.first_confirm", "latency.confirm.before.p99", "outage.publish"}
     assert rows[0]["stop"] - rows[0]["start"] == pytest.approx(6000, abs=1)
-    assert observed(None).performance() == []
+    assert list_performance_rows(observed(None)) == []
 
 
 def test_without_a_history_there_is_nothing_to_show(tmp_path: Path) -> None:
@@ -233,7 +235,7 @@ def test_outage_is_the_longest_stall_of_a_publisher_or_consumer(tmp_path: Path) 
 def test_plot_and_ledger_are_written_once_and_attached_to_each(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     attached: list[str] = []
     monkeypatch.setattr(
-        "pytest_rmqha.execution.observation.allure.attach_file", lambda path, name: attached.append(name)
+        "pytest_rmqha.execution.presentation.allure.attach_file", lambda path, name: attached.append(name)
     )
     observation = observed(make_history())
 

@@ -15,8 +15,8 @@ from pytest_rmqha.report.charts import lanes, svg
 from pytest_rmqha.report.charts.lanes import phase_lanes
 from pytest_rmqha.report.charts.plot import plot
 from pytest_rmqha.report.charts.rate_panel import MAX_BINS, choose_scale, compute_rates
-from pytest_rmqha.results.metrics.fault_intervals import find_fault_intervals
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones
+from pytest_rmqha.workload.fault_intervals import find_fault_intervals
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 
 ANCHOR = datetime(2026, 1, 2, 23, 59, 50, 123456, UTC)

@@ -8,11 +8,11 @@ import pytest
 
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.results.metrics.fault_intervals import began_at
 from pytest_rmqha.results.metrics.figures import figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, merge_gaps
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import OutageMilestones
+from pytest_rmqha.workload.fault_intervals import began_at
 from pytest_rmqha.workload.history import Connect, History, Sample, Stream, TrafficGap
 
 KILL = "rmq2 killed"

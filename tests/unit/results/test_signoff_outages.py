@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.base.timeline import Event
-from pytest_rmqha.execution.observation import to_fault_outages
+from pytest_rmqha.execution.measurement import to_fault_outages
 from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.legacy import parse_ledger
 from pytest_rmqha.results.metrics.milestones import outages

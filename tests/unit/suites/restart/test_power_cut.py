@@ -19,6 +19,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution.safety import check_safety
+from pytest_rmqha.model.expectations.problems import Problem
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import RecoveryPoint
 from pytest_rmqha.scenarios.stage import Stage
@@ -35,8 +36,8 @@ def suites(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
 
 
-def module():
-    return importlib.import_module("experiments.restart.power_cut")
+def module(name="power_cut"):
+    return importlib.import_module(f"experiments.restart.{name}")
 
 
 def observe(**lost):
@@ -65,7 +66,7 @@ def decide(observation, *points):
         recording() as verdicts,
         contextlib.suppress(InvariantNotUpheld, NoVerdict),
     ):
-        judge(*module().check_loss(stage, observation))
+        judge(*module("power_cut_loss").check_loss(stage, observation))
     return verdicts, [one.outcome for one in check_safety(stage) if one.checker == LOSS]
 
 
@@ -107,7 +108,7 @@ def test_any_other_loss_fails_the_scenario_and_the_lease(lost, points, message):
     verdicts, lease = decide(observe(log=lost), *points)
 
     assert (list_outcomes(verdicts), lease) == ([("BROKEN", LOSS)], [Outcome.BROKEN])
-    assert message in verdicts[0].reason and verdicts[0].fix == module().REMEDY
+    assert message in verdicts[0].reason and verdicts[0].fix == module("power_cut_loss").REMEDY
 
 
 def test_accepted_loss_does_not_excuse_another_queue():
@@ -132,9 +133,9 @@ def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(monke
     steps, node = [], Mock()
     stage = Mock(recovery_points=[point(agreed)] if agreed else [], cluster=Mock(nodes=[node]))
     node.get_disks().sync = lambda: steps.append("sync")
-    monkeypatch.setattr(module(), "watch_for", lambda duration, _: steps.append(duration))
+    monkeypatch.setattr(module("recovery_points"), "watch_for", lambda duration, _: steps.append(duration))
 
-    module().await_exposure(stage, list(TARGETS.values()))
+    module("recovery_points").await_exposure(stage, list(TARGETS.values()))
 
     assert steps == expected
 
@@ -142,6 +143,16 @@ def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(monke
 def test_queue_with_a_recovery_point_does_not_stand_for_one_without():
     (kind,) = make_plan(inventory(queue("log", "stream"), queue("ledger", "stream"), queue("trail", "stream"))).kinds
 
-    parts = module().split_by_recovery_point(Mock(recovery_points=[point(60)]), kind)
+    parts = module("recovery_points").split_by_recovery_point(Mock(recovery_points=[point(60)]), kind)
 
     assert sorted(sorted(one.queue.name for one in part) for part in parts) == [["ledger", "trail"], ["log"]]
+
+
+def test_unhealthy_queue_is_not_read_back_whatever_the_wording():
+    log, orders = TARGETS["log"].queue, TARGETS["orders"].queue
+    load = Mock(readable=[log, orders], collect=lambda: (None, None))
+    problem = Problem(f"unlike {orders} it is down", queue=(log.vhost, log.name))
+
+    module()._read_back(load, [problem.of("rmq1")])
+
+    assert load.readable == [orders]

@@ -1,0 +1,70 @@
+"""Reduces an observation to the figures and the outages that the manifest stores."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_rmqha.base import clock
+from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.results.metrics.figures import Figures, figures
+from pytest_rmqha.results.metrics.milestones import outages
+from pytest_rmqha.results.metrics.phases import MilestoneKind, OutageMilestones, describe_longest_phase
+from pytest_rmqha.results.model import FaultOutage, Phase
+from pytest_rmqha.results.runs.records import Measured
+from pytest_rmqha.workload.history import History
+
+
+def measure(observed: Observed) -> Measured:
+    """Return the longest outage of the experiment's workloads, and the sums of their message counts."""
+    loads = [figures(history, observed.events) for history in observed.histories]
+    longest = max(loads, key=lambda load: _find_longest_gap(load) or 0.0)
+    doubts = [load.why_undecided for load in loads if load.undecided]
+    return Measured(
+        outage=_find_longest_gap(longest),
+        lost=sum(load.lost for load in loads),
+        duplicated=sum(load.duplicated for load in loads),
+        unknown=sum(load.unknown for load in loads),
+        dominating=describe_longest_phase(longest.outages),
+        play=observed.name,
+        undecided=sum(load.undecided for load in loads),
+        why_undecided=doubts[0] if doubts else "",
+    )
+
+
+def _find_longest_gap(load: Figures) -> float | None:
+    """Return the longest gap in publishing or delivery, or None if no client ran."""
+    gaps = [gap for gap in (load.longest_outage, load.longest_delivery_gap) if gap is not None]
+    return max(gaps, default=None)
+
+
+def find_outages(observed: Observed) -> list[OutageMilestones]:
+    """Return each fault with the longest outage that any of the loads measured for it."""
+    last_history = observed.history or History(())  # faults are listed even without a workload
+    per_workload = [outages(history, observed.events) for history in (*observed.earlier, last_history)]
+    per_fault = zip(*per_workload, strict=False)
+    return [max(candidates, key=lambda outage: outage.seconds) for candidates in per_fault]
+
+
+def to_fault_outages(outages: Sequence[OutageMilestones]) -> list[FaultOutage]:
+    """Convert the outages of an experiment into the form that the manifest stores."""
+    return [
+        FaultOutage(
+            fault=outage.fault,
+            seconds=round(outage.seconds, 3),
+            phases=_to_phases(outage),
+            at=clock.utc(outage.struck).isoformat(timespec="milliseconds"),
+            lasted=_find_fault_duration(outage),
+        )
+        for outage in outages
+    ]
+
+
+def _to_phases(outage: OutageMilestones) -> tuple[Phase, ...]:
+    return tuple(Phase(phase.kind.value, round(phase.seconds, 3)) for phase in outage.phases)
+
+
+def _find_fault_duration(outage: OutageMilestones) -> float | None:
+    for milestone in outage.milestones:
+        if milestone.kind is MilestoneKind.FAULT_HEALED:
+            return round(milestone.after, 3)
+    return None

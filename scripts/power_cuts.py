@@ -22,6 +22,7 @@ def measure(stage: Stage, *, everywhere: bool) -> str:
     """Cut the power of one host, or of all, under load. Return a line with the losses of each queue."""
     # These can be imported only after main() has added suites/ to the path.
     from experiments.restart.power_cut import cut_power_under_load
+    from experiments.restart.power_cut_loss import measure_age
     from experiments.workloads.queue_load import to_target
 
     cluster = stage.cluster
@@ -41,9 +42,9 @@ def measure(stage: Stage, *, everywhere: bool) -> str:
 
     losses = []
     for stream in result.history.streams:
-        loss = f"{stream.queue} {stream.lost.count()} of {result.attempted[stream.name]}"
+        loss = f"{stream.queue} {stream.lost.count()} of {result.published_at_cut[stream.name]}"
         if stream.lost.count():
-            loss += f" ({result.measure_age(stream):.1f} s)"
+            loss += f" ({measure_age(result, stream):.1f} s)"
         if stream.unseen.count():
             loss += f" ({stream.unseen.count()} unread)"
         losses.append(loss)

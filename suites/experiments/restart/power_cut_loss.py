@@ -63,10 +63,10 @@ def _measure_recovery_point(cut: PowerCut, stream: Stream) -> float:
     """Return how far back the loss reaches, rounded up to a tenth of a second, or infinity if it is unbounded."""
     if not _has_recovery_point(cut, stream):
         return math.inf
-    return math.ceil(10 * _measure_age(cut, stream)) / 10
+    return math.ceil(10 * measure_age(cut, stream)) / 10
 
 
-def _measure_age(cut: PowerCut, stream: Stream) -> float:
+def measure_age(cut: PowerCut, stream: Stream) -> float:
     """Return at most how many seconds before the cut the oldest lost message was published."""
     first_lost_number = min(stream.lost.ones())
     ages = []  # of the samples that were taken before that message was published
@@ -91,7 +91,7 @@ def describe_loss(cut: PowerCut, stream: Stream) -> str:
     loss = f"{cut.targets[stream.name].queue} lost {stream.lost.count()} of {stream.confirmed.count()} messages"
     if _has_loss_after_cut(cut, stream):
         return f"{loss}, including some that were published after the cut"
-    age = f"{_measure_age(cut, stream):.1f} s before the cut"
+    age = f"{measure_age(cut, stream):.1f} s before the cut"
     if _has_recovery_point(cut, stream):
         return f"{loss}, published up to {age}"
     return f"{loss}, back to the first, published {age}: its recovery point is at least that"

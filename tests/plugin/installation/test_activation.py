@@ -20,8 +20,8 @@ def rmq_stack():
 @pytest.mark.rmq_integration
 def test_unrelated(rmq_stack):
     loaded = {name.removeprefix("pytest_rmqha.") for name in sys.modules if name.startswith("pytest_rmqha.")}
-    assert loaded - {"session.parallel"} == {"plugin", "runs", "runs.options", "session", \
-"session.activation", "session.fixtures", "session.hookspecs"}
+    assert loaded - {"session.parallel"} == {"plugin", "base", "base.former_paths", "model", "model.releases", \
+"settings", "settings.options", "session", "session.activation", "session.fixtures", "session.hookspecs"}
     assert not {"docker", "pika", "pydantic", "requests", "yaml"} & set(sys.modules)
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 """

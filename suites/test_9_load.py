@@ -7,7 +7,7 @@ import sys
 
 import pytest
 from experiments.balancers.failover import takeover_time
-from experiments.waits import time_match
+from experiments.waits import count_confirmed, time_match
 
 from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.testing import (
@@ -123,7 +123,7 @@ def kill_and_time_catch_up(stage: Stage, workload: Workload, leader: Node) -> fl
 def restart_and_time_confirm(stage: Stage, workload: Workload) -> float:
     """Stop all brokers. Return the seconds from their restart until the live publisher's next confirm."""
     with stage.chaos.inject(stopped_at_once(stage.cluster)):
-        confirmed = count_confirms(workload, LIVE)
+        confirmed = count_confirmed(workload, LIVE)
         started_at = clock.now()
     return await_confirm(stage, workload, confirmed) - started_at
 
@@ -134,14 +134,9 @@ def read_log_indexes(cluster: Cluster) -> list[int]:
     return [int(index) for index in LOG_INDEX.findall(status)]
 
 
-def count_confirms(workload: Workload, stream: str) -> int:
-    confirmed, _ = workload.progress()[stream]
-    return confirmed
-
-
 def require_all_confirmed(workload: Workload, stream: str, sent: int) -> None:
     """Require a confirm for every message. ``publish_some`` also accepts a rejection, which leaves nothing to lose."""
-    confirmed = count_confirms(workload, stream)
+    confirmed = count_confirmed(workload, stream)
     require(confirmed >= sent, f"{QUEUE} confirmed {confirmed} of the {sent} messages of stream {stream}; expected all")
 
 
@@ -160,7 +155,7 @@ def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
     """Return the time at which the live publisher had more than ``before`` confirms, or infinity."""
     what = f"a confirm from {QUEUE}"
     within = with_grace(seconds(120))
-    return time_match(stage, lambda: count_confirms(workload, LIVE), lambda count: count > before, what, within=within)
+    return time_match(stage, lambda: count_confirmed(workload, LIVE), lambda count: count > before, what, within=within)
 
 
 @pytest.mark.rmq_profile("nightly")

@@ -50,6 +50,10 @@ class EventKind(StrEnum):
 
 STATE_KINDS = (EventKind.VIP, EventKind.BACKEND)
 """The kinds of event that watchers record only when a state changes."""
+BRING_UP = "bring-up:"
+STEADY_STATE = "steady state"
+PHASE_PREFIXES = (BRING_UP, STEADY_STATE)
+"""A wait whose label has one of these prefixes is a phase of the run. Stored timelines have them too."""
 
 
 @dataclass(frozen=True)
@@ -64,6 +68,12 @@ class Event:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "data", MappingProxyType(dict(self.data)))
+
+    @property
+    def ended(self) -> float:
+        """When an injection or a heal was complete. ``at`` is when it began."""
+        duration = float(str(self.data.get("took", 0)))
+        return self.at + duration
 
     def as_json(self) -> str:
         """Return the event as one line of JSON. Values that JSON cannot represent are converted with ``str()``."""

@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.protocol import ManagedStack
-from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.timeline import STEADY_STATE, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome
@@ -86,7 +86,7 @@ def lease(
 def _prepare(stack: ManagedStack, name: str, vhost: str) -> None:
     """Wait for steady state, and create the scenario's vhost."""
     try:
-        with stack.timeline.waiting("steady state before"):
+        with stack.timeline.waiting(f"{STEADY_STATE} before"):
             stack.steady.wait(
                 within=STEADY_BEFORE, error=StackNotUp, what=f"steady state before {name}", when=f"before {name}"
             )
@@ -277,7 +277,7 @@ def _await_steady(stack: ManagedStack, stage: Stage) -> None:
     within = SINGLE_POLL if has_already_waited_in_vain else STEADY_AFTER
 
     try:
-        with stack.timeline.waiting("steady state afterwards"):
+        with stack.timeline.waiting(f"{STEADY_STATE} afterwards"):
             steady.wait(
                 within=within,
                 error=InvariantNotUpheld,

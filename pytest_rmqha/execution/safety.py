@@ -16,7 +16,7 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from pytest_rmqha.base import clock
-from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.delivery import LOSS, nothing_comes_from_nowhere, nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
@@ -171,13 +171,8 @@ def _list_expected_splits(stage: Stage) -> Iterator[Window]:
     heals = [event for event in events if event.kind == EventKind.FAULT_HEALED]
     for injection in injections:
         later_heals = [heal for heal in heals if heal.subject == injection.subject and heal.at > injection.at]
-        ends = [_compute_end(heal) for heal in later_heals]
+        ends = [heal.ended for heal in later_heals]
         yield injection.at, min(ends, default=math.inf)  # a fault that was never healed has no end
-
-
-def _compute_end(heal: Event) -> float:
-    duration = float(str(heal.data.get("took", 0)))
-    return heal.at + duration
 
 
 def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:

@@ -13,7 +13,7 @@ from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.differences import find_outlier
-from pytest_rmqha.config.diagnosis.fallback import locate_files
+from pytest_rmqha.config.diagnosis.fallback import BROKER_FILES, locate_files
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.model.expectations.problems import Symptom
@@ -21,8 +21,6 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.objectives import describe_tick_time_cost
 from pytest_rmqha.scenarios.stage import LeasedStack
 from pytest_rmqha.workload.history import History
-
-BROKER_FILES = ("rabbitmq.conf", "definitions.json")
 
 
 class Diagnoser(Protocol):

@@ -26,7 +26,7 @@ def find_event(events: Iterable[Event], kind: str) -> Event:
 
 def read_end_time(event: Event) -> float:
     """Return when an injection or a heal was complete. The time of its event is when it began."""
-    return event.at + float(str(event.data["took"]))
+    return event.ended
 
 
 def list_client_events(events: Iterable[Event], text: str, *, since: float = -math.inf) -> list[Event]:

@@ -12,11 +12,6 @@ def list_events(events: Iterable[Event], kind: str) -> list[Event]:
     return [event for event in events if event.kind == kind]
 
 
-def list_client_events(events: Iterable[Event], text: str) -> list[Event]:
-    """Return the events in which a load client reported ``text``, such as ``connected``."""
-    return [event for event in list_events(events, EventKind.CLIENT) if event.text == text]
-
-
 def list_down_events(events: Iterable[Event]) -> list[Event]:
     """Return the events in which a balancer marked a server DOWN."""
     return [event for event in list_events(events, EventKind.BACKEND) if event.data.get("state") == "DOWN"]
@@ -30,9 +25,3 @@ def find_last_event(events: Iterable[Event], kind: str) -> Event:
 def find_last_injection(events: Iterable[Event]) -> Event:
     """Return the injection of the latest fault."""
     return find_last_event(events, EventKind.FAULT_INJECTED)
-
-
-def get_end_time(event: Event) -> float:
-    """Return when an injection or a heal was complete. The event's own time is that of its beginning."""
-    duration = float(str(event.data.get("took", 0)))
-    return event.at + duration

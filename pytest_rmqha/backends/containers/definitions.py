@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import quote
 
 from pytest_rmqha.backends.adapters.management import Rejected
-from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.timeline import BRING_UP, Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.diagnosis.rejections import explain_rejection
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
@@ -32,7 +32,7 @@ def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
     """
     __tracebackhide__ = True  # definitions hold passwords
     for progress, body in split_into_batches(parse_definitions(file)):
-        with timeline.waiting(f"bring-up: importing {file.name}: {progress}"):
+        with timeline.waiting(f"{BRING_UP} importing {file.name}: {progress}"):
             try:
                 api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)
             except NoAnswer as error:

@@ -23,6 +23,7 @@ from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.disks import find_stray_data
 from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest
+from pytest_rmqha.base.timeline import STEADY_STATE
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.series import REFERENCE
@@ -103,7 +104,7 @@ def attach(stack: Parts) -> None:
     if stack.configuration.deployment is None:
         _require_same_files(stack)
 
-    with stack.timeline.waiting("steady state of the kept stack"):
+    with stack.timeline.waiting(f"{STEADY_STATE} of the kept stack"):
         stack.enter_network()
         # Any existing scenario vhost was left by a run that was killed.
         with contextlib.suppress(HarnessError):  # the wait below reports unresponsive brokers

@@ -34,7 +34,7 @@ from pytest_rmqha.backends.containers.upgrade import Upgrade
 from pytest_rmqha.backends.containers.versions import check_running_version, image_tags, read_versions
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.base.clock import RemoteClock, now
-from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.timeline import BRING_UP, EventKind
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -293,7 +293,7 @@ class Stack(Parts):
     def _timed(self, label: str) -> Iterator[None]:
         began = time.monotonic()
         try:
-            with self.timeline.waiting(f"bring-up: {label}"):
+            with self.timeline.waiting(f"{BRING_UP} {label}"):
                 yield
         finally:
             self.took[label] = time.monotonic() - began

@@ -18,6 +18,7 @@ from pytest_rmqha.backends.servers.definitions import (
 from pytest_rmqha.backends.servers.survey import Survey, query_broker
 from pytest_rmqha.config.rabbitmq.definitions import parse_lenient_json
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.procedures.rollout.state import GENERATED
 
 # Three settings can name the definitions, and each of them may name a file or a folder.
 _LOCATIONS = """
@@ -68,7 +69,6 @@ OVERWRITTEN_FIELDS = {
 }
 """The fields that an import overwrites, by section. It leaves an existing queue, exchange or binding as it is."""
 DEFAULTS = {"tags": [], "priority": 0, "apply-to": "all"}
-NOT_IMPORTED = ("internal_cluster_id", "imported_definition_hash_value")
 SALT_LENGTH = 4
 
 
@@ -124,7 +124,7 @@ def list_contradictions(file: BootFile, live: Definitions) -> Iterator[str]:
 def _is_ignored(key: Key) -> bool:
     if key.section == "exchanges":  # the built-in ones exist, but are not exported
         return key.name == "" or key.name.startswith("amq.")
-    return key.section == "global_parameters" and key.name in NOT_IMPORTED
+    return key.section == "global_parameters" and key.name in GENERATED
 
 
 def _list_differing_fields(key: Key, stated: Entry, live: Entry) -> list[str]:

@@ -8,12 +8,11 @@ from threading import Lock
 from typing import NamedTuple
 
 from pytest_rmqha.base.clock import now
-from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import PHASE_PREFIXES, Event, EventKind
 from pytest_rmqha.base.waiting import ActiveWait, get_current_wait
 from pytest_rmqha.model.notes import format_count
 
 OVERDUE = 10.0  # seconds beyond its estimate, after which an experiment makes the remaining time a lower bound
-BRING_UP = "bring-up: "
 FAULT_PHASES: dict[str, str] = {
     EventKind.FAULT_INJECTED: "fault injected",
     EventKind.FAULT_SEEN: "fault in effect",
@@ -175,7 +174,7 @@ class Status:
         with self._lock:
             if event.kind in FAULT_PHASES:
                 self._phase = f"{FAULT_PHASES[event.kind]}: {event.subject}"
-            elif event.kind == EventKind.WAIT_BEGIN and event.subject.startswith((BRING_UP, "steady state")):
+            elif event.kind == EventKind.WAIT_BEGIN and event.subject.startswith(PHASE_PREFIXES):
                 self._phase = event.subject
             elif event.kind == EventKind.SCENARIO_END:
                 self._phase = "scenario finished"

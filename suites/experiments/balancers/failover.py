@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from experiments.baseline.balancer_failover import LONGEST_WATCH, preemption_window
-from experiments.events import find_last_event, get_end_time, list_events
+from experiments.events import find_last_event, list_events
 from experiments.waits import await_stable, count_confirms, makes_progress
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.config.keepalived.parser import read
@@ -197,7 +197,7 @@ def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault])
         served_again_after=longest_publish_stall(workload.history, heal.at),
         neighbour_is_holder=neighbour_is_holder,
         events=tuple(stage.timeline.events),
-        recovery=(get_end_time(heal), clock.now()),
+        recovery=(heal.ended, clock.now()),
     )
 
 

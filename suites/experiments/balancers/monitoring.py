@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from experiments.balancers import balancer_logs as logs
 from experiments.balancers.failover import takeover_time
-from experiments.events import find_last_injection, get_end_time
+from experiments.events import find_last_injection
 from experiments.probes.backup_servers import backup_brokers
 from experiments.probes.logins import Login, probe_login
 from pytest_rmqha.base import dialling
@@ -205,7 +205,7 @@ def _read_logs(stage: Stage, history: History, holder: Balancer, undisturbed_unt
     successor = stage.vip.other(holder)
     address = f"{stage.vip.address}:{stage.services.front.port}"
     injection = find_last_injection(stage.events)
-    killed_at = get_end_time(injection)
+    killed_at = injection.ended
     events_before = tuple(event for event in stage.events if event.at < undisturbed_until)
 
     # The holder cannot log sessions that were open when it was killed. The successor serves those that began later.

@@ -14,7 +14,6 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from experiments.events import list_client_events
 from experiments.partitions.cuts import find_injection_time
 from experiments.waits import poll_for_last_answer
 from pytest_rmqha.testing import (
@@ -30,6 +29,7 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
     killed,
+    list_client_events,
     matches_in_time,
     poll_until,
     seconds,

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from experiments.clients import default_publisher
 from experiments.clients.default_publisher import DefaultPublisherResult
-from experiments.events import find_last_event, list_client_events, list_down_events, list_events
+from experiments.events import find_last_event, list_down_events, list_events
 from experiments.node_failure.failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
@@ -38,6 +38,7 @@ from pytest_rmqha.testing import (
     await_match,
     clock,
     experiment,
+    find_clients,
     killed,
     poll_until,
     seconds,
@@ -301,7 +302,7 @@ def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
     """Wait for these clients to reconnect, and return all that have connected since the kill."""
     killed_at = find_injection_time(stage.events)
     return await_match(
-        lambda: {event.subject for event in list_client_events(stage.events, "connected") if event.at > killed_at},
+        lambda: find_clients(stage.events, "connected", since=killed_at),
         lambda reconnected: set(clients) <= reconnected,
         what=f"{', '.join(clients)} to reconnect",
         within=with_grace(seconds(15)),

@@ -13,7 +13,6 @@ import dataclasses
 from collections import Counter
 from dataclasses import dataclass
 
-from experiments.events import list_client_events
 from experiments.node_failure.failover import Failover, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
 from experiments.waits import await_connected, await_delivered, count_delivered, read_counter
@@ -33,6 +32,7 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
     killed,
+    list_client_events,
     seconds,
 )
 

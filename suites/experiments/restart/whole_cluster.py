@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
-from experiments.events import find_last_event, get_end_time, list_events
+from experiments.events import find_last_event, list_events
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
 from pytest_rmqha.model import releases
@@ -137,13 +137,13 @@ CLUSTER_KILL = Companion(experiment=kill_all_nodes, steps=_observe_power_cut, ac
 
 def _measure_recovery(events: Sequence[Event]) -> float:
     """Return the seconds from the end of the last heal until its fault was gone."""
-    healed_at = get_end_time(find_last_event(events, EventKind.FAULT_HEALED))
+    healed_at = find_last_event(events, EventKind.FAULT_HEALED).ended
     return find_last_event(events, EventKind.FAULT_GONE).at - healed_at
 
 
 def seconds_since_heal(events: Sequence[Event]) -> float:
     """Return the seconds since the last heal was complete."""
-    healed_at = max(get_end_time(heal) for heal in list_events(events, EventKind.FAULT_HEALED))
+    healed_at = max(heal.ended for heal in list_events(events, EventKind.FAULT_HEALED))
     return clock.now() - healed_at
 
 

@@ -194,7 +194,7 @@ def _read_check_settings(arguments: argparse.Namespace) -> Settings:
 
 def _print_description(files: Configuration, settings: Settings) -> None:
     lines = []
-    if files.deployment:
+    if files.deployment.is_inferred:
         description = describe_as_run(files.deployment, settings)
         lines += [clean(line) for line in format_description(description)]
     lines += files.origin()

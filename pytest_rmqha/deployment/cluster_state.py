@@ -23,7 +23,9 @@ def apply_stated_state(deployment: Deployment, overrides: Overrides) -> Deployme
     flags = {**deployment.feature_flags, **overrides.feature_flags}
     store = overrides.stated_store or deployment.store
     substitutions = (*deployment.substitutions, *describe_disabled_flags(flags))
-    deployment = replace(deployment, feature_flags=flags, store=store, substitutions=substitutions)
+    deployment = replace(
+        deployment, feature_flags=flags, store=store, substitutions=substitutions, stated_version=overrides.version
+    )
     return align_khepri_flag(deployment, deployment.version)
 
 
@@ -71,10 +73,10 @@ def has_stock_brokers(deployment: Deployment) -> bool:
 
 def refuse_unknown_flags(deployment: Deployment, broker_flags: Collection[str] = ()) -> None:
     """Raise UserInputError for a flag in ``rmqha.yaml`` that neither RabbitMQ, the servers nor a running broker has."""
+    if all(is_known_flag(name) for name in deployment.feature_flags):
+        return
     overrides = read_overrides(deployment.folder)
     unlisted = [name for name in overrides.feature_flags if not is_known_flag(name)]
-    if not unlisted:
-        return
     record = read_collected(deployment.folder)
     observed = [*broker_flags, *(record.feature_flags if record else ())]
     for name in unlisted:

@@ -37,6 +37,5 @@ def _iter_commands(files: Configuration) -> Iterator[str]:
         for file in broker_files:
             if file.is_script:
                 yield from (line for line in file.text.splitlines() if not line.lstrip().startswith("#"))
-    if files.deployment:
-        for service in files.deployment.services.values():
-            yield str(service.settings)
+    for service in files.deployment.services.values():
+        yield str(service.settings)

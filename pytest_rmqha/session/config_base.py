@@ -8,7 +8,7 @@ from enum import IntEnum
 
 import pytest
 
-from pytest_rmqha.backends.common.files import load_unchecked_configuration
+from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -21,6 +21,7 @@ from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.scenarios.catalogue import BALANCERS
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
+from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
 
 CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
@@ -67,12 +68,7 @@ def read_deployed(settings: Settings, files: Configuration) -> Configuration:
             "both the deployed configuration and the one to test",
             "pass the folder with your change as --rmq-config or --rmq-deployment",
         )
-    if settings.deployment is None:
-        return load_unchecked_configuration(replace(settings, config=base), files.topology)
-
-    # If the deployment is given as a Compose file, the deployed one is the file of that name in the base folder.
-    path = base / settings.deployment.name if settings.deployment.is_file() else base
-    return load_unchecked_configuration(replace(settings, deployment=path), files.topology)
+    return load_configuration(replace_own_files(settings, base), files.topology, checks_layout=False)
 
 
 def has_nothing_to_roll_out(settings: Settings, files: Configuration) -> bool:
@@ -107,14 +103,14 @@ def list_rollout_notes(settings: Settings, files: Configuration) -> list[Note]:
 
 
 def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
-    if settings.deployment is None or files.deployment is None:
-        return deployed_changes(read_deployed(settings, files), files, clean)
     try:
         base = read_deployed(settings, files)
-    except UserInputError as error:  # the change under test may be the one that repairs it
+    except UserInputError as error:
+        if not files.deployment.is_inferred:
+            raise
+        # The change under test may be the one that lets the importer understand the files.
         note = clean(f"the deployed files cannot be compared: {error}")
         return [FileChange(EVERYTHING, tuple(files.members), CHANGED, note=note)]
-    assert base.deployment is not None
     return [*deployed_changes(base, files, clean), *compare_services(base.deployment, files.deployment, clean)]
 
 

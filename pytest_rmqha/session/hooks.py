@@ -123,7 +123,8 @@ def _start_run(config: pytest.Config, chosen: list[pytest.Item]) -> None:
     if ACCEPTED not in config.stash:  # collection has ended with a usage error
         return
 
-    if deployment := config.stash[CONFIGURATION].deployment:
+    deployment = config.stash[CONFIGURATION].deployment
+    if deployment.is_inferred:
         config.stash[RUN].facts["deployment"] = get_backend(settings).describe_deployment(deployment, settings)
     if is_serial:
         recorder.write_progress(config, [item.nodeid for item in chosen])

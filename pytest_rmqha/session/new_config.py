@@ -36,7 +36,7 @@ def load_new_files(config: pytest.Config, settings: Settings, current: Configura
     series = settings.upgrade_steps[-1].after if settings.upgrade_steps else settings.series
     files = load_files_for(settings, current, series)
     get_backend(settings).validate_files(files)
-    if files.deployment is not None and not settings.image and has_stock_brokers(files.deployment):
+    if not settings.image and has_stock_brokers(files.deployment):
         refuse_unknown_flags(files.deployment)
     findings = plan.check_files(files, derive_settings(settings, series))
     refuse(findings)
@@ -59,10 +59,7 @@ def format_header(config: pytest.Config) -> list[str]:
 
 
 def _find_changes(current: Configuration, new: Configuration) -> Sequence[FileChange]:
-    changes = deployed_changes(current, new, clean)
-    if current.deployment is not None and new.deployment is not None:
-        changes += compare_services(current.deployment, new.deployment, clean)
-    return changes
+    return [*deployed_changes(current, new, clean), *compare_services(current.deployment, new.deployment, clean)]
 
 
 def _format_change(change: FileChange, *, verbose: bool) -> Iterator[str]:

@@ -97,8 +97,8 @@ def list_series_notes(settings: Settings, today: date) -> list[Note]:
 
 
 def list_image_notes(settings: Settings, configuration: Configuration) -> list[Note]:
-    """Return the choice of the broker image for a configuration folder. A deployment lists it as a substitution."""
-    if settings.is_reference or configuration.deployment is not None:
+    """Return the choice of the broker image, unless the deployment's description lists it as a substitution."""
+    if settings.is_reference or configuration.deployment.is_inferred:
         return []
     sentences = get_backend(settings).describe_brokers(settings, configuration.topology)
     return [Note(ASSUMPTION, sentence.removesuffix(".")) for sentence in sentences]
@@ -115,7 +115,7 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
 def known_risks(configuration: Configuration, series: Series) -> list[Note]:
     """Return the risks that no scenario of the gate covers: skipped set-up steps, and the race of mirrored queues."""
     risks = []
-    if configuration.deployment and configuration.deployment.skipped_setup:
+    if configuration.deployment.skipped_setup:
         risks.append(Note(KNOWN_RISK, NOT_APPLIED, configuration.deployment.skipped_setup))
     if not series.has_mirrors or len(configuration.brokers) < 3:  # a partial partition takes three brokers
         return risks

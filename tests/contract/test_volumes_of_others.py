@@ -149,9 +149,7 @@ def test_real_copy_leaves_the_users_folder_volume_and_container_untouched(
     original.start()
     checksums, state = take_checksums(folder), client.containers.get(user_volume).attrs["State"]
     files = Configuration.of_deployment(load_deployment(folder))
-    stack = Stack(
-        run, files.topology, small_run.images, files, folder, tmp_path / "reports", Timeline(), Series("3.10")
-    )
+    stack = Stack(run, files.topology, small_run.images, files, tmp_path / "reports", Timeline(), Series("3.10"))
 
     try:
         bring_up.create_containers(stack)

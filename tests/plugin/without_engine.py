@@ -71,7 +71,8 @@ class WithoutEngine(Stack):
     def __post_init__(self) -> None:
         self.nodes = ()
         self.engine: Any = Engine()
-        compose.read_config(self.compose_file, {})
+        if file := self.configuration.deployment.compose_file:
+            compose.read_config(file, {})
         self.config_files = self.configuration.members
         self.imported = self.configuration.imported
         self.cluster: Any = SimpleNamespace(nodes=(Broker(),))

@@ -7,8 +7,8 @@ from typing import Any
 
 from pytest_rmqha.backends.containers import restart_loop
 from pytest_rmqha.backends.containers.composition import Composition
-from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.model.topology import Topology
+from tests.support.configurations import make_configuration
 
 IMAGES = {"broker": "b:1", "balancer": "l:1", "toxiproxy": "t:1", "client": "c:1"}
 LABELS = {"rmqha.run": "r1"}
@@ -23,5 +23,5 @@ ENGINE: Any = SimpleNamespace(
 def make_composition(of: Topology, services: dict[str, Any] | None = None, **sections: Any) -> Composition:
     members = {member.service: {"networks": {"stack": None}} for member in of.members}
     source = {"networks": {"stack": {}}, **sections, "services": {**members, **(services or {})}}
-    files = Configuration(of, (), None, {name: [] for name in members}, None)
+    files = make_configuration(of, {name: [] for name in members})
     return Composition(ENGINE, files, source, IMAGES, {})

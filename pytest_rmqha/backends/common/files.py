@@ -2,57 +2,38 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain
-from pathlib import Path
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.folder import check_folder
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.cluster_state import align_khepri_flag, refuse_impossible_store
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.cluster_state import refuse_impossible_store
+from pytest_rmqha.deployment.importer import ImportRefused
 from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.deployment.problems import Problems
-from pytest_rmqha.deployment.servers.importer import ImportRefused
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, Series, find_series, format_series
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.settings.settings import (
-    DEFAULT,
-    OF_IMAGE,
-    Settings,
-    configuration_folders,
-)
+from pytest_rmqha.settings.inputs import ComposeReader, import_deployment, import_for_series, read_topology
+from pytest_rmqha.settings.settings import DEFAULT, OF_IMAGE, Settings
 
 FileValidator = Callable[[Configuration, Problems], None]
 """A back end's check of the files. It raises what it finds together with the problems that it is given."""
 
 
-@functools.cache
-def read_deployment(path: Path, *, is_copy: bool = True) -> Deployment:
-    """Import a deployment once, so that later edits affect only the next run."""
-    return load_deployment(path, is_copy=is_copy)
-
-
-def _read_deployment_of(settings: Settings) -> Deployment:
-    assert settings.deployment is not None
-    if settings.servers is None:
-        return read_deployment(settings.deployment)
-    return read_deployment(settings.deployment, is_copy=False)
-
-
-def read_deployment_topology(settings: Settings, validate: FileValidator) -> Topology:
+def read_deployment_topology(
+    settings: Settings, validate: FileValidator, read_compose: ComposeReader | None = None
+) -> Topology:
     """Return the deployment's topology. If the import is refused, raise all that is wrong with the files at once."""
     try:
-        return _read_deployment_of(settings).topology
+        return read_topology(settings, read_compose)
     except ImportRefused as refusal:
         if not is_series_stated(settings) and not settings.image:
             _check_version(refusal.draft, refusal.problems)
@@ -60,22 +41,9 @@ def read_deployment_topology(settings: Settings, validate: FileValidator) -> Top
         raise
 
 
-def load_configuration(settings: Settings, topology: Topology) -> Configuration:
-    """Load the run's configuration. Raise UserInputError if the user's folder does not fit the topology."""
-    if settings.config is not None:
-        check_folder(settings.config, topology)
-    return load_unchecked_configuration(settings, topology)
-
-
-def load_unchecked_configuration(settings: Settings, topology: Topology) -> Configuration:
-    """Load the run's configuration without checking it, and register its secrets for masking."""
-    if settings.deployment is not None:
-        # An option or an image may have selected a series that the files do not state.
-        deployment = align_khepri_flag(_read_deployment_of(settings), settings.version)
-        configuration = Configuration.of_deployment(deployment)
-    else:
-        configuration = Configuration.read(topology, configuration_folders(settings), settings.config)
-
+def load_configuration(settings: Settings, topology: Topology, *, checks_layout: bool = True) -> Configuration:
+    """Load the files, and register their secrets. Raise UserInputError if their layout does not fit the topology."""
+    configuration = Configuration.of_deployment(import_for_series(settings, topology, checks_layout=checks_layout))
     files = list(chain.from_iterable(configuration.members.values()))
     if configuration.imported is not None:
         files.append(configuration.imported)
@@ -112,14 +80,14 @@ def adopt_series(settings: Settings, version: str, source: str) -> Settings:
     return replace(settings.with_version(version), sources=sources)
 
 
-def adopt_deployment_series(settings: Settings, validate: FileValidator) -> Settings:
+def adopt_deployment_series(settings: Settings, topology: Topology, validate: FileValidator) -> Settings:
     """Return the settings with the deployment's series, unless they state one. Raise UserInputError if it has none.
 
-    The default series is never assumed for a deployment, because the series behave too differently.
+    The default series is assumed only with reference files, because the series behave too differently.
     """
-    if settings.deployment is None or is_series_stated(settings):
+    deployment = import_deployment(settings, topology)
+    if deployment.uses_reference_files or is_series_stated(settings):
         return settings
-    deployment = _read_deployment_of(settings)
     if find_series(deployment.version) is None:
         problems = Problems()
         _check_version(deployment, problems)
@@ -129,12 +97,12 @@ def adopt_deployment_series(settings: Settings, validate: FileValidator) -> Sett
 
 def resolve_store(settings: Settings, topology: Topology) -> Settings:
     """Return the settings with their metadata store. Raise UserInputError if the series or node types rule it out."""
-    if settings.deployment is not None and not settings.store:
-        deployment = _read_deployment_of(settings)
-        if deployment.store and not deployment.version:  # the import could not check it
+    deployment = import_deployment(settings, topology)
+    if deployment.store and not settings.store:
+        if not deployment.version:  # the import could not check it
             refuse_impossible_store(read_overrides(deployment.folder), settings.version)
         if len(Series(settings.version).stores) > 1:
-            settings = replace(settings, store=deployment.store or None)
+            settings = replace(settings, store=deployment.store)
     settings.refuse_other_store()
     refuse_ram_nodes(topology, settings.series)
     return settings

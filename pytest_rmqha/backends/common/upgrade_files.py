@@ -9,20 +9,14 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.rollout.steps import list_obstacles
+from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
 
 
 def derive_settings(settings: Settings, series: Series) -> Settings:
     """Return the settings of a stack that runs this series with the files of ``--rmq-new-config``, if there are any."""
     derived = replace(settings, version=series.name, store=series.store)
-    new_files = settings.new_config
-    if new_files is None:
-        return derived
-    if settings.deployment is None:
-        return replace(derived, config=new_files)
-    if settings.deployment.is_file() and new_files.is_dir():
-        new_files /= settings.deployment.name
-    return replace(derived, deployment=new_files)
+    return replace_own_files(derived, settings.new_config) if settings.new_config else derived
 
 
 def load_files_for(settings: Settings, current: Configuration, series: Series) -> Configuration:

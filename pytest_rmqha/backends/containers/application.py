@@ -215,7 +215,7 @@ class RunningContainers:
 
     def _find_scripted_vhost(self) -> str:
         """Return "/" if a deployment's start script has set policies there, which no file shows."""
-        if self._stack.configuration.deployment is None:
+        if not self._stack.configuration.deployment.allows_start_scripts:
             return ""
         policies = self._stack.nodes[0].api.get("policies")
         return "/" if any(policy["vhost"] == "/" for policy in policies) else ""

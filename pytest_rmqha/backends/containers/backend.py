@@ -12,7 +12,6 @@ from pytest_rmqha.backends.common.files import (
     adopt_series,
     collect_problems,
     is_series_stated,
-    read_deployment,
     read_deployment_topology,
     resolve_store,
 )
@@ -34,16 +33,14 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
-from pytest_rmqha.deployment.compose.files import read_project
-from pytest_rmqha.deployment.compose_file import reader
 from pytest_rmqha.deployment.describe import Description
-from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.series import find_series, is_patch_release, remove_patch
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.runs.folder import refuse_unwritable
 from pytest_rmqha.settings.image_spec import official_image
+from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import (
     OF_IMAGE,
     Settings,
@@ -65,12 +62,8 @@ def preview_topology(settings: Settings) -> Topology:
 
 
 def declared_topology(settings: Settings, *, with_docker: bool = True) -> Topology:
-    """Return the topology of the deployment or the Compose file. ``with_docker`` lets Compose validate the file."""
-    if settings.deployment is not None:
-        return read_deployment_topology(settings, validate_files)
-    file = settings.topology_file
-    project = compose.read_config(file, {}) if with_docker else read_project([file])
-    return reader.from_compose(project, settings.topology_name)
+    """Return the deployment's topology. ``with_docker`` lets Compose validate a file that runs as it is written."""
+    return read_deployment_topology(settings, validate_files, compose.read_config if with_docker else None)
 
 
 def resolve_series(settings: Settings, topology: Topology) -> Settings:
@@ -85,41 +78,35 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
             image_store.require_series(image, version, settings.broker_series)
         settings = adopt_series(settings, version, image)
     else:
-        settings = adopt_deployment_series(settings, validate_files)
+        settings = adopt_deployment_series(settings, topology, validate_files)
     if not image:
         settings.refuse_unknown_series()
 
     settings = resolve_store(settings, topology)
-    settings = _settle_asked_patch(settings, version)
-    if settings.deployment is not None and not settings.image:
-        deployment = read_deployment(settings.deployment)
-        if has_stock_brokers(deployment):  # otherwise an upgrade asks the brokers for their flags
-            refuse_unknown_flags(deployment)
-    if _prefers_official_image(settings, topology):
+    deployment = import_deployment(settings, topology)
+    settings = _settle_asked_patch(settings, deployment.stated_version, version)
+    if not settings.image and has_stock_brokers(deployment):  # otherwise an upgrade asks the brokers for their flags
+        refuse_unknown_flags(deployment)
+    if broker_image.prefers_official_image(settings, topology, deployment):
         settings = replace(settings, uses_official_image=image_store.is_present(official_image(settings.version)))
     return next_version.resolve_upgrade(settings, version or settings.broker_series)
 
 
-def _settle_asked_patch(settings: Settings, image_version: str) -> Settings:
+def _settle_asked_patch(settings: Settings, stated: str, image_version: str) -> Settings:
     """Return the settings with the patch release of an option or ``rmqha.yaml``, unless the image is known to be it."""
     asked = settings.asked_patch
-    if settings.deployment is not None and settings.sources["version"].startswith(OF_IMAGE):
-        stated = read_overrides(read_deployment(settings.deployment).folder).version
-        if is_patch_release(stated) and remove_patch(stated) == settings.broker_series:
-            asked = stated
+    is_detected = settings.sources["version"].startswith(OF_IMAGE)
+    if is_detected and is_patch_release(stated) and remove_patch(stated) == settings.broker_series:
+        asked = stated
     return replace(settings, asked_patch="" if asked == image_version else asked)
-
-
-def _prefers_official_image(settings: Settings, topology: Topology) -> bool:
-    deployment = read_deployment(settings.deployment) if settings.deployment is not None else None
-    return broker_image.prefers_official_image(settings, topology, deployment)
 
 
 def pull_official_image(
     settings: Settings, topology: Topology, *, registry: str | None, say: Callable[[str], None]
 ) -> Settings:
     """Try to pull the official broker image if the stack prefers it. Return the settings with the image to use."""
-    if settings.uses_official_image or settings.reuse or not _prefers_official_image(settings, topology):
+    is_preferred = broker_image.prefers_official_image(settings, topology, import_deployment(settings, topology))
+    if settings.uses_official_image or settings.reuse or not is_preferred:
         return settings
     with_official = replace(settings, uses_official_image=True)
     specs = [spec for spec in list_image_specs(with_official, topology) if spec.role == "broker"]
@@ -161,7 +148,6 @@ def make_stack(
         topology=topology,
         images=images,
         configuration=files,
-        compose_file=settings.topology_file,
         reports=reports,
         timeline=Timeline(),
         series=settings.series,
@@ -198,7 +184,7 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
     refuse_unwritable(settings.reports)
     engine_check.require_engine()
     require_images(settings, topology)
-    next_version.require_upgrade_images(settings)
+    next_version.require_upgrade_images(settings, import_deployment(settings, topology).software)
     if settings.app is not None:
         application.require_images(read_application(settings.app))
 
@@ -231,4 +217,4 @@ def describe_deployment(deployment: Deployment, settings: Settings) -> Descripti
 
 
 def describe_brokers(settings: Settings, topology: Topology) -> Iterable[str]:
-    return broker_image.describe_broker_image(settings, topology, None)
+    return broker_image.describe_broker_image(settings, topology, import_deployment(settings, topology))

@@ -169,7 +169,7 @@ def start_links(stack: Parts) -> None:
 def start_members(stack: Parts) -> None:
     """Start every service."""
     deployment = stack.configuration.deployment
-    if deployment:
+    if deployment.allows_start_scripts:
         joining = [node for node in stack.nodes if _joins_by_script(deployment.services[node.service])]
         if len(joining) > 1:
             _start_in_turn(stack, joining)
@@ -375,7 +375,7 @@ def _prepare_import(stack: Parts, file: ConfigFile) -> None:
     """Make the default user and the default vhost fit the definitions that are about to be imported."""
     __tracebackhide__ = True  # definitions hold passwords
     definitions = read_definitions(file)
-    if stack.configuration.deployment is not None and definitions.get("users"):
+    if not stack.configuration.deployment.uses_reference_files and definitions.get("users"):
         _delete_guest(stack)
 
     entries = itertools.chain.from_iterable(definitions.values())

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.config.source.deployment import BrokerSoftware, Deployment
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.image_spec import PACKAGED, find_packaged_series, official_image
@@ -22,27 +22,25 @@ TRANSIENT_QUEUES = "transient_nonexcl_queues"
 UPSTREAM_DEFAULT = f"deprecated_features.permit.{TRANSIENT_QUEUES} = false"
 
 
-def prefers_official_image(settings: Settings, topology: Topology, deployment: Deployment | None) -> bool:
+def prefers_official_image(settings: Settings, topology: Topology, deployment: Deployment) -> bool:
     """Return whether the official image, if it is available, takes the place of Debian's build."""
-    if settings.is_reference or settings.servers is not None or "broker" in image_overrides(settings, topology):
+    if settings.servers is not None or "broker" in image_overrides(settings, topology):
         return False
-    if deployment is not None and deployment.runs_debian_build:
+    if not deployment.software.prefers_official_image:
         return False
     return settings.version in PACKAGED and releases.IMAGE_KEEPS_SETTINGS.is_in(settings.version)
 
 
-def hides_image_settings(settings: Settings, topology: Topology, deployment: Deployment | None) -> bool:
+def hides_image_settings(settings: Settings, topology: Topology, deployment: Deployment) -> bool:
     """Return whether the image's conf.d is hidden. It stays only if the user's brokers may use that image."""
-    if deployment is not None and deployment.is_from_servers:
-        return True
-    return "broker" not in image_overrides(settings, topology)
+    return deployment.software.is_package or "broker" not in image_overrides(settings, topology)
 
 
-def needs_upstream_default(image: str, files: Sequence[ConfigFile], deployment: Deployment | None) -> bool:
+def needs_upstream_default(image: str, files: Sequence[ConfigFile], deployment: Deployment) -> bool:
     """Return whether a broker with these files would permit transient queues only because of Debian's patch."""
     if find_packaged_series(image) not in PERMITS_TRANSIENT_QUEUES:
         return False
-    if deployment is not None and deployment.runs_debian_build:
+    if deployment.software is BrokerSoftware.DEBIAN_PACKAGE:
         return False
     return not any(_mentions_transient_queues(file) for file in read_settings(files).files)
 
@@ -51,11 +49,11 @@ def _mentions_transient_queues(file: ConfigFile) -> bool:
     return any(TRANSIENT_QUEUES in line for _, line in file.bare_lines)
 
 
-def describe_broker_image(settings: Settings, topology: Topology, deployment: Deployment | None) -> Iterator[str]:
+def describe_broker_image(settings: Settings, topology: Topology, deployment: Deployment) -> Iterator[str]:
     """Yield a sentence for the choice of the image, and for each of its defaults that the run undoes."""
     spec = next(spec for spec in list_image_specs(settings, topology) if spec.role == "broker")
     packaged_series = find_packaged_series(spec.tag)
-    runs_debian_build = deployment is not None and deployment.runs_debian_build
+    runs_debian_build = deployment.software is BrokerSoftware.DEBIAN_PACKAGE
     if spec.override is None:
         choice = f"RabbitMQ runs from the image {spec.tag}, whose patch release may differ from yours."
         if runs_debian_build and packaged_series:

@@ -1,4 +1,4 @@
-"""Composes a run's hosts and its Compose project from a topology file or a deployment.
+"""Composes a run's hosts and its Compose project from a deployment.
 
 ``adapters/hosts`` explains hosts, the switch and the uplink. A ``body`` is one service's mapping in the project.
 """
@@ -73,7 +73,7 @@ class Composition:
 
     def has_start_script(self, broker: str) -> bool:
         """Return whether a deployment starts this broker through a script of its own."""
-        if self.configuration.deployment is None:
+        if not self.configuration.deployment.allows_start_scripts:
             return False
         image = self.engine.image_config(self.image_of(broker))
         return restart_loop.is_start_script(self.source["services"][broker], image)
@@ -88,7 +88,7 @@ class Composition:
             mount_disks(document, self.disks)
         for balancer in self.topology.balancers:
             self._set_image_and_limit(document, balancer.service, "balancer")
-            if self.configuration.deployment is not None:
+            if self.configuration.deployment.compose_file is None:
                 self._complete_proxy(document["services"][balancer.service], balancer.program)
 
         project.limit_processes(document)
@@ -118,7 +118,7 @@ class Composition:
         body = document["services"][service]
         deployment = self.configuration.deployment
         body["environment"] = {**(body.get("environment") or {}), **self.variables}
-        needs_log_file = deployment is not None and project.reads_log_file(deployment.services[service])
+        needs_log_file = deployment.allows_start_scripts and project.reads_log_file(deployment.services[service])
         if not needs_log_file:
             body["environment"] |= project.LOG_TO_CONSOLE
         if self.replaces_brokers:
@@ -128,26 +128,20 @@ class Composition:
     def _adapt_to_image(self, document: project.Document, service: str) -> None:
         """Wrap a foreign broker image in the restart loop that ours has built in, and hide its settings if asked to."""
         body = document["services"][service]
-        deployment = self.configuration.deployment
+        definition = self.configuration.deployment.services[service]
         image = self.engine.image_config(body["image"])
         if restart_loop.OWN_ENTRYPOINT in (image.get("Entrypoint") or ()):
             body.pop("user", None)  # our entrypoint needs root, and drops its privileges itself
             return
 
-        restarts = deployment is None or deployment.services[service].restart != "no"
+        restarts = definition.restart != "no"
         script = restart_loop.render_script(restarts=restarts, has_start_script=self.has_start_script(service))
         body["entrypoint"] = restart_loop.wrap_entrypoint(body, image, script)
-        if self.hides_image_settings and service not in self._list_built_services():
+        if self.hides_image_settings and definition.build is None:  # a Dockerfile may add the user's own settings
             project.hide_image_settings(document, service)
 
-    def _list_built_services(self) -> list[str]:
-        """Return the services with a Dockerfile, which may copy the user's own settings into the image."""
-        deployment = self.configuration.deployment
-        services = deployment.services if deployment is not None else {}
-        return [name for name, service in services.items() if service.build is not None]
-
     def _complete_proxy(self, body: dict[str, Any], program: str) -> None:
-        """Let a deployment's proxy hold the VIP, and make HAProxy also load the run's statistics page."""
+        """Let a proxy hold the VIP, and make HAProxy also load the run's statistics page."""
         if self.topology.vip:
             body["cap_add"] = list(KEEPALIVED_NEEDS)
         command = body.get("command") or project.escape(self.engine.image_config(body["image"]).get("Cmd"))

@@ -79,7 +79,7 @@ def _format_reuse(stack: Parts) -> str:
     if not stack.series.store_is_by_default:
         command += f" --rmq-store={stack.series.store}"
     deployment = stack.configuration.deployment
-    if deployment is not None:
+    if deployment.is_inferred:
         command += f" --rmq-deployment={shlex.quote(str(deployment.folder))}"
     return f"reuse it: {command}"
 
@@ -101,7 +101,7 @@ def attach(stack: Parts) -> None:
     """Attach to the kept stack ``stack.run``. Raise UserInputError if it is missing, unhealthy or different."""
     _require_kept_and_healthy(stack)
     _require_same_digest(stack)
-    if stack.configuration.deployment is None:
+    if not stack.configuration.deployment.allows_start_scripts:
         _require_same_files(stack)
 
     with stack.timeline.waiting(f"{STEADY_STATE} of the kept stack"):

@@ -17,6 +17,7 @@ from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.support import describe_assumed_series
 from pytest_rmqha.settings.image_spec import ImageSpec
+from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import Settings, list_image_specs
 
 Say = Callable[[str], None]
@@ -75,13 +76,14 @@ def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     if settings.is_series_assumed:
         say(f"ASSUMED: {describe_assumed_series(settings.version)}")
     settings = from_settings.pull_official_image(settings, topology, registry=registry, say=say)
-    for spec in find_missing(list_preferred_images(settings)):
+    software = import_deployment(settings, topology).software
+    for spec in find_missing(list_preferred_images(settings, software)):
         try:
             ensure([spec], registry=registry, say=say)
         except (UserInputError, ToolFailed):  # the puller has reported the reason
             say(f"broker: using Debian's build in place of {spec.tag}")
 
-    specs = [*list_image_specs(settings, topology), *list_broker_images(settings)]
+    specs = [*list_image_specs(settings, topology), *list_broker_images(settings, software)]
     if settings.app:
         specs += list_images(read_application(settings.app))
     _fetch(specs, registry, say)

@@ -47,7 +47,7 @@ def _list_balancer_secrets(stack: Parts, balancer: BalancerSpec) -> list[FileToP
     """Return the files with the run's passwords for VRRP, the statistics page and the health check."""
     secrets = stack.secrets
     variables = {"STATS_USER": "stats", "STATS_PASSWORD": secrets.statistics, "BROKER_CHECK": secrets.basic_check}
-    if stack.configuration.deployment is not None:  # its own values of these variables win
+    if not stack.configuration.deployment.uses_reference_files:  # the balancer's own values then win
         variables = {name: value for name, value in variables.items() if name not in dict(balancer.environment)}
     drop_in_options = build_drop_in_options(stack.config_files[balancer.service])
     options = " ".join([*drop_in_options, "-f", STATS_FILE])
@@ -81,7 +81,7 @@ def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -
 
 def _choose_cookie(stack: Parts, broker: Member, files: Sequence[ConfigFile]) -> str | None:
     """Return the cookie for which the run has to create a file, if any."""
-    if stack.configuration.needs_cookie:
+    if stack.configuration.deployment.needs_cookie:
         return stack.secrets.cookie
     if any(file.target.endswith(COOKIE_SUFFIX) for file in files):
         return None
@@ -103,7 +103,7 @@ def _copy_member_files(stack: Parts, member: Member, secrets: Sequence[FileToPut
     engine = stack.engine
     uid, gid = read_owner(engine, service)
     volumes: Sequence[str] = ()
-    if uid != ROOT_ID and stack.configuration.deployment:
+    if uid != ROOT_ID:
         volumes = stack.configuration.deployment.services[service].volumes
 
     copies = list_copies(files, (uid, gid), volumes)
@@ -129,8 +129,8 @@ def find_changed_files(stack: Parts, member: str) -> list[str]:
 
 
 def require_unchanged_files(stack: Parts) -> None:
-    """Raise UserInputError if a member's entrypoint has overwritten its files. A deployment's may do so."""
-    if stack.configuration.deployment is not None:
+    """Raise UserInputError if a member's entrypoint has overwritten its files. A start script may do so."""
+    if stack.configuration.deployment.allows_start_scripts:
         return
     members = list(stack.config_files)
     with ThreadPoolExecutor(max_workers=len(members)) as pool:  # sequential reads take 1.3 s

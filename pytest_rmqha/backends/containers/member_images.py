@@ -10,7 +10,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 
 def build_members(files: Configuration, images: Mapping[str, str]) -> dict[str, str]:
     """Build the members that have a Dockerfile on the image of their role, and return their tags by service."""
-    services = files.deployment.services if files.deployment is not None else {}
+    services = files.deployment.services
     builds = {name: service.build for name, service in services.items() if service.build is not None}
     base_images = {}
     for name in builds:

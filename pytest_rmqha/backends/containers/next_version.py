@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.backends.common.files import read_deployment
 from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.deployment import BrokerSoftware
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations import upgrades
 from pytest_rmqha.model.expectations.series import SERIES, Series
@@ -109,31 +109,25 @@ def list_named_images(settings: Settings) -> list[ImageSpec]:
     return [_specify_broker(settings.version, name) for name in names]
 
 
-def list_preferred_images(settings: Settings) -> list[ImageSpec]:
+def list_preferred_images(settings: Settings, software: BrokerSoftware) -> list[ImageSpec]:
     """Return the official images that replace Debian's builds if they are available."""
-    steps = [step for step in select_broker_steps(settings.upgrade_steps) if _prefers_official(settings, step)]
+    steps = [step for step in select_broker_steps(settings.upgrade_steps) if _prefers_official(software, step)]
     return [_specify_broker(step.after.name, official=True) for step in steps]
 
 
-def list_broker_images(settings: Settings) -> list[ImageSpec]:
+def list_broker_images(settings: Settings, software: BrokerSoftware) -> list[ImageSpec]:
     """Return the image of each step that upgrades the brokers."""
     specs = []
     for step in select_broker_steps(settings.upgrade_steps):
-        is_preferred = _prefers_official(settings, step) and image_store.is_present(official_image(step.after.name))
-        official = is_preferred or _is_compose_project(settings)
+        is_preferred = _prefers_official(software, step) and image_store.is_present(official_image(step.after.name))
+        official = is_preferred or software is BrokerSoftware.IMAGE
         specs.append(_specify_broker(step.after.name, step.image, official=official))
     return specs
 
 
-def _prefers_official(settings: Settings, step: UpgradeStep) -> bool:
-    if step.image or settings.is_reference or _is_compose_project(settings) or step.after.name not in PACKAGED:
-        return False
-    return settings.deployment is None or not read_deployment(settings.deployment).runs_debian_build
-
-
-def _is_compose_project(settings: Settings) -> bool:
-    """Return whether the deployment relies on the official image's plugins and entrypoint, which Debian's lacks."""
-    return settings.deployment is not None and not read_deployment(settings.deployment).is_from_servers
+def _prefers_official(software: BrokerSoftware, step: UpgradeStep) -> bool:
+    has_choice = not step.image and software is not BrokerSoftware.IMAGE and step.after.name in PACKAGED
+    return has_choice and software.prefers_official_image
 
 
 def _specify_broker(series: str, image: str | None = None, *, official: bool = False) -> ImageSpec:
@@ -141,9 +135,9 @@ def _specify_broker(series: str, image: str | None = None, *, official: bool = F
     return next(spec for spec in image_specs(series, overrides, official=official) if spec.role == "broker")
 
 
-def require_upgrade_images(settings: Settings) -> None:
+def require_upgrade_images(settings: Settings, software: BrokerSoftware) -> None:
     """Raise UserInputError if an image of the upgrade is missing or does not declare its RabbitMQ version."""
-    for spec in [*list_named_images(settings), *list_broker_images(settings)]:
+    for spec in [*list_named_images(settings), *list_broker_images(settings, software)]:
         image_store.require_present([spec])
     for option, name in _list_requests(settings):
         if name not in SERIES and not image_store.detect_version(name):
@@ -161,7 +155,7 @@ def prepare_path(settings: Settings, files: Configuration, images: Mapping[str, 
         return None
     versions = {}
     steps = select_broker_steps(settings.upgrade_steps)
-    for step, spec in zip(steps, list_broker_images(settings), strict=True):
+    for step, spec in zip(steps, list_broker_images(settings, files.deployment.software), strict=True):
         series = settings.upgrade_steps[-1].after if step is steps[-1] else step.after
         # If a migration to Khepri ends the upgrade, the gate after it needs the reference files for Khepri.
         new_files = load_files_for(settings, files, series if settings.upgrade_first else step.after)

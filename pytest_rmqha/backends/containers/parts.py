@@ -71,8 +71,6 @@ class Parts(RunningStack):
     topology: Topology
     images: Mapping[str, str]
     configuration: Configuration
-    compose_file: Path
-    """The topology's file. It is not used for a deployment."""
     reports: Path
     timeline: Timeline
     series: Series
@@ -177,10 +175,10 @@ class Parts(RunningStack):
             dialling.seal(composition.all_addresses)
 
     def _read_compose_project(self) -> tuple[Document, Path]:
-        """Return the project as the topology file or the deployment states it, and the folder in which Compose runs."""
+        """Return the project as the deployment states it, and the folder in which Compose runs."""
         deployment = self.configuration.deployment
-        if deployment is None:
-            return read_config(self.compose_file, image_variables(self.images)), self.compose_file.parent
+        if file := deployment.compose_file:
+            return read_config(file, image_variables(self.images)), file.parent
         return project.render_services(deployment.services), self.reports
 
     def _plan_disks(self, source: Mapping[str, Any]) -> LoopDisks:
@@ -189,7 +187,7 @@ class Parts(RunningStack):
         return LoopDisks(self.engine, self.images["client"], folders, obstacle)
 
     def _make_composition(self, source: Mapping[str, Any]) -> Composition:
-        cookie = self.secrets.cookie if self.configuration.needs_cookie else ""
+        cookie = self.secrets.cookie if self.configuration.deployment.needs_cookie else ""
         variables = project.find_broker_variables(self.topology, self.series, self.configuration.members, cookie)
         if self.initial_flags is not None:
             variables[project.FEATURE_FLAGS] = ",".join(sorted(self.initial_flags))
@@ -206,7 +204,7 @@ class Parts(RunningStack):
 
     @property
     def folders(self) -> tuple[Path, ...]:
-        return self.configuration.folders
+        return self.configuration.deployment.layers
 
     def files_of_members(self) -> Mapping[str, list[ConfigFile]]:
         """Return each service's configuration files, with the current variant applied."""

@@ -58,7 +58,7 @@ class Installer:
         stack.config_files = {**stack.config_files, step.member: configuration.members[step.member]}
         if step.recreates:
             stack.composition.configuration = configuration
-            if configuration.deployment is not None:
+            if configuration.deployment.compose_file is None:
                 stack.composition.source = project.render_services(configuration.deployment.services)
             stack.composition.service_images = dict(release.built_images)
             stack.logs.keep(step.member)

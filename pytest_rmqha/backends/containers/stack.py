@@ -147,7 +147,7 @@ class Stack(Parts):
     def start_upgrade(self) -> Upgrade:
         """Give the cluster the user's feature flags, and return the control of a new upgrade."""
         deployment = self.configuration.deployment
-        if deployment is not None:
+        if deployment.feature_flags:
             require_stated_flags_exist(self.nodes[0], deployment)
             flags = choose_flags(self.nodes[0], deployment.feature_flags)
             if flags != read_enabled(self.nodes[0]):

@@ -123,8 +123,7 @@ class Upgrade(Installer):
 
     def complete(self, step: UpgradeStep) -> None:
         self.stack.series = step.after
-        configuration = self.stack.configuration
-        if configuration.own or configuration.deployment:
+        if self.stack.configuration.own:
             record_missing_parts(self.stack)
 
     def adopt_target(self) -> None:

@@ -58,7 +58,7 @@ preview_topology = read_topology
 
 def resolve_series(settings: Settings, topology: Topology) -> Settings:
     """Return the settings with the release series and the metadata store of the collected folder."""
-    settings = adopt_deployment_series(settings, validate_files)
+    settings = adopt_deployment_series(settings, topology, validate_files)
     return resolve_store(settings, topology)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
@@ -30,26 +30,31 @@ from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.model.topology import HAPROXY, Services, Topology
 
 Files = Mapping[str, list[ConfigFile]]
 
 
+def read_layers(deployment: Deployment, folders: Sequence[Path]) -> Deployment:
+    """Return the deployment with the files of these folders. Raise UserInputError if a file is unreadable."""
+    own = deployment.own_folder
+    members = load_members(deployment.topology, folders, own)
+    brokers = [members[broker.service] for broker in deployment.topology.brokers]
+    if own is not None:
+        defer_export(brokers, own)
+    imported = read_topology_to_import(folders, own, brokers)
+    services = {name: Service(files=tuple(files)) for name, files in members.items()}
+    return replace(deployment, services=services, imported=imported, layers=tuple(folders))
+
+
 @dataclass(frozen=True)
 class Configuration:
-    """The files of all members, by service, brokers first.
+    """A deployment with the files of all its members, by service, brokers first."""
 
-    ``folders`` are the layers that were read; a later one wins. ``own`` is the user's folder, or None for the
-    reference. ``imported`` holds the definitions to import once the cluster has formed. A ``deployment`` has no layers.
-    """
-
+    deployment: Deployment
     topology: Topology
-    folders: tuple[Path, ...]
-    own: Path | None
     members: Files
-    imported: ConfigFile | None
-    deployment: Deployment | None = None
 
     @classmethod
     def of_deployment(cls, deployment: Deployment) -> Configuration:
@@ -60,30 +65,21 @@ class Configuration:
                 host=member.hostname.partition(".")[0],
                 address=member.address,
                 environment={"HOSTNAME": member.hostname, **dict(member.environment)},
-                is_broker=member in deployment.topology.brokers,
+                is_broker=member in deployment.topology.brokers and not deployment.uses_reference_files,
             )
-        return cls(
-            topology=deployment.topology,
-            folders=(),
-            own=deployment.folder,
-            members=members,
-            imported=deployment.imported,
-            deployment=deployment,
-        )
-
-    @classmethod
-    def read(cls, topology: Topology, folders: Sequence[Path], own: Path | None) -> Configuration:
-        """Read the folders. Raise UserInputError if a file is unreadable."""
-        members = load_members(topology, folders, own)
-        brokers = [members[broker.service] for broker in topology.brokers]
-        if own is not None:
-            defer_export(brokers, own)
-        imported = read_topology_to_import(folders, own, brokers)
-        return cls(topology=topology, folders=tuple(folders), own=own, members=members, imported=imported)
+        return cls(deployment, deployment.topology, members)
 
     def with_folder(self, folder: Path) -> Configuration:
         """Return this configuration with a variant folder layered on top."""
-        return Configuration.read(self.topology, [*self.folders, folder], self.own)
+        return Configuration.of_deployment(read_layers(self.deployment, [*self.deployment.layers, folder]))
+
+    @property
+    def own(self) -> Path | None:
+        return self.deployment.own_folder
+
+    @property
+    def imported(self) -> ConfigFile | None:
+        return self.deployment.imported
 
     @property
     def brokers(self) -> Files:
@@ -94,10 +90,6 @@ class Configuration:
         """Return the files of the balancers that run HAProxy."""
         services = [balancer.service for balancer in self.topology.balancers if balancer.program == HAPROXY]
         return {service: self.members[service] for service in services}
-
-    @property
-    def needs_cookie(self) -> bool:
-        return self.deployment is None or self.deployment.needs_cookie
 
     @cached_property
     def other_vips(self) -> tuple[str, ...]:
@@ -182,7 +174,7 @@ class Configuration:
         """Return the header lines: where each file comes from, non-default endpoints, and what is not tested."""
         if self.own is None:
             return []
-        if self.deployment is not None:
+        if not self.deployment.uses_reference_files:
             entry = "the VIP" if self.topology.vip else "the proxy"
             return format_header_lines(self.services, entry) if self.topology.balancers else []
 
@@ -190,7 +182,7 @@ class Configuration:
         if self.imported is not None and is_user_supplied(self.imported, self.own):
             members["cluster"] = [self.imported]
         lines = describe_origins(self.own, members)
-        lines += describe_omitted_files(self.folders, self.own, self.brokers)
+        lines += describe_omitted_files(self.deployment.layers, self.own, self.brokers)
         if self.export is not None:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
         if self.topology.vip:

@@ -132,7 +132,7 @@ class MemberFiles(list[ConfigFile]):
         is_broker: bool = False,
     ) -> None:
         super().__init__(files)
-        self.is_broker = is_broker  # a deployment's broker may have no file that shows it
+        self.is_broker = is_broker  # without reference files, a broker may have no file that shows it
         self.host = host
         self.address = address
         self.environment = environment or {}

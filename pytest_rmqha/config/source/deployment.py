@@ -1,9 +1,10 @@
-"""Defines what an importer derives from a deployment, whichever kind of folder it came from."""
+"""Defines what an importer yields. Later code asks for its properties, never for the importer that it came from."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from pathlib import Path
 from typing import Any
 
@@ -48,9 +49,28 @@ class Service:
     """Compose's restart policy."""
 
 
+class BrokerSoftware(Enum):
+    """How RabbitMQ is installed and replaced, which decides the images that can stand in for it."""
+
+    SHIPPED_IMAGE = auto()
+    IMAGE = auto()
+    """The brokers rely on the official image's plugins and entrypoint, which Debian's build lacks."""
+    UPSTREAM_PACKAGE = auto()
+    DEBIAN_PACKAGE = auto()
+    UNKNOWN = auto()
+
+    @property
+    def is_package(self) -> bool:
+        return self in (BrokerSoftware.UPSTREAM_PACKAGE, BrokerSoftware.DEBIAN_PACKAGE)
+
+    @property
+    def prefers_official_image(self) -> bool:
+        return self not in (BrokerSoftware.SHIPPED_IMAGE, BrokerSoftware.DEBIAN_PACKAGE)
+
+
 @dataclass(frozen=True)
 class Deployment:
-    """Everything needed to run a private copy of the user's stack, and to say how the copy differs from it."""
+    """Everything needed to run a private copy of a stack, and to say how the copy differs from it."""
 
     folder: Path
     topology: Topology
@@ -74,11 +94,28 @@ class Deployment:
     """By role, the assumptions and substitutions that hold only while no option replaces the role's image."""
     store: str = ""
     """The metadata store of the servers that the folder was collected from."""
-    is_from_servers: bool = False
-    """Whether the files come from installed packages, so an image's own settings are no part of the deployment."""
-    runs_debian_build: bool = False
-    """Whether the brokers are Debian's build of RabbitMQ rather than upstream's."""
+    software: BrokerSoftware = BrokerSoftware.IMAGE
     feature_flags: Mapping[str, bool] = field(default_factory=dict)
     """Whether each flag is enabled, as far as that was collected or stated. An upgrade starts from these."""
     deprecated_features: tuple[str, ...] = ()
     """The deprecated features that were in use on the servers."""
+    stated_version: str = ""
+    """The version in ``rmqha.yaml``, if any."""
+    main_file: Path | None = None
+    """The file that the user can name to select this deployment among others in the folder."""
+    compose_file: Path | None = None
+    """A Compose file that runs as it is written. Without one, the run composes the containers from ``services``."""
+    is_inferred: bool = True
+    """Whether the topology was inferred from the folder, so that the user must be shown what was understood."""
+    allows_start_scripts: bool = True
+    """Whether a member may start through a script that rewrites its files, joins the cluster or sets policies."""
+    has_own_files: bool = True
+    """Whether ``folder`` is the user's."""
+    uses_reference_files: bool = False
+    """Whether reference files fill the gaps. They depend on the series, so all files are read once that is known."""
+    layers: tuple[Path, ...] = ()
+    """The folders from which those files were then read. A later one wins."""
+
+    @property
+    def own_folder(self) -> Path | None:
+        return self.folder if self.has_own_files else None

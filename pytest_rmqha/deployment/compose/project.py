@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.config.keepalived.parser import Statement
@@ -47,18 +48,51 @@ from pytest_rmqha.deployment.compose.peers import (
 from pytest_rmqha.deployment.compose.proxies import (
     find_vip,
 )
+from pytest_rmqha.deployment.compose.related_files import add_related_files
 from pytest_rmqha.deployment.compose.roles import (
     find_brokers,
 )
+from pytest_rmqha.deployment.compose.search import find_compose_files
 from pytest_rmqha.deployment.compose.stand_ins import ProjectServices, read_services
 from pytest_rmqha.deployment.discovery import HostReference, strip_domain
+from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.listing import list_near_top
 from pytest_rmqha.deployment.network import read_instances
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import BY_OPERATOR
+
+
+def import_compose_project(source: Source) -> Deployment | None:
+    """Import the project of the named file, or else the one in the folder, if there is one."""
+    notes = Notes()
+    if source.file:
+        files = _complete_project(source.file, source.overrides, notes)
+    else:
+        files = find_compose_files(source.folder, source.overrides, notes)
+    if not files:
+        return None
+    deployment = import_compose(source.folder, files, source.overrides, notes)
+    return replace(deployment, main_file=files[-1])
+
+
+def _complete_project(file: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...]:
+    """Return the files of the project that one Compose file stands for."""
+    if overrides.compose:
+        files = tuple(file.parent / name for name in overrides.compose)
+        if file not in files:
+            what = f"compose in {overrides.locate('compose')}"
+            remedy = "name the folder instead, or remove the key"
+            raise UserInputError(what, format_list(overrides.compose), f"a list with {file.name}", remedy)
+    else:
+        files = add_related_files(file, overrides)
+        if len(files) > 1:
+            names = " + ".join(path.name for path in files)
+            notes.assume(f"{file.name} is incomplete, so the project is {names}.")
+    return files
 
 
 def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, notes: Notes | None = None) -> Deployment:

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
-from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.config.source.deployment import BrokerSoftware, Deployment, Service
 from pytest_rmqha.deployment.discovery import find_peers, reject_external_discovery, strip_domain
+from pytest_rmqha.deployment.importer import ImportRefused, Source
 from pytest_rmqha.deployment.listing import list_folder
 from pytest_rmqha.deployment.manual_setup import find_setup_files
 from pytest_rmqha.deployment.notes import Notes
-from pytest_rmqha.deployment.overrides import DEBIAN, FILE_NAME, Overrides, StatedRole
+from pytest_rmqha.deployment.overrides import DEBIAN, FILE_NAME, StatedRole
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.deployment.servers.additions import (
     add_management_plugin,
@@ -52,31 +52,24 @@ ADVISED_ROLES = dict.fromkeys(("mq1", "mq2", "mq3"), StatedRole.BROKER)
 """The roles that ``explain_missing_brokers`` suggests."""
 
 
-class ImportRefused(UserInputError):
-    """The ``problems`` of an import, with a ``draft`` in which the caller can look for further ones."""
-
-    problems: Problems
-    draft: Deployment
-
-
-def import_servers(folder: Path, overrides: Overrides, *, is_copy: bool = True) -> Deployment:
+def import_servers(source: Source) -> Deployment:
     """Derive a deployment from server files. Raise UserInputError with everything that keeps it from being tested."""
     problems = Problems()
     notes = Notes()
-    ignored = overrides.list_names(StatedRole.IGNORE)
-    layout = read_layout(list_folder(folder.resolve()), ignored, problems)
+    ignored = source.overrides.list_names(StatedRole.IGNORE)
+    layout = read_layout(list_folder(source.folder.resolve()), ignored, problems)
     reject_templates(layout)
 
     draft = None
     with problems.collecting():
         reject_archives(layout, ignored, notes)
-        members = _find_members(Members(layout, overrides, problems, notes, is_copy=is_copy))
+        members = _find_members(Members(layout, source.overrides, problems, notes, is_copy=source.is_copy))
         if members.brokers:
             network = assign_addresses(members)
             draft = _build_deployment(members, network)
             for error in find_ineffective_keys(members, draft):
                 problems.add(error)
-            if not is_copy:
+            if not source.is_copy:
                 for error in find_open_targets(members, network, draft):
                     problems.add(error)
 
@@ -148,8 +141,7 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
         assumptions=members.notes.assumptions,
         substitutions=members.notes.substitutions,
         skipped_setup=() if export else _list_skipped_setup(members),
-        is_from_servers=True,
-        runs_debian_build=overrides.build == DEBIAN,
+        software=BrokerSoftware.DEBIAN_PACKAGE if overrides.build == DEBIAN else BrokerSoftware.UPSTREAM_PACKAGE,
         image_notes={"balancer": (NGINX_NOTE,)},
         ignored=listing.summarise_unused(used_paths),
     )

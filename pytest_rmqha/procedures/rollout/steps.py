@@ -109,13 +109,9 @@ def _collect_fixed_properties(configuration: Configuration, members: Iterable[st
         "the management API's endpoint": configuration.services.management,
     }
     for member in members:
-        service = _get_service(configuration, member)
+        service = configuration.deployment.services[member]
         properties[f"the volumes of {member}"] = (service.volumes, service.hidden)
     return properties
-
-
-def _get_service(configuration: Configuration, member: str) -> Service:
-    return configuration.deployment.services[member] if configuration.deployment else Service()
 
 
 def _plan_import(old: Configuration, new: Configuration) -> RolloutStep | None:
@@ -138,7 +134,8 @@ def _plan_changes(old: Configuration, new: Configuration, member: str, phase: Ro
 
     changed = tuple(file for path, file in after.items() if _has_changed(before.get(path), file))
     removed = tuple(sorted(path for path in before.keys() - after.keys() if not path.endswith("/")))  # folders stay
-    recreates = _describe_container(_get_service(old, member)) != _describe_container(_get_service(new, member))
+    old_container = _describe_container(old.deployment.services[member])
+    recreates = old_container != _describe_container(new.deployment.services[member])
     if not (changed or removed or recreates):
         return None
     return RolloutStep(
@@ -236,14 +233,14 @@ def _can_reload(configuration: Configuration, proxy: BalancerSpec) -> bool:
     """Return whether HAProxy runs in master-worker mode, as it does under the entrypoints of its images."""
     if proxy.program != HAPROXY:
         return False
-    settings = _get_service(configuration, proxy.service).settings
+    settings = configuration.deployment.services[proxy.service].settings
     entrypoint = settings.get("entrypoint", ["-W"]) or ()  # the image's own entrypoint adds -W
     command = settings.get("command") or ()
     return any(word.startswith("-W") for word in (*entrypoint, *command))
 
 
 def is_container(configuration: Configuration, member: str) -> bool:
-    service = _get_service(configuration, member)
+    service = configuration.deployment.services[member]
     return bool(service.image or service.build)
 
 

@@ -75,10 +75,10 @@ def compute_config_digest(settings: Settings, files: Configuration) -> str:
     These are the Compose file, the members' files, the application, the variants, the agreement and the schedule.
     """
     digest = hashlib.sha256()
-    if files.deployment:
-        digest.update(_summarise_deployment(files.deployment).encode())
+    if compose_file := files.deployment.compose_file:
+        digest.update(compose_file.read_bytes())
     else:
-        digest.update(settings.topology_file.read_bytes())
+        digest.update(_summarise_deployment(files.deployment).encode())
 
     for member, member_files in files.members.items():
         for file in member_files:
@@ -91,7 +91,7 @@ def compute_config_digest(settings: Settings, files: Configuration) -> str:
 
 
 def _list_further_inputs(settings: Settings, files: Configuration) -> list[Path]:
-    paths = [folder / "topology.json" for folder in files.folders]
+    paths = [folder / "topology.json" for folder in files.deployment.layers]
     for variant in shipped.variants():
         paths += sorted(shipped.variant_folder(variant).rglob("*"))
     paths += [path for path in (settings.agreement, settings.replay) if path]

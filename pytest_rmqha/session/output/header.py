@@ -51,7 +51,7 @@ def _describe_engine(config: pytest.Config) -> list[str]:
 
 
 def _describe_images(settings: Settings, files: Configuration) -> list[str]:
-    origin = "the deployment" if files.deployment else "the Compose file"
+    origin = "the Compose file" if files.deployment.compose_file else "the deployment"
     lines = [f"{role} image: {tag} (from {origin})" for role, tag in list_compose_images(settings, files.topology)]
     source = settings.sources["version"]
     if source.startswith(OF_IMAGE):
@@ -69,7 +69,7 @@ def _describe_files(settings: Settings, files: Configuration) -> list[str]:
         hint = "configuration: reference files only; use --rmq-deployment to test yours"
         return [] if settings.is_reference else [hint]
     lines = []
-    if files.deployment:
+    if files.deployment.is_inferred:
         description = get_backend(settings).describe_deployment(files.deployment, settings)
         lines = [clean(line) for line in format_description(description)]
     return [*lines, *files.origin()]

@@ -77,7 +77,7 @@ class Inspector:
         self.errors = BrokerErrors(stage, sources, hosts)
 
         deployment = sources.configuration.deployment
-        self._used_on_servers = set(deployment.deprecated_features) - {MIRRORING} if deployment else set()
+        self._used_on_servers = set(deployment.deprecated_features) - {MIRRORING}
 
     def list_untested(self) -> Iterator[Note]:
         """Yield the declarations and shovels that the upgrade cannot test. Call it before the first ``inspect``."""

@@ -40,10 +40,10 @@ def list_assumptions(control: UpgradeControl) -> Iterator[Note]:
     """Yield what is assumed about the state from which the upgrade starts."""
     deployment = control.deployed.configuration.deployment
     start = control.steps[0].before
-    if deployment is None or not deployment.feature_flags:
+    if not deployment.feature_flags:
         text = "all stable feature flags are enabled at first. Use rmqha collect, or feature_flags in rmqha.yaml"
         yield Note(ASSUMPTION, text)
-    is_store_stated = deployment is not None and deployment.store == start.store
+    is_store_stated = deployment.store == start.store
     if len(start.stores) > 1 and not is_store_stated:
         text = f"the upgrade starts on {start.store.capitalize()}. Use rmqha collect, or store in rmqha.yaml"
         yield Note(ASSUMPTION, text)

@@ -10,10 +10,10 @@ import pytest
 
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.model.topology import BrokerSpec, Topology
 from pytest_rmqha.session.stage_fixture import MAX_REBUILDS, make_ready
+from tests.support.configurations import read_configuration
 
 
 class Unbuildable:
@@ -62,7 +62,7 @@ def test_files_edited_during_a_run_do_not_affect_it(tmp_path: Path) -> None:
     )
     file = tmp_path / "rabbitmq.conf"
     file.write_text("before")
-    read = Configuration.read(topology, [tmp_path], tmp_path)
+    read = read_configuration(topology, [tmp_path], tmp_path)
     stack = cast(Any, SimpleNamespace(configuration=read, variant=None, _variants={None: read}))
     first = Stack.files_of_members(stack)
     file.write_text("after")

@@ -15,12 +15,12 @@ import pytest
 
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 from scripts.bench import __main__ as bench
 from scripts.bench import bare_client, bare_stack, bring_up, ledger, rates, share
 from scripts.bench.row import AT_LEAST, AT_MOST, Row, table, write
+from tests.support.configurations import make_configuration
 from tests.support.manifests import manifest
 
 # rows
@@ -126,7 +126,7 @@ def test_manual_bring_up_copies_the_same_files() -> None:
     conf = ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), "/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 20", 0o644)
     stack = SimpleNamespace(topology=topology, config_files={"rmq1": [conf], "lb1": []}, secrets=Secrets(cookie="c"))
     stack.images = {"broker": "broker:1"}
-    stack.configuration = Configuration(topology, (), None, stack.config_files, None)
+    stack.configuration = make_configuration(topology, stack.config_files)
 
     archives = bare_stack.files_of(cast(Stack, stack), b"root:x:0:0::/:\nrabbitmq:x:100:101::/:\n")
 

@@ -145,7 +145,6 @@ def test_attributes_of_the_stack_stay(tmp_path: Path, monkeypatch: pytest.Monkey
         topology=configuration.topology,
         images=dict.fromkeys(("broker", "balancer", "client", "toxiproxy"), "image"),
         configuration=configuration,
-        compose_file=tmp_path / "unused.yaml",
         reports=tmp_path / "reports",
         timeline=Timeline(),
         series=Series("3.10"),

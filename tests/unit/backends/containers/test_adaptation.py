@@ -13,10 +13,10 @@ from pytest_rmqha.backends.containers import adaptation, bring_up, control
 from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.client import tls
-from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting
 from tests.support.compositions import ENGINE, IMAGES
+from tests.support.configurations import make_configuration
 from tests.support.member_files import make_config_file
 from tests.support.production_settings import DNS, MQ1, MQ2, TLS, TOPOLOGY, make_members
 
@@ -72,7 +72,7 @@ class Broker:
 
 
 def make_stack(rabbitmq="", refusing=(), files=None):
-    configuration = Configuration(TOPOLOGY, (), None, files or make_members(rabbitmq), None)
+    configuration = make_configuration(TOPOLOGY, files or make_members(rabbitmq))
     api = MagicMock(queue=lambda _, name: {"type": name}, get=lambda *_: ["/", "orders"])
     return MagicMock(
         configuration=configuration,
@@ -140,7 +140,7 @@ def test_limit_is_raised_in_the_copy():
 def test_only_the_balancers_host_answers_for_its_name_servers():
     files = make_members(haproxy=DNS.format("198.18.9.9:53") + " server a mq1.plant.test:5672\n")
     source = {"services": {name: {} for name in files}}
-    hosts = Composition(ENGINE, Configuration(TOPOLOGY, (), None, files, None), source, IMAGES, {}).hosts
+    hosts = Composition(ENGINE, make_configuration(TOPOLOGY, files), source, IMAGES, {}).hosts
 
     assert [hosts.find(name).replaced_nameservers for name in ("lb", "mq1")] == [(("198.18.9.9", 53),), ()]
     assert f"{MQ1} mq1 mq1.plant.test" in hosts.find("lb").hosts_file

@@ -10,10 +10,12 @@ from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import broker_image, project
 from pytest_rmqha.backends.containers.images import store
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
-from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.config.source.deployment import BrokerSoftware, Service
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import read_settings
 from pytest_rmqha.settings.settings import list_image_specs
+from tests.support.configurations import declare
 
 OFFICIAL = "rabbitmq:4.3-management"
 DEBIAN = "rmqha/broker:4.3-"
@@ -31,7 +33,7 @@ def write_servers(folder, overrides="", version="4.3", files=None):
     (folder / "rmqha.yaml").write_text(f'version: "{version}"\nroles: {{mq1: broker}}\n{overrides}')
     for name, text in {"rabbitmq.conf": "heartbeat = 20\n", **(files or {})}.items():
         (folder / name).write_text(text)
-    return from_settings.read_deployment(folder)
+    return load_deployment(folder)
 
 
 def resolve(**options):
@@ -122,9 +124,9 @@ def test_named_image_keeps_its_settings_except_for_server_files(tmp_path):
     settings, topology = resolve(deployment=tmp_path, image=OFFICIAL)
 
     assert broker_image.hides_image_settings(settings, topology, servers)
-    assert not broker_image.hides_image_settings(settings, topology, replace(servers, is_from_servers=False))
-    assert not broker_image.hides_image_settings(settings, topology, None)
-    assert broker_image.hides_image_settings(replace(settings, image=None), topology, None)
+    assert not broker_image.hides_image_settings(settings, topology, replace(servers, software=BrokerSoftware.IMAGE))
+    assert not broker_image.hides_image_settings(settings, topology, declare(topology))
+    assert broker_image.hides_image_settings(replace(settings, image=None), topology, declare(topology))
 
 
 @pytest.mark.parametrize(

@@ -26,10 +26,10 @@ def list_owners(user):
         read=lambda *_: b"root:x:0:0::/:/bin/sh\nrabbitmq:x:999:998::/:/bin/sh\n",
         put=lambda _, files: copied.extend(files),
     )
-    deployment = SimpleNamespace(services={"rmq1": Service(volumes=(DATA,))})
+    deployment = SimpleNamespace(services={"rmq1": Service(volumes=(DATA,))}, needs_cookie=True)
     stack = SimpleNamespace(engine=engine, topology=make_topology(1), secrets=Secrets(), changes_release=False)
     stack.images = {"broker": "broker:1"}
-    stack.configuration = SimpleNamespace(deployment=deployment, needs_cookie=True, site=SiteSettings())
+    stack.configuration = SimpleNamespace(deployment=deployment, site=SiteSettings())
     bring_up.copy_broker_files(stack, "rmq1", [ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), CONF, b"", 0o600)])
     return {file.path: (file.uid, file.gid) for file in copied if not file.path.startswith("/run/")}
 

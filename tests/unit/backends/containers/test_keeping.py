@@ -32,7 +32,7 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
         project=SimpleNamespace(name="rmqha-r7"),
         topology=SimpleNamespace(members=[*brokers, *balancers]),
         composition=SimpleNamespace(hosts=SimpleNamespace(has_uplink=lambda: True)),
-        configuration=(configuration := SimpleNamespace(deployment=None)),
+        configuration=(configuration := SimpleNamespace(deployment=SimpleNamespace(is_inferred=False))),
         upgrade_path=None,
         tested=SimpleNamespace(configuration=configuration),
     )
@@ -60,7 +60,7 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
     ]
 
     stack.needs_rebuild, stack.composition.hosts.has_uplink = False, lambda: False
-    stack.configuration.deployment = SimpleNamespace(folder="our files")
+    stack.configuration.deployment = SimpleNamespace(is_inferred=True, folder="our files")
     assert format_access_instructions(cast(Any, stack))[-3:-1] == [
         "this machine has no route to these addresses: connect from a shell",
         f"{instructions[-2]} --rmq-deployment='our files'",
@@ -78,7 +78,7 @@ def test_queues_of_a_killed_run_are_deleted_before_a_kept_stack_is_checked(monke
     for name, answer in {"is_dirty": False, "digest": "d", "_start_client": None}.items():
         monkeypatch.setattr(kept, name, lambda _stack, answer=answer: answer)
     more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "enter_network": bool, "connect": bool}
-    more["configuration"] = SimpleNamespace(deployment=None)
+    more["configuration"] = SimpleNamespace(deployment=SimpleNamespace(allows_start_scripts=False))
     engine = SimpleNamespace(container=lambda _service: SimpleNamespace(labels={DIGEST: "d"}), holds=lambda *_: False)
     more["disks"] = SimpleNamespace(folders={"rmq1": "/data"}, obstacle="")
 

@@ -20,6 +20,7 @@ from pytest_rmqha.commands import verify
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
+from pytest_rmqha.settings.inputs import read_topology
 
 
 def check(name: str, found: bool | None, *, stops: bool = True, seen: str = "") -> MachineRequirement:
@@ -59,7 +60,7 @@ def test_unavailable_image_is_a_usage_error_only_if_the_user_named_it(
         asked.extend(spec.tag for spec in specs)
         raise UserInputError("image", "gone", "one that there is", "correct it")
 
-    monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: None)
+    monkeypatch.setattr(from_settings, "declared_topology", lambda settings, **_: read_topology(settings))
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: settings)
     monkeypatch.setattr(machine, "list_image_specs", lambda *_: wanted)
     monkeypatch.setattr(machine, "find_missing", lambda specs: [spec for spec in specs if spec.tag == "gone"])
@@ -72,7 +73,7 @@ def test_unavailable_image_is_a_usage_error_only_if_the_user_named_it(
 
 def test_upgrade_image_is_provided_with_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     got: list[str] = []
-    monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: SimpleNamespace(images=()))
+    monkeypatch.setattr(from_settings, "declared_topology", lambda settings, **_: read_topology(settings))
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: resolve_upgrade(settings, "4.1"))
     monkeypatch.setattr(machine, "find_missing", lambda specs: specs)
     monkeypatch.setattr(machine, "ensure", lambda specs, **_: got.extend(spec.tag for spec in specs))

@@ -72,7 +72,8 @@ def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
     members = {"lb1": haproxy("", "global"), "lb2": haproxy("")}
     topology = SimpleNamespace(members=[BalancerSpec(name, name, "192.0.2.1") for name in members])
     stack = SimpleNamespace(topology=topology, config_files=members, secrets=Secrets(), engine=engine)
-    stack.configuration, stack.changes_release = SimpleNamespace(deployment=None, site=SiteSettings()), False
+    stack.configuration = SimpleNamespace(deployment=SimpleNamespace(uses_reference_files=True), site=SiteSettings())
+    stack.changes_release = False
 
     bring_up.copy_files(cast(Parts, stack))
 

@@ -18,6 +18,7 @@ from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.capabilities import explain_missing
+from tests.support.configurations import read_configuration
 from tests.support.fakes import World
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "five-brokers"
@@ -29,7 +30,7 @@ NODES = [f"rabbit@{service}.five.example" for service in SERVICES]
 def files() -> Configuration:
     compose = yaml.safe_load((EXAMPLE / "compose.yaml").read_text(encoding="utf-8"))
     own = EXAMPLE / "config"
-    return Configuration.read(from_compose(compose, "five"), [shipped.compose_folder() / "reference", own], own)
+    return read_configuration(from_compose(compose, "five"), [shipped.compose_folder() / "reference", own], own)
 
 
 def test_example_is_accepted_without_findings(files: Configuration) -> None:

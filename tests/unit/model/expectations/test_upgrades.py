@@ -12,14 +12,15 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers import next_version
 from pytest_rmqha.backends.containers.backend import resolve_series
 from pytest_rmqha.backends.containers.images import store
-from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source.deployment import BrokerSoftware
 from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.series import SERIES
 from pytest_rmqha.model.expectations.upgrades import PATHS, find_upgrade_path, refuse_upgrade
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import Settings, resolve
+from tests.support.configurations import make_configuration
 
 OFFICIAL = "rabbitmq:{}-management"
 
@@ -104,8 +105,9 @@ def test_series_of_the_target_image_is_known_before_the_start(
     settings = resolve_series(make_settings(image="team/rabbit:old", upgrade_to="team/rabbit:new"), load_three_nodes)
 
     assert (settings.version, settings.upgrade_line) == ("3.13", "4.1")
-    assert [spec.tag for spec in next_version.list_broker_images(settings)] == ["team/rabbit:new"]
-    next_version.require_upgrade_images(settings)
+    images = next_version.list_broker_images(settings, BrokerSoftware.SHIPPED_IMAGE)
+    assert [spec.tag for spec in images] == ["team/rabbit:new"]
+    next_version.require_upgrade_images(settings, BrokerSoftware.SHIPPED_IMAGE)
 
 
 def test_without_an_engine_only_an_official_tag_gives_the_series(
@@ -117,7 +119,7 @@ def test_without_an_engine_only_an_official_tag_gives_the_series(
     settings = resolve_series(make_settings(version="3.10", upgrade_to="team/rabbit:new"), load_three_nodes)
     assert settings.upgrade_line == ""
     with pytest.raises(UserInputError, match="run 'rmqha images build --broker-image team/rabbit:new' first"):
-        next_version.require_upgrade_images(settings)
+        next_version.require_upgrade_images(settings, BrokerSoftware.SHIPPED_IMAGE)
 
 
 def test_image_without_a_version_is_refused_in_a_run(
@@ -127,7 +129,7 @@ def test_image_without_a_version_is_refused_in_a_run(
     settings = resolve_series(make_settings(upgrade_to="team/rabbit:new"), load_three_nodes)
 
     with pytest.raises(UserInputError, match=r"team/rabbit:new, which does not declare .*ENV RABBITMQ_VERSION"):
-        next_version.require_upgrade_images(settings)
+        next_version.require_upgrade_images(settings, BrokerSoftware.SHIPPED_IMAGE)
 
 
 @pytest.mark.parametrize(
@@ -156,7 +158,7 @@ def test_target_version_gets_the_reference_of_its_series(
     image_versions: dict[str, str], load_three_nodes: Topology
 ) -> None:
     assert not image_versions
-    assert next_version.prepare_path(make_settings(), Configuration(load_three_nodes, (), None, {}, None), {}) is None
+    assert next_version.prepare_path(make_settings(), make_configuration(load_three_nodes, {}), {}) is None
 
     mirrored = resolve_series(make_settings(version="3.12", upgrade_to="3.13"), load_three_nodes)
     assert mirrored.files_like == "3.10"

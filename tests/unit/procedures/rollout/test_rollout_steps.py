@@ -14,6 +14,7 @@ from pytest_rmqha.deployment.compose_file import reader
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.procedures.rollout.steps import list_obstacles, plan_steps
 from pytest_rmqha.procedures.rollout.timers import time_health_checks, time_vrrp
+from tests.support.configurations import read_configuration
 
 REFERENCE = shipped.compose_folder() / "reference"
 PROJECT = """\
@@ -39,7 +40,7 @@ def edited(tmp_path):
         folder = shutil.copytree(REFERENCE, tmp_path / str(len([*tmp_path.iterdir()])))
         for file in folder.glob(pattern):
             file.write_text(file.read_text().replace(old, new))
-        return Configuration.read(topology, [REFERENCE, folder], folder)
+        return read_configuration(topology, [REFERENCE, folder], folder)
 
     return read
 

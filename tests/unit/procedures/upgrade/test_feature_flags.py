@@ -55,7 +55,7 @@ def test_misspelt_flag_cannot_be_disabled():
 
 def test_flag_of_a_plugin_must_be_known_to_the_broker(tmp_path):
     (tmp_path / "rmqha.yaml").write_text("feature_flags: {of_my_plugin: true}")
-    deployment = Mock(folder=tmp_path)
+    deployment = Mock(folder=tmp_path, feature_flags={"of_my_plugin": True})
 
     require_stated_flags_exist(make_broker(of_my_plugin="enabled"), deployment)
     with pytest.raises(UnsupportedSetting, match=r"rmqha\.yaml:1: got of_my_plugin"):

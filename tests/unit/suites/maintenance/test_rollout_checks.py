@@ -13,7 +13,6 @@ from pytest_rmqha.backends.containers.rollout import Rollout
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.compose.files import read_project
 from pytest_rmqha.deployment.compose_file import reader
@@ -25,6 +24,7 @@ from pytest_rmqha.procedures.rollout.state import compare_states
 from pytest_rmqha.procedures.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.mutation.scenarios import SUITES
+from tests.support.configurations import read_configuration
 from tests.support.fakes import World
 
 DAY = 86_400_000
@@ -157,7 +157,7 @@ def test_the_end_state_passes_only_if_it_was_compared(checks, states, restarted,
 def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment, monkeypatch, state, removed):
     reference, world = shipped.compose_folder() / "reference", World()
     topology = reader.from_compose(read_project([shipped.topology_file("3node")]), "3node")
-    old, done = Release(Configuration.read(topology, [reference], reference), {}), world.containers.done
+    old, done = Release(read_configuration(topology, [reference], reference), {}), world.containers.done
     stack = Mock(config_files={"lb1": []}, engine=Mock(state=world.containers.state))
     stack.project.replace.side_effect = lambda member: done.append(f"recreate {member}")
     monkeypatch.setattr("pytest_rmqha.backends.containers.adaptation.equip_clients", lambda _stack: None)

@@ -14,8 +14,8 @@ import yaml
 
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import read_file
-from pytest_rmqha.config.source.yaml_loader import MAX_BRACKETS, TabTolerantLoader
-from pytest_rmqha.config.source.yaml_reader import get_line
+from pytest_rmqha.config.source.yaml_loader import MAX_BRACKETS
+from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null, parse_nodes
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError, suggest
@@ -117,8 +117,8 @@ def _parse(path: Path) -> yaml.Node | None:
 
     text = read_file(path, "").text.replace("\N{NO-BREAK SPACE}", " ")  # as pasted from a web page
     try:
-        node: yaml.Node | None = yaml.compose(text, TabTolerantLoader)
-    except (yaml.YAMLError, RecursionError) as error:
+        return parse_nodes(text)
+    except yaml.YAMLError as error:
         got = (
             getattr(error, "problem", None) or f"control characters or very deep nesting (the limit is {MAX_BRACKETS})"
         )
@@ -127,7 +127,6 @@ def _parse(path: Path) -> yaml.Node | None:
         mark = getattr(error, "problem_mark", None)
         where = f"{path}:{mark.line + 1}" if mark else str(path)
         raise UserInputError(where, got, "YAML, indented with spaces", "correct the syntax") from None
-    return node
 
 
 def _locate_keys(node: yaml.Node | None, parent_path: tuple[str, ...] = ()) -> dict[tuple[str, ...], int]:
@@ -137,16 +136,12 @@ def _locate_keys(node: yaml.Node | None, parent_path: tuple[str, ...] = ()) -> d
     lines: dict[tuple[str, ...], int] = {}
     keys_are_names = len(parent_path) == 1
     for key, value in node.value:
-        has_value = not _is_empty(value) and bool(value.value)
+        has_value = not is_null(value) and bool(value.value)
         if has_value or keys_are_names:
             path = (*parent_path, key.value)
             lines[path] = get_line(key)
             lines.update(_locate_keys(value, path))
     return lines
-
-
-def _is_empty(node: yaml.Node) -> bool:
-    return node.tag.endswith(":null")
 
 
 def _refuse_contradictory_store(overrides: Overrides) -> None:
@@ -174,7 +169,7 @@ class _OverridesReader:
         known_keys = [setting.name for setting in fields(Overrides) if setting.name != "lines"]
         values: dict[str, Any] = {}
         for key, node in self._read_mapping(root, "the file", known_keys).items():
-            if not _is_empty(node):
+            if not is_null(node):
                 with self.problems.collecting():
                     values[key] = self._read_setting(key, node)
         self.problems.raise_if_any()
@@ -233,7 +228,7 @@ class _OverridesReader:
 
     def _read_mapping(self, node: yaml.Node | None, what: str, known: Collection[str] = ()) -> dict[str, yaml.Node]:
         """Return a mapping's values by key. Without ``known`` keys, any name is accepted."""
-        if node is None or _is_empty(node):
+        if node is None or is_null(node):
             return {}
         if not isinstance(node, yaml.MappingNode):
             expected = f"the keys {', '.join(known)}" if known else "one entry per name"
@@ -254,7 +249,7 @@ class _OverridesReader:
     def _read_host(self, node: yaml.Node, name: str) -> HostOverride:
         values = {}
         for key, value in self._read_mapping(node, f"host {name}", ("address", "interface")).items():
-            if _is_empty(value):
+            if is_null(value):
                 continue
             what = f"{key} of {name}"
             with self.problems.collecting():
@@ -283,10 +278,8 @@ class _OverridesReader:
     def _make_error(self, node: yaml.Node, what: str, expected: str, remedy: str) -> UserInputError:
         if isinstance(node, yaml.ScalarNode):
             got = node.value[:MAX_CHARACTERS_SHOWN] or "nothing"
-        elif isinstance(node, yaml.SequenceNode):
-            got = "a list"
         else:
-            got = "a mapping"
+            got = describe_node(node)
         return UserInputError(f"{what} in {self.path}:{get_line(node)}", got, expected, remedy)
 
 

@@ -34,6 +34,21 @@ MAX_SHOWN = 60
 MAX_BYTES = 1_000_000
 
 
+class NestingTooDeep(yaml.YAMLError):
+    def __init__(self, line: int) -> None:
+        self.line = line
+
+
+def parse_nodes(text: str) -> yaml.Node | None:
+    """Return the root node, or None if the document is empty. Raise YAMLError if it is malformed."""
+    loader = TabTolerantLoader(text)
+    try:
+        root: yaml.Node | None = loader.get_single_node()
+    except RecursionError:
+        raise NestingTooDeep(loader.line + 1) from None
+    return None if root is None or is_null(root) else root
+
+
 @dataclass(frozen=True)
 class YamlReader:
     """The steps that all readers share. ``name`` begins each error message, as in "agreement limits.yaml"."""
@@ -57,20 +72,17 @@ class YamlReader:
             raise self._make_error(line, "text", got, "UTF-8", "save the file as UTF-8") from None
 
     def _parse_yaml(self, text: str) -> yaml.Node | None:
-        """Return the root node, or None if the document is empty."""
         try:
-            loader = TabTolerantLoader(text)
-            root: yaml.Node | None = loader.get_single_node()
+            return parse_nodes(text)
         except yaml.reader.ReaderError as error:
             line = text[: error.position].count("\n") + 1
             got = f"the character U+{ord(text[error.position]):04X}"
             raise self._make_error(line, "text", got, "printable text", "delete it") from None
-        except RecursionError:
-            line = loader.line + 1
+        except NestingTooDeep as error:
+            line = error.line
             raise self._make_error(line, "YAML", "very deep nesting", "a few levels", "check the brackets") from None
         except yaml.MarkedYAMLError as error:
             raise self._explain_syntax_error(error, text.splitlines()) from None
-        return None if root is None or is_null(root) else root
 
     def _explain_syntax_error(self, error: yaml.MarkedYAMLError, lines: list[str]) -> UserInputError:
         mark = error.problem_mark or error.context_mark

@@ -17,8 +17,8 @@ from tests.plugin.conftest import Session
             "marker rmq_scenario: kind: got 'promis'; expected promise or demonstration*",
         ),
         (
-            'rmq_scenario("N1", chapter=1)',
-            "marker rmq_scenario: arguments: got ('N1', chapter=1); expected rmq_scenario(*",
+            'rmq_scenario("N1", section=1)',
+            "marker rmq_scenario: arguments: got ('N1', section=1); expected rmq_scenario(*",
         ),
         ('rmq_scenario("N1", "N8")', "marker rmq_scenario: kind: got N1 is a promise, N8 is a demonstration, N2*"),
         ('rmq_requires("mirors")', "marker rmq_requires: capability: got 'mirors'; *write mirrors*"),

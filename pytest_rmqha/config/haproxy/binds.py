@@ -24,11 +24,12 @@ from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_
 from pytest_rmqha.config.haproxy.parser import Section, list_backends, read_sections
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, join_haproxy_configs
-from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint
+from pytest_rmqha.model.topology import AMQP, ServiceEndpoint
 
 WILDCARD_HOSTS = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
 DEFAULT_AMQP_PORTS = (AMQP.port, 5671)
-DEFAULT_MANAGEMENT_PORTS = (MANAGEMENT.port, 15671)
+MANAGEMENT_PORT = 15672
+DEFAULT_MANAGEMENT_PORTS = (MANAGEMENT_PORT, 15671)
 _HTTPS_REDIRECT = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
 """Matches ``redirect scheme https`` and ``redirect location https://``."""
 _SOCKET = re.compile(
@@ -53,7 +54,6 @@ NO_TCP_PORT = re.compile(
 FAMILY = re.compile(r"^(?:stream\+)?(?:ipv|tcp)[46]?@")
 """Matches ``ipv4@`` in ``ipv4@192.0.2.1:5672``."""
 MAX_PORTS_PER_RANGE = 100
-MANAGEMENT_PORT = 15672
 
 
 class ServerPort(NamedTuple):

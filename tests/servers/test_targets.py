@@ -3,6 +3,7 @@
 import contextlib
 import re
 
+from pytest_rmqha import cli
 from tests.servers.imitation import BALANCERS, HOSTS, JUMP
 from tests.servers.observations import count_commands
 
@@ -118,7 +119,7 @@ until pgrep -x beam.smp; do sleep 0.1; done"""
     with changed(servers, {"edge1": script}, "systemctl kill --signal=KILL engine || true"):
         run = rmqha("collect", "edge1", "--ssh-config", servers.config, "--into", "containers")
 
-    assert run.returncode == 4
+    assert run.returncode == cli.EXIT_ERROR
     assert "it runs in a container" in run.stdout and "install what is missing" not in run.stdout
 
 

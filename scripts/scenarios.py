@@ -25,6 +25,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, format_series
 from pytest_rmqha.model.expectations.upgrades import PATHS
+from pytest_rmqha.report.locales import texts_zh
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, rmq_scenario
 from pytest_rmqha.session.selection import explain_deselection
@@ -117,7 +118,10 @@ def derive_catalogue(tests: Sequence[pytest.Item]) -> list[catalogue.Scenario]:
         letter, number = catalogue.order(scenario.id)
         return scenario.chapter, letters.index(letter), number
 
-    return [replace(scenario, profile=find_profile(scenario, tests)) for scenario in sorted(scenarios, key=rank)]
+    return [
+        replace(scenario, profile=find_profile(scenario, tests), title_zh=texts_zh.TITLES.get(scenario.id, ""))
+        for scenario in sorted(scenarios, key=rank)
+    ]
 
 
 def find_profile(scenario: catalogue.Scenario, tests: Sequence[pytest.Item]) -> str | None:
@@ -137,7 +141,7 @@ def format_record(scenario: catalogue.Scenario) -> str:
         value = getattr(scenario, field.name)
         if value != field.default:
             stated[field.name] = value
-    return json.dumps(stated) + "\n"
+    return json.dumps(stated, ensure_ascii=False) + "\n"
 
 
 def load_reference_stack(topology: str, series: str) -> ReferenceStack:

@@ -94,7 +94,7 @@ class Scenario:
     situation: str = ""
     """The fault in at most 45 characters, worded so that it can follow "with"."""
     title_zh: str = ""
-    """A released parameter without effect. Translations are in ``report/locales``."""
+    """A released field. ``make scenarios`` copies it from ``report/locales``, which is what reports read."""
     traits: tuple[Trait, ...] = ()
     expects: str = ""
     """The outcome that a plan predicts on the reference stack: a key of ``EXPECTATIONS``, or empty."""

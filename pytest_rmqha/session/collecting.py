@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -53,8 +53,16 @@ def get_user_scenarios(config: pytest.Config) -> dict[str, Scenario]:
     scenarios = {}
     for hook_result in config.hook.pytest_rmqha_scenarios(config=config):
         for scenario in hook_result:
-            scenarios[scenario.id] = scenario
+            scenarios[scenario.id] = _inherit_from_catalogue(scenario)
     return scenarios
+
+
+def _inherit_from_catalogue(scenario: Scenario) -> Scenario:
+    """Keep the traits of a shipped id that a hook describes anew, because its shipped test relies on them."""
+    shipped = CATALOGUE.get(scenario.id)
+    if shipped is None:
+        return scenario
+    return replace(scenario, traits=scenario.traits or shipped.traits, expects=scenario.expects or shipped.expects)
 
 
 def get_user_capabilities(config: pytest.Config) -> dict[str, Lack]:

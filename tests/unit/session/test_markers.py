@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,6 +11,7 @@ from pytest_rmqha.model.expectations import Series
 from pytest_rmqha.model.topology import BrokerSpec, Topology
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.session.capabilities import CAPABILITIES, explain_missing
+from pytest_rmqha.session.collecting import get_user_scenarios
 from pytest_rmqha.session.markers import MARKERS, Marks, read
 
 
@@ -147,6 +149,19 @@ def test_a_copy_of_a_shipped_test_has_the_record_of_the_catalogue(description: d
 
     assert marks.scenarios == (catalogue.CATALOGUE["G10"],)
     assert marks.runs_in_every_shard
+
+
+def test_a_shipped_id_keeps_its_traits_and_expectation_when_a_hook_describes_it() -> None:
+    config = Mock()
+    described = [catalogue.Scenario(name, 11, "our title") for name in ("G11", "N1", "X1")]
+    config.hook.pytest_rmqha_scenarios.return_value = [described]
+
+    scenarios = get_user_scenarios(config)
+
+    assert scenarios["G11"].title == "our title"
+    assert catalogue.Trait.EVERY_SHARD in scenarios["G11"].traits
+    assert scenarios["N1"].expects == "leader_killed"
+    assert scenarios["X1"].traits == ()
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.protocols import ClientWire, ServiceControl
 from pytest_rmqha.model.topology import ServiceEndpoint, Services, Topology
+from pytest_rmqha.procedures.rollout.state import State, read_state
 from pytest_rmqha.results.runs import saved_config
 from pytest_rmqha.results.runs.commit import read_commit
 from pytest_rmqha.results.runs.records import Facts
@@ -187,6 +188,10 @@ class RunningStack:
 
     def note_changes(self, since: float, vhost: str) -> None:
         self.logs.record_changes(since, vhost)
+
+    def read_state(self) -> State:
+        """Read the state that a rollout compares. Users' copies of earlier scenarios call this too."""
+        return read_state(self.cluster, self.balancers)
 
     def _make_api(self, address: str, way: ServiceEndpoint, amqp: ServiceEndpoint) -> Management:
         return Management(address, ADMIN, self.secrets.admin, way=way, amqp=amqp)

@@ -42,7 +42,7 @@ from pytest_rmqha.config.source.findings import refuse
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.procedures.rollout.state import State, read_state
+from pytest_rmqha.procedures.rollout.state import State
 from pytest_rmqha.results.runs.records import Facts
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.features import read_enabled
@@ -236,7 +236,7 @@ class Stack(Parts):
             stack=self,
             deployed=release,
             tested=self.tested,
-            deployed_state=read_state(self.cluster, self.balancers),
+            deployed_state=self.read_state(),
             tested_state=self.tested_state,
             booted_at=booted_at,
         )
@@ -275,7 +275,7 @@ class Stack(Parts):
             with self._timed("files in place"):
                 bring_up.require_unchanged_files(self)
             if self.rolls_out and self.configuration is self.tested.configuration:
-                self.tested_state = read_state(self.cluster, self.balancers)
+                self.tested_state = self.read_state()
             self.connect()
             if "control" not in self.took:  # a rebuild has the same settings
                 with self._timed("control"):

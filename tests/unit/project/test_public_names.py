@@ -37,7 +37,9 @@ HERE = Path(__file__).parent
 SIGNATURES = (HERE / "public_signatures.txt").read_text().splitlines()
 """One line per name: ``module:name``, or ``module:Class.member``, followed by the parameters of a callable."""
 WORKLOAD_ATTRIBUTES = "collect history publish_some queues running wire"
-STACK_ATTRIBUTES = "cluster config_files engine folders front imported line load_password series timeline topology worn"
+STACK_ATTRIBUTES = (
+    "cluster config_files engine folders front imported line load_password read_state series timeline topology worn"
+)
 FIXTURES = (
     "rmq_amqp_url rmq_app rmq_balancers rmq_budget rmq_chaos rmq_cluster rmq_diagnose rmq_links rmq_note rmq_observe "
     "rmq_random rmq_series rmq_settings rmq_stack rmq_stage rmq_timeline rmq_topology rmq_vip rmq_workload"

@@ -55,8 +55,9 @@ class Episode:
         """Add the verdicts on the stated load, an abort and safety. Excuse time limits if the machine was starved."""
         if observed.load:
             self.verdicts += check_load(observed.load)
-        reported = [verdict.reason for verdict in self.verdicts if verdict.outcome is not Outcome.HELD]
-        if observed.error is not None and not any(reason in str(observed.error) for reason in reported):
+        reported = [verdict.checker for verdict in self.verdicts if verdict.outcome is Outcome.BROKEN]
+        is_reported = isinstance(observed.error, DiagnosedError) and observed.error.check in reported
+        if observed.error is not None and not is_reported:
             self.verdicts.append(_to_verdict(observed.error))
         self.verdicts += find_unreported(observed.safety, self.verdicts)
 

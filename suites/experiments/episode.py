@@ -108,7 +108,9 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
         episode.verdicts.append(_check_single_holder(stage, began, ended))
 
     if recovery.outcome is not Outcome.HELD:
-        raise InvariantNotUpheld(recovery.reason)
+        error = InvariantNotUpheld(recovery.reason)
+        error.check = recovery.checker
+        raise error
     if application:
         recovered = check_recovery(stage, application, BROKER_KILL, "after the stack had recovered", since=ended)
         episode.verdicts += finish_checks(stage, application, recovered)

@@ -31,7 +31,7 @@ class DiagnosedError(Exception):
     stack_not_up = False
     """Whether the stack was unhealthy before any fault."""
     check = ""
-    """The name of an audit that failed without a verdict."""
+    """The name of the check or audit that failed, if ``judge`` did not raise the error."""
 
     @property
     def measures(self) -> tuple[str, ...]:
@@ -127,17 +127,21 @@ class FaultWithheld(UnsupportedSetting):
 
 
 class UserInputError(Exception):
-    """The user supplied an unusable value. ``str()`` is the complete message, to be shown without a traceback."""
+    """The user supplied an unusable value. ``str()`` is the complete message, to be shown without a traceback.
+
+    ``overridable`` means that an entry in ``rmqha.yaml`` can solve the problem, so ``rmqha init`` drafts that file.
+    """
 
     locations: tuple[Location, ...] = ()
     """The lines that were rejected, if the value is a configuration."""
 
-    def __init__(self, what: str, got: object, allowed: str, remedy: str) -> None:
+    def __init__(self, what: str, got: object, allowed: str, remedy: str, *, overridable: bool = False) -> None:
         super().__init__(what, got, allowed, remedy)
         self.what = what
         self.got = got
         self.allowed = allowed
         self.remedy = remedy
+        self.overridable = overridable
 
     def __str__(self) -> str:
         return clean(f"{self.what}: got {self.got}; expected {self.allowed}. To do: {self.remedy}.")

@@ -58,7 +58,7 @@ def run(arguments: argparse.Namespace) -> int:
         deployment = load_deployment(folder)
         lines = format_description(describe(deployment))
     except UserInputError as error:
-        if f"in {FILE_NAME}" not in error.remedy:  # the file would not help
+        if not error.overridable:  # the file would not help
             raise
         deployment = None
         lines = [f"The deployment cannot be tested yet: {error}"]

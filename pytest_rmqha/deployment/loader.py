@@ -103,4 +103,5 @@ def _reject_overlooked_cluster(deployment: Deployment, overrides: Overrides) -> 
     else:
         step = f"state '{format_roles([broker], StatedRole.BROKER)}' in {FILE_NAME}"
     remedy = f"{error.remedy}.\nTo test the single broker {broker} instead, {step}\nA single broker is never SAFE"
-    raise UserInputError(error.what, f"one broker that can be tested, and {error.got}", error.allowed, remedy)
+    got = f"one broker that can be tested, and {error.got}"
+    raise UserInputError(error.what, got, error.allowed, remedy, overridable=not deployment.main_file)

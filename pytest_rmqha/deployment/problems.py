@@ -48,4 +48,5 @@ class Problems:
         if omitted_count > 0:
             lines.append(f"  - and {omitted_count} more")
         remedy = "\n".join(lines).removesuffix(".")  # the error adds the last full stop itself
-        raise UserInputError(first.what, first.got, first.allowed, remedy)
+        overridable = any(error.overridable for error in [first, *others[:MAX_SHOWN]])
+        raise UserInputError(first.what, first.got, first.allowed, remedy, overridable=overridable)

@@ -130,7 +130,8 @@ def explain_missing_brokers(layout: Layout) -> UserInputError:
         kinds = ", ".join(sorted(layout.kinds))
         expected = "a sub-folder per broker, nodes for peer discovery, or a proxy with servers on the AMQP port"
         remedy = "name the brokers in rmqha.yaml, as in roles: {mq1: broker, mq2: broker, mq3: broker}"
-        return UserInputError(f"deployment {folder}", f"{kinds}, but no file that names a broker", expected, remedy)
+        got = f"{kinds}, but no file that names a broker"
+        return UserInputError(f"deployment {folder}", got, expected, remedy, overridable=True)
 
     if error := explain_cluster(folder, files):
         return error

@@ -28,7 +28,8 @@ def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInp
         descriptions = "; ".join(project.describe(folder) for project in servers)
         advice = "combine them in a new Compose file with 'include', and name that file"
         lines.append(f"{FILE_PER_SERVER_UNSUPPORTED} ({descriptions}): {advice}")
-    return UserInputError(f"Compose projects with RabbitMQ in {folder}", len(projects), "one", "\n".join(lines))
+    what = f"Compose projects with RabbitMQ in {folder}"
+    return UserInputError(what, len(projects), "one", "\n".join(lines), overridable=bool(choices))
 
 
 def _select_single_servers(projects: Sequence[ProjectOutline]) -> list[ProjectOutline]:

@@ -104,7 +104,7 @@ def _explain_missing_trait(names: Sequence[str], trait: str, with_trait: Sequenc
     got = f"RabbitMQ that nothing joins to the cluster, and that lacks {trait}, unlike {join_names(with_trait)}"
     roles = format_roles(names, StatedRole.IGNORE)
     remedy = f"state '{roles}' in {FILE_NAME}, or the role broker for a member of the cluster"
-    return UserInputError(f"role of {', '.join(names)}", got, "a stated role", remedy)
+    return UserInputError(f"role of {', '.join(names)}", got, "a stated role", remedy, overridable=True)
 
 
 def _is_linked(broker: Candidate, references: Sequence[HostReference], overrides: Overrides) -> bool:

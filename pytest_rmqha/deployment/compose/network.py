@@ -214,7 +214,8 @@ def require_common_networks(brokers: Sequence[Candidate], proxies: Sequence[Cand
             what = f"networks of {member.name} and {broker.name}"
             got = f"{', '.join(member_networks)} and {', '.join(broker_networks)}"
             remedy = "attach both to one network, or set the role of one to ignore under 'roles:' in rmqha.yaml"
-            raise UserInputError(what, got, "a network in common, so that they reach each other", remedy)
+            expected = "a network in common, so that they reach each other"
+            raise UserInputError(what, got, expected, remedy, overridable=True)
 
 
 def _may_bypass_networks(member: Candidate, broker: Candidate) -> bool:

@@ -145,15 +145,6 @@ def explain_unknown_hosts(
     unknown_hosts: Mapping[str, str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]
 ) -> UserInputError:
     """Return the error for hosts that are not members. Some of them may be among the project's other services."""
-    remedy = _format_remedy(unknown_hosts, brokers, other_services)
-    got = ", ".join(f"{host} ({place})" for host, place in unknown_hosts.items())
-    hostnames = ", ".join(broker.hostname for broker in brokers)
-    return UserInputError("peers and proxy servers", got, f"only the project's brokers ({hostnames})", remedy)
-
-
-def _format_remedy(
-    unknown_hosts: Iterable[str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]
-) -> str:
     named_services = []
     absent_hosts = []
     for host in unknown_hosts:
@@ -167,16 +158,20 @@ def _format_remedy(
     if not steps:  # all of them are names such as host.docker.internal
         steps.append("write the brokers' names and their own ports, because no port is published during a run")
     remedy = "; ".join(steps)
-    if not absent_hosts:
-        return remedy
+    overridable = any(service.is_active for service in named_services) or any(map(is_ipv4, absent_hosts))
 
     has_majority = len(brokers) > len(absent_hosts)
-    if has_majority:
+    if absent_hosts and has_majority:
         roles = format_roles(absent_hosts, StatedRole.IGNORE)
-        return f"{remedy}. If they are meant to be absent, state '{roles}' in {FILE_NAME}"
-    if len(brokers) == 1:  # its peers probably have Compose files of their own
-        return f"{remedy}. {FILE_PER_SERVER_UNSUPPORTED}"
-    return remedy
+        remedy += f". If they are meant to be absent, state '{roles}' in {FILE_NAME}"
+        overridable = True
+    elif absent_hosts and len(brokers) == 1:  # its peers probably have Compose files of their own
+        remedy += f". {FILE_PER_SERVER_UNSUPPORTED}"
+
+    got = ", ".join(f"{host} ({place})" for host, place in unknown_hosts.items())
+    hostnames = ", ".join(broker.hostname for broker in brokers)
+    expected = f"only the project's brokers ({hostnames})"
+    return UserInputError("peers and proxy servers", got, expected, remedy, overridable=overridable)
 
 
 def _advise_on_services(services: Sequence[Candidate]) -> Iterator[str]:

@@ -160,13 +160,14 @@ def _select_brokers(context: ImportContext, services: ProjectServices) -> list[C
 def _explain_inactive_brokers(brokers: Sequence[Candidate]) -> UserInputError:
     got = f"{join_names(brokers)} in inactive profiles"
     remedy = f"set {format_profiles(brokers)}, or set their role to ignore under 'roles:' in {FILE_NAME}"
-    return UserInputError("brokers", got, "active services", remedy)
+    return UserInputError("brokers", got, "active services", remedy, overridable=True)
 
 
 def _explain_missing_brokers(folder: Path, services: Sequence[Candidate]) -> UserInputError:
     names = join_names(services) or "no services"
     remedy = f"name the brokers in {FILE_NAME}, for example 'roles: {{mq1: broker}}'"
-    return UserInputError(f"brokers in {folder}", f"none among {names}", "a service that runs RabbitMQ", remedy)
+    what = f"brokers in {folder}"
+    return UserInputError(what, f"none among {names}", "a service that runs RabbitMQ", remedy, overridable=True)
 
 
 def _reject_unsupported_brokers(brokers: Sequence[Candidate]) -> None:

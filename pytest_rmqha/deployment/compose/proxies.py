@@ -46,7 +46,7 @@ def reject_engine_discovery(proxy: Candidate, brokers: Sequence[Candidate]) -> N
         got = "one that asks the container engine for its servers"
         roles = format_roles([proxy.name], StatedRole.IGNORE)
         remedy = f"mount such a file, or test the brokers alone with '{roles}' in {FILE_NAME}"
-        raise UserInputError(f"proxy {proxy.name}", got, "one whose files name the brokers", remedy)
+        raise UserInputError(f"proxy {proxy.name}", got, "one whose files name the brokers", remedy, overridable=True)
 
 
 def require_named_broker(proxy: Candidate, brokers: Sequence[Candidate]) -> None:
@@ -54,7 +54,8 @@ def require_named_broker(proxy: Candidate, brokers: Sequence[Candidate]) -> None
     if proxy.files and not names_a_broker(proxy, brokers):
         expected = "the names or addresses of the brokers, because no port is published during a run"
         remedy = f"name the brokers' services there, or state the service's role under 'roles:' in {FILE_NAME}"
-        raise UserInputError(f"servers of proxy {proxy.name}", "no broker of this project", expected, remedy)
+        what = f"servers of proxy {proxy.name}"
+        raise UserInputError(what, "no broker of this project", expected, remedy, overridable=True)
 
 
 def prepare_proxy(proxy: Candidate, service: Service, notes: Notes) -> tuple[Service, str]:
@@ -88,7 +89,7 @@ def _reject_unconfigured_image(proxy: Candidate) -> None:
     repository = split_image(proxy.image).repository.removeprefix("docker.io/library/")
     if repository in _IMAGES_WITHOUT_CONFIG and not proxy.start_script:
         remedy = "mount it, or set the service's role to ignore under 'roles:' in rmqha.yaml"
-        raise UserInputError(f"configuration of proxy {proxy.name}", "none", "a haproxy.cfg", remedy)
+        raise UserInputError(f"configuration of proxy {proxy.name}", "none", "a haproxy.cfg", remedy, overridable=True)
 
 
 def _unwrap_shell_command(words: Sequence[str]) -> list[str]:
@@ -219,7 +220,8 @@ def find_vip(instances: Mapping[str, Sequence[Statement]], overrides: Overrides)
     if len(vips) != 1:
         got = ", ".join(vips) or "none"
         remedy = "name the one that clients use with 'vip:' in rmqha.yaml" if vips else "write it in keepalived.conf"
-        raise UserInputError("virtual addresses in keepalived.conf", got, "one IPv4 address", remedy)
+        what = "virtual addresses in keepalived.conf"
+        raise UserInputError(what, got, "one IPv4 address", remedy, overridable=bool(vips))
     return vips[0]
 
 
@@ -236,7 +238,7 @@ def choose_proxy_image(services: Mapping[str, Service]) -> str:
     if len(description_by_image) > 1:
         got = ", ".join(description_by_image.values())
         remedy = "set the role of those that clients do not use to ignore, under 'roles:' in rmqha.yaml"
-        raise UserInputError("images of the proxies", got, "one image for all proxies", remedy)
+        raise UserInputError("images of the proxies", got, "one image for all proxies", remedy, overridable=True)
     [image] = description_by_image
     return "" if image.startswith(SHIPPED_IMAGE_PREFIX) else image
 

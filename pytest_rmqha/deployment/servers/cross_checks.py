@@ -88,7 +88,7 @@ def _explain_unknown_hosts(place_by_host: Mapping[str, str], brokers: Sequence[D
         f"correct each server, or add it to the cluster in {FILE_NAME}, with {roles}. "
         "With the role ignore, nothing answers there"
     )
-    return UserInputError("the proxy's servers", got, f"the brokers {known}", remedy)
+    return UserInputError("the proxy's servers", got, f"the brokers {known}", remedy, overridable=True)
 
 
 def check_amqp_ports(members: Members, servers: Sequence[UpstreamServer]) -> None:

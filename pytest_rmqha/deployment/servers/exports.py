@@ -42,7 +42,7 @@ def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFi
     if len(exports) > 1:
         names = sorted(str(file.origin.relative_to(layout.listing.folder)) for file in exports)
         remedy = "name it in rmqha.yaml, as definitions: FILE"
-        raise UserInputError("definitions exports", ", ".join(names), "one", remedy)
+        raise UserInputError("definitions exports", ", ".join(names), "one", remedy, overridable=True)
     if not exports:
         return ExportSearch(version=_find_first_version(loaded_files))
 

@@ -55,7 +55,8 @@ def _report_shared_addresses(members: Members, group: Sequence[DraftMember]) -> 
         names = [member.name for member in group if member.address == address]
         if len(names) > 1:
             remedy = f"state their addresses under hosts in {FILE_NAME}"
-            members.problems.add(UserInputError(f"address of {' and '.join(names)}", address, "one each", remedy))
+            what = f"address of {' and '.join(names)}"
+            members.problems.add(UserInputError(what, address, "one each", remedy, overridable=True))
 
 
 def _add_aliases(members: Members, proxy: DraftMember) -> list[str]:

@@ -107,7 +107,7 @@ def _raise_problems(problems: Problems, draft: Deployment | None) -> None:
     except UserInputError as error:
         if draft is None:
             raise
-        refusal = ImportRefused(*error.args)
+        refusal = ImportRefused(*error.args, overridable=error.overridable)
         refusal.problems = problems
         refusal.draft = draft
         raise refusal from None

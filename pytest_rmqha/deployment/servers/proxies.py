@@ -123,4 +123,4 @@ def _reject_unread_servers(proxy: DraftMember, listing: Listing) -> None:
         f"if HAProxy loads these files, move or link them into {drop_in_folder}. "
         f"To test without this proxy, state '{roles}' in {FILE_NAME}"
     )
-    raise UserInputError("HAProxy's servers", got, expected, remedy)
+    raise UserInputError("HAProxy's servers", got, expected, remedy, overridable=True)

@@ -40,7 +40,7 @@ def _ask_to_choose(what: str, key: str, candidates: Mapping[str, str]) -> UserIn
     lines = [f"add the line for the one that RabbitMQ's clients use to {FILE_NAME}:"]
     lines += [f"{key}: {value}  # {place}" for value, place in candidates.items()]
     lines.append("Nothing was changed")
-    return UserInputError(what, " or ".join(candidates), EXPECTED, "\n".join(lines))
+    return UserInputError(what, " or ".join(candidates), EXPECTED, "\n".join(lines), overridable=True)
 
 
 def _list_vip_candidates(members: Members, network: ServerNetwork) -> dict[str, str]:
@@ -87,4 +87,4 @@ def _check_balancers(members: Members) -> Iterator[UserInputError]:
         ]
         got = "an HAProxy that forwards no AMQP"
         expected = "a stated role, because no fault is aimed by a guess"
-        yield UserInputError(f"role of {proxy.name}", got, expected, "\n".join(lines))
+        yield UserInputError(f"role of {proxy.name}", got, expected, "\n".join(lines), overridable=True)

@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.cli import main
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.deployment.overrides import FILE_NAME, HostOverride, Overrides, read_overrides
+from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
 
 TEXT = (
@@ -97,3 +98,15 @@ def test_each_key_with_a_value_has_its_line(tmp_path):
         ("hosts", "lb1", "address"): 7,
     }
     assert overrides.locate("hosts", "lb1", "address") == "rmqha.yaml:7"
+
+
+@pytest.mark.parametrize("overridable", [True, False])
+def test_a_draft_does_not_depend_on_the_wording_of_a_remedy(tmp_path, monkeypatch, overridable):
+    problems = Problems()
+    problems.add(UserInputError("image", "none", "one", "it cannot be named in rmqha.yaml"))
+    problems.add(UserInputError("VIP", "two", "one", "choose one", overridable=overridable))
+    monkeypatch.setattr("pytest_rmqha.commands.init.load_deployment", lambda _: problems.raise_if_any())
+
+    main(["init", str(tmp_path)])
+
+    assert (tmp_path / FILE_NAME).exists() == overridable

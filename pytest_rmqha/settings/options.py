@@ -14,6 +14,7 @@ from pytest_rmqha.model.releases import REFERENCE, SERIES, STORES
 # A copy of the constant in the catalogue, which a test keeps equal.
 PROFILES = ("gate", "nightly", "weekly")
 
+DEFAULT_TOPOLOGY = "3node"
 WHEN = ("never", "on-failure", "always")
 LANGUAGES = ("en", "zh")
 
@@ -83,7 +84,7 @@ OPTIONS: tuple[Option, ...] = (
     ),
     Option(
         name="topology",
-        default="3node",
+        default=DEFAULT_TOPOLOGY,
         read=_parser("topology"),
         metavar="NAME|FILE",
         help="topology of the stack: a shipped name or a Compose file",

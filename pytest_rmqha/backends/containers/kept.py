@@ -25,8 +25,11 @@ from pytest_rmqha.backends.containers.disks import find_stray_data
 from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest
 from pytest_rmqha.base.timeline import STEADY_STATE
 from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.series import REFERENCE
+from pytest_rmqha.settings.options import DEFAULT_TOPOLOGY
 from pytest_rmqha.stack.member import CLIENT
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 
@@ -78,10 +81,24 @@ def _format_reuse(stack: Parts) -> str:
         command += f" --rmq-version={stack.series.name}"
     if not stack.series.store_is_by_default:
         command += f" --rmq-store={stack.series.store}"
-    deployment = stack.configuration.deployment
-    if deployment.is_inferred:
-        command += f" --rmq-deployment={shlex.quote(str(deployment.folder))}"
+    for option, value in _list_input_options(stack.configuration.deployment).items():
+        command += f" {option}={shlex.quote(value)}"
     return f"reuse it: {command}"
+
+
+def _list_input_options(deployment: Deployment) -> dict[str, str]:
+    """Return the options that select this deployment, with their values."""
+    if deployment.is_inferred:
+        return {"--rmq-deployment": str(deployment.folder)}
+
+    options = {}
+    file = deployment.compose_file
+    if file and file != shipped.topology_file(DEFAULT_TOPOLOGY):
+        is_shipped = file == shipped.topology_file(file.stem)
+        options["--rmq-topology"] = file.stem if is_shipped else str(file)
+    if deployment.own_folder:
+        options["--rmq-config"] = str(deployment.own_folder)
+    return options
 
 
 def kept_runs() -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -10,8 +11,11 @@ import pytest
 from pytest_rmqha.backends.containers import kept
 from pytest_rmqha.backends.containers.kept import format_access_instructions
 from pytest_rmqha.backends.containers.parts import DIGEST
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.topology import DEFAULT_SERVICES
+from pytest_rmqha.settings.inputs import import_deployment
+from pytest_rmqha.settings.settings import resolve
 from pytest_rmqha.stack.steady import SteadyState
 from tests.support.fakes import FakeStack, World
 
@@ -21,6 +25,7 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
         return SimpleNamespace(service=name, address=f"192.0.2.{host}")
 
     brokers, balancers = [member("rmq1", 1), member("rmq2", 2)], [member("lb1", 11)]
+    reference = SimpleNamespace(is_inferred=False, own_folder=None, compose_file=shipped.topology_file("3node"))
     stack = SimpleNamespace(
         run="r7",
         needs_rebuild=False,
@@ -32,7 +37,7 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
         project=SimpleNamespace(name="rmqha-r7"),
         topology=SimpleNamespace(members=[*brokers, *balancers]),
         composition=SimpleNamespace(hosts=SimpleNamespace(has_uplink=lambda: True)),
-        configuration=(configuration := SimpleNamespace(deployment=SimpleNamespace(is_inferred=False))),
+        configuration=(configuration := SimpleNamespace(deployment=reference)),
         upgrade_path=None,
         tested=SimpleNamespace(configuration=configuration),
     )
@@ -85,3 +90,21 @@ def test_queues_of_a_killed_run_are_deleted_before_a_kept_stack_is_checked(monke
     kept.attach(cast(Any, SimpleNamespace(**vars(stack), **more, engine=engine)))
 
     assert there == [{"/", "orders"}]
+
+
+@pytest.mark.parametrize("config", ["", "our files"])
+@pytest.mark.parametrize("topology", ["3node", "1node", "our stack.yaml", "3node.yaml"])
+def test_reuse_command_selects_the_same_topology_and_files(tmp_path, topology, config):
+    (tmp_path / "our files").mkdir()
+    for name in ("our files/rabbitmq.conf", "our stack.yaml", "3node.yaml"):
+        (tmp_path / name).touch()
+    variables = {"RMQ_TOPOLOGY": topology, "RMQ_CONFIG": config}
+    first = resolve(lambda _: None, variables, lambda _: None, here=tmp_path, beside_ini=tmp_path)
+    files = SimpleNamespace(deployment=import_deployment(first, SimpleNamespace(members=())))
+    stack = SimpleNamespace(run="r7", series=first.series, upgrade_path=None, needs_rebuild=False, configuration=files)
+    stack.tested = stack
+
+    options = dict(word.split("=") for word in shlex.split(kept._format_reuse(stack)) if "=" in word)
+    second = resolve(lambda option: options.get(option.option), {}, lambda _: None, here=tmp_path, beside_ini=tmp_path)
+
+    assert (second.topology, second.config) == (first.topology, first.config)

@@ -65,7 +65,7 @@ class Configuration:
                 host=member.hostname.partition(".")[0],
                 address=member.address,
                 environment={"HOSTNAME": member.hostname, **dict(member.environment)},
-                is_broker=member in deployment.topology.brokers and not deployment.uses_reference_files,
+                is_broker=member in deployment.topology.brokers,
             )
         return cls(deployment, deployment.topology, members)
 

@@ -113,14 +113,13 @@ def _resumes_failed_run(config: pytest.Config) -> bool:
 def _has_shown_requested_list(observer: _Observer, arguments: Sequence[str]) -> bool:
     """Return whether the session has listed tests because the command line or ``RMQ_PLAN`` asked for that."""
     from pytest_rmqha.session.stash import SETTINGS, is_dry_run
-    from pytest_rmqha.settings.settings import FROM_ENVIRONMENT
 
     config = observer.config
     if config is None or SETTINGS not in config.stash or not observer.has_listed_tests:
         return False
     settings = config.stash[SETTINGS]
     is_typed = not LISTING_OPTIONS.isdisjoint(arguments)
-    is_in_environment = settings.plan and settings.sources["plan"].startswith(FROM_ENVIRONMENT)
+    is_in_environment = settings.plan and "plan" in settings.set_by_environment
     return is_dry_run(config) and (is_typed or is_in_environment)
 
 

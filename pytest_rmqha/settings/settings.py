@@ -54,6 +54,8 @@ FIELDS_WITHOUT_OPTION = frozenset(
         "uses_official_image",
         "asked_patch",
         "asked_upgrade_patches",
+        "set_by_environment",
+        "is_series_detected",
     }
 )
 
@@ -161,6 +163,10 @@ class Settings:
     """The patch release, such as 4.3.6, that the user has stated as the version. Only its series selects the image."""
     asked_upgrade_patches: tuple[str, ...] = ()
     """The same for ``upgrade_via`` and ``upgrade_to``."""
+    set_by_environment: frozenset[str] = frozenset()
+    """The names of the options whose values came from environment variables."""
+    is_series_detected: bool = False
+    """Whether ``version`` was found in an image or a deployment."""
 
     @property
     def broker_series(self) -> str:
@@ -287,7 +293,7 @@ class Settings:
         """Return a command line that repeats this run, including environment settings and the seed."""
         words = []
         for option in OPTIONS:
-            if self.sources[option.name].startswith(FROM_ENVIRONMENT) and option.name != "seed":
+            if option.name in self.set_by_environment and option.name != "seed":
                 value = shlex.quote(str(getattr(self, option.name)))
                 words.append(f"{option.environment}={value}")
 
@@ -307,6 +313,7 @@ class _OptionText(NamedTuple):
     text: str
     source: str
     label: str
+    is_from_environment: bool = False
 
 
 def resolve(
@@ -325,9 +332,12 @@ def resolve(
     draw_seed = draw or _draw_seed
     values: dict[str, Any] = {}
     sources: dict[str, str] = {}
+    set_by_environment = set()
     for option in OPTIONS:
         given = _find_text(option, from_command_line, environment, ini)
         sources[option.name] = given.source
+        if given.is_from_environment:
+            set_by_environment.add(option.name)
         if option.name == "seed" and given.source == DEFAULT:
             values["seed"] = draw_seed()
         else:
@@ -342,7 +352,7 @@ def resolve(
         values["deployment"] = values["servers"]
         sources["deployment"] = sources["servers"]
     _check_combinations(values, sources)
-    return _separate_patches(Settings(**values, sources=sources))
+    return _separate_patches(Settings(**values, sources=sources, set_by_environment=frozenset(set_by_environment)))
 
 
 def _separate_patches(settings: Settings) -> Settings:
@@ -380,7 +390,7 @@ def _find_text(option: Option, from_command_line: Lookup, environment: Mapping[s
         return _OptionText(text, source=FROM_OPTION, label=option.option)
     if text := environment.get(option.environment):
         source = f"{FROM_ENVIRONMENT} {option.environment}"
-        return _OptionText(text.strip(), source=source, label=source)
+        return _OptionText(text.strip(), source=source, label=source, is_from_environment=True)
     if text := ini(option):
         return _OptionText(text.strip(), source=FROM_INI, label=f"ini {option.ini}")
     return _OptionText(option.default, source=DEFAULT, label=f"default of {option.option}")

@@ -74,10 +74,10 @@ def adopt_series(settings: Settings, version: str, source: str) -> Settings:
     """Return the settings with the series of a version that was found in ``source``, if that series is supported."""
     if find_series(version) is None:
         return settings
-    sources = dict(settings.sources)
     if not is_series_stated(settings):
-        sources["version"] = f"{OF_IMAGE}{source}"
-    return replace(settings.with_version(version), sources=sources)
+        sources = {**settings.sources, "version": f"{OF_IMAGE}{source}"}
+        settings = replace(settings, sources=sources, is_series_detected=True)
+    return settings.with_version(version)
 
 
 def adopt_deployment_series(settings: Settings, topology: Topology, validate: FileValidator) -> Settings:

@@ -42,7 +42,6 @@ from pytest_rmqha.results.runs.folder import refuse_unwritable
 from pytest_rmqha.settings.image_spec import official_image
 from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import (
-    OF_IMAGE,
     Settings,
     image_overrides,
     list_image_specs,
@@ -95,8 +94,7 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
 def _settle_asked_patch(settings: Settings, stated: str, image_version: str) -> Settings:
     """Return the settings with the patch release of an option or ``rmqha.yaml``, unless the image is known to be it."""
     asked = settings.asked_patch
-    is_detected = settings.sources["version"].startswith(OF_IMAGE)
-    if is_detected and is_patch_release(stated) and remove_patch(stated) == settings.broker_series:
+    if settings.is_series_detected and is_patch_release(stated) and remove_patch(stated) == settings.broker_series:
         asked = stated
     return replace(settings, asked_patch="" if asked == image_version else asked)
 

@@ -19,7 +19,7 @@ from pytest_rmqha.session.stash import (
     SETTINGS,
 )
 from pytest_rmqha.session.upgrade import format_steps
-from pytest_rmqha.settings.settings import OF_IMAGE, Settings, list_compose_images
+from pytest_rmqha.settings.settings import Settings, list_compose_images
 
 
 def describe_tested_stack(config: pytest.Config) -> list[str]:
@@ -53,10 +53,9 @@ def _describe_engine(config: pytest.Config) -> list[str]:
 def _describe_images(settings: Settings, files: Configuration) -> list[str]:
     origin = "the Compose file" if files.deployment.compose_file else "the deployment"
     lines = [f"{role} image: {tag} (from {origin})" for role, tag in list_compose_images(settings, files.topology)]
-    source = settings.sources["version"]
-    if source.startswith(OF_IMAGE):
+    if settings.is_series_detected:
         series = settings.unknown_series or settings.series
-        lines.append(f"RabbitMQ series: {series}, {source}")
+        lines.append(f"RabbitMQ series: {series}, {settings.sources['version']}")
     lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
     for patch in (settings.asked_patch, *settings.asked_upgrade_patches):
         if patch and settings.servers is None:

@@ -15,7 +15,7 @@ from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model import releases
-from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.settings.settings import FROM_INI, FROM_OPTION, Settings
 
 MEMORY_PER_STACK = 1.5 * 2**30
 MEMORY_OF_SYSTEM = 2**30
@@ -30,7 +30,7 @@ CAPACITY: pytest.StashKey[int] = pytest.StashKey()
 
 def is_scenario_run(config: pytest.Config, settings: Settings) -> bool:
     """Return whether the command names the shipped suites, or has a setting of this plugin as an option or ini key."""
-    if any(source in ("option", "ini") for source in settings.sources.values()):
+    if any(source in (FROM_OPTION, FROM_INI) for source in settings.sources.values()):
         return True
     suites = shipped.suites_folder().resolve()
     paths = (config.invocation_params.dir / word.partition("::")[0] for word in config.args)

@@ -170,3 +170,9 @@ def test_the_rerun_command_repeats_environment_and_seed() -> None:
 
 def test_the_rerun_command_does_not_name_a_given_seed_twice() -> None:
     assert settled(option={"seed": "7"}).rerun_command(["--rmq-seed=7"]) == "pytest --rmq-seed=7"
+
+
+def test_the_rerun_command_names_servers_without_their_deployment(tmp_path: Path) -> None:
+    (tmp_path / "servers.yaml").touch()
+    settings = settled(environment={"RMQ_SERVERS": str(tmp_path)})
+    assert settings.rerun_command([]) == f"RMQ_SERVERS={tmp_path} pytest --rmq-seed=42"

@@ -57,6 +57,7 @@ def test_series_is_read_from_the_image(
 
     assert (settings.series.name, settings.series.store) == (line, store_of_it)
     assert settings.sources["version"] == "detected from team/rabbit:1"
+    assert settings.is_series_detected
 
 
 def test_image_without_a_version_uses_the_requested_series(
@@ -76,6 +77,7 @@ def test_formerly_accepted_series_setting_yields_the_images_real_series(
     settings = resolve_series(make_settings(image="rabbitmq:4.2-management", version="4.0"), load_three_nodes)
 
     assert (settings.version, settings.sources["version"]) == ("4.2", "option")
+    assert not settings.is_series_detected
 
 
 @pytest.mark.parametrize("stated", ["3.10", "4.1", "4.3"])

@@ -14,11 +14,7 @@ from pathlib import Path
 from pytest_rmqha.backends.adapters.run_owner import build_owner_labels
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.adapters import endpoint
-from pytest_rmqha.backends.containers.backend import (
-    declared_topology,
-    resolve_series,
-    validate_files,
-)
+from pytest_rmqha.backends.containers.backend import declared_topology, resolve_series, validate_files
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.preflight import preflight

@@ -26,14 +26,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     name_outcome,
 )
-from pytest_rmqha.results.overall import (
-    OpenItem,
-    OpenReason,
-    OverallResult,
-    RunState,
-    RunVerdict,
-    overall_result,
-)
+from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunState, RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios import catalogue

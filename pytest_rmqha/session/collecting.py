@@ -22,15 +22,7 @@ from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.inputs import SessionInputs, load_inputs
 from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.session.output import plan
-from pytest_rmqha.session.stash import (
-    ACCEPTED,
-    DESELECTED,
-    ENGINE,
-    NOT_CHOSEN,
-    RUN,
-    SETTINGS,
-    is_dry_run,
-)
+from pytest_rmqha.session.stash import ACCEPTED, DESELECTED, ENGINE, NOT_CHOSEN, RUN, SETTINGS, is_dry_run
 from pytest_rmqha.settings import paths
 from pytest_rmqha.settings.settings import Settings
 

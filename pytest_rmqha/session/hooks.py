@@ -33,14 +33,7 @@ from pytest_rmqha.session.recorder import (
     require_verdict,
     to_no_verdict,
 )
-from pytest_rmqha.session.stash import (
-    ACCEPTED,
-    CHOSEN,
-    CONFIGURATION,
-    RUN,
-    SETTINGS,
-    is_dry_run,
-)
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, RUN, SETTINGS, is_dry_run
 from pytest_rmqha.session.uncollected import narrowed
 
 pytest_plugins = (

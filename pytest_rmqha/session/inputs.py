@@ -19,11 +19,7 @@ from pytest_rmqha.procedures.campaign.reader import read_schedule
 from pytest_rmqha.procedures.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.session import agreement, new_config
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.stash import (
-    CONFIGURATION,
-    SETTINGS,
-    TOPOLOGY,
-)
+from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS, TOPOLOGY
 from pytest_rmqha.settings.settings import Settings
 
 

@@ -9,10 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.errors import (
-    FaultWithheld,
-    NoVerdict,
-)
+from pytest_rmqha.errors import FaultWithheld, NoVerdict
 from pytest_rmqha.execution.measurement import find_outages, to_fault_outages
 from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.presentation import list_performance_rows, list_properties, present

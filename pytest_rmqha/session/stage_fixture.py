@@ -19,12 +19,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.protocol import ChangeControl, ManagedStack, Rebuildable, RolloutControl
-from pytest_rmqha.errors import (
-    FaultWithheld,
-    InvariantNotUpheld,
-    UnsupportedSetting,
-    UserInputError,
-)
+from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
 from pytest_rmqha.execution.companion import CompanionRun
 from pytest_rmqha.execution.experiment_runner import Observations
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs

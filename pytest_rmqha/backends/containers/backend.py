@@ -41,11 +41,7 @@ from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.runs.folder import refuse_unwritable
 from pytest_rmqha.settings.image_spec import official_image
 from pytest_rmqha.settings.inputs import import_deployment
-from pytest_rmqha.settings.settings import (
-    Settings,
-    image_overrides,
-    list_image_specs,
-)
+from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
 
 CAPABILITIES = frozenset({"disposable", "links", "disks"})
 HAS_PREFLIGHT = True

@@ -8,13 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.backends.servers.definitions import (
-    Definitions,
-    Entry,
-    Key,
-    index_definitions,
-    omit_transient_queues,
-)
+from pytest_rmqha.backends.servers.definitions import Definitions, Entry, Key, index_definitions, omit_transient_queues
 from pytest_rmqha.backends.servers.survey import Survey, query_broker
 from pytest_rmqha.config.rabbitmq.definitions import parse_lenient_json
 from pytest_rmqha.errors import ToolFailed

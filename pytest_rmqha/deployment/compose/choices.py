@@ -9,9 +9,7 @@ from pathlib import Path
 
 from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.deployment.compose.outline import ProjectOutline
-from pytest_rmqha.deployment.compose.peers import (
-    FILE_PER_SERVER_UNSUPPORTED,
-)
+from pytest_rmqha.deployment.compose.peers import FILE_PER_SERVER_UNSUPPORTED
 from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list

@@ -20,12 +20,7 @@ from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.clustering import find_join_method
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.files import FOLDER, read_project
-from pytest_rmqha.deployment.compose.members import (
-    ImportedBrokers,
-    ImportedProxies,
-    import_brokers,
-    import_proxies,
-)
+from pytest_rmqha.deployment.compose.members import ImportedBrokers, ImportedProxies, import_brokers, import_proxies
 from pytest_rmqha.deployment.compose.membership import describe_unread_peers, reject_doubtful_brokers
 from pytest_rmqha.deployment.compose.network import (
     ComposeNetwork,
@@ -45,13 +40,9 @@ from pytest_rmqha.deployment.compose.peers import (
     is_called,
     list_peers,
 )
-from pytest_rmqha.deployment.compose.proxies import (
-    find_vip,
-)
+from pytest_rmqha.deployment.compose.proxies import find_vip
 from pytest_rmqha.deployment.compose.related_files import add_related_files
-from pytest_rmqha.deployment.compose.roles import (
-    find_brokers,
-)
+from pytest_rmqha.deployment.compose.roles import find_brokers
 from pytest_rmqha.deployment.compose.search import find_compose_files
 from pytest_rmqha.deployment.compose.stand_ins import ProjectServices, read_services
 from pytest_rmqha.deployment.discovery import HostReference, strip_domain

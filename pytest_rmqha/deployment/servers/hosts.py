@@ -14,11 +14,7 @@ from collections.abc import Mapping, Sequence
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.deployment.network import (
-    DEFAULT_INTERFACE,
-    find_interface,
-    find_vip_interface,
-)
+from pytest_rmqha.deployment.network import DEFAULT_INTERFACE, find_interface, find_vip_interface
 from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.deployment.servers.members import DraftMember, Members, find_member
 from pytest_rmqha.deployment.servers.network import ServerNetwork, list_bound_hosts

@@ -16,11 +16,7 @@ from pytest_rmqha.deployment.manual_setup import find_setup_files
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import DEBIAN, FILE_NAME, StatedRole
 from pytest_rmqha.deployment.problems import Problems
-from pytest_rmqha.deployment.servers.additions import (
-    add_management_plugin,
-    list_broker_folders,
-    list_haproxy_folders,
-)
+from pytest_rmqha.deployment.servers.additions import add_management_plugin, list_broker_folders, list_haproxy_folders
 from pytest_rmqha.deployment.servers.archives import reject_archives
 from pytest_rmqha.deployment.servers.brokers import add_brokers
 from pytest_rmqha.deployment.servers.exports import find_export

@@ -10,13 +10,7 @@ from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.deployment.listing import Listing, read_head
 from pytest_rmqha.deployment.network import list_source_addresses
 from pytest_rmqha.deployment.overrides import FILE_NAME, StatedRole, format_roles
-from pytest_rmqha.deployment.servers.main_files import (
-    HAPROXY_CFG,
-    KEEPALIVED_CONF,
-    MAIN_FILES,
-    PROXY_KINDS,
-    is_backup,
-)
+from pytest_rmqha.deployment.servers.main_files import HAPROXY_CFG, KEEPALIVED_CONF, MAIN_FILES, PROXY_KINDS, is_backup
 from pytest_rmqha.deployment.servers.members import SHARED_FILES_ONLY, DraftMember, Members
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list

@@ -10,14 +10,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.location import MAX_SHOWN, Diagnosis, Location
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.text_layout import (
-    COLUMN_SEPARATOR,
-    format_outage,
-    format_table,
-    measure_columns,
-    wrap,
-    wrap_all,
-)
+from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.model.expectations.scenarios import describe_test
 from pytest_rmqha.model.notes import format_count, format_list, summarise_notes
 from pytest_rmqha.report.campaign import sum_coverage

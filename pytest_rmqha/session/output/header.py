@@ -12,12 +12,7 @@ from pytest_rmqha.deployment.describe import format_description
 from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.session import config_base, new_config
 from pytest_rmqha.session.notes import describe_series_assumptions
-from pytest_rmqha.session.stash import (
-    ACCEPTED,
-    CONFIGURATION,
-    ENGINE,
-    SETTINGS,
-)
+from pytest_rmqha.session.stash import ACCEPTED, CONFIGURATION, ENGINE, SETTINGS
 from pytest_rmqha.session.upgrade import format_steps
 from pytest_rmqha.settings.settings import Settings, list_compose_images
 

@@ -15,15 +15,7 @@ from experiments.restart.recovery_points import MIN_LOAD_TIME, WRITEBACK, find_a
 from experiments.workloads.queue_loss import QueueLoss
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.model.queues.queue import RecoveryPoint
-from pytest_rmqha.testing import (
-    History,
-    Outcome,
-    Stage,
-    Stream,
-    Verdict,
-    check,
-    format_list,
-)
+from pytest_rmqha.testing import History, Outcome, Stage, Stream, Verdict, check, format_list
 
 REMEDY = (
     "Use a quorum queue, which syncs before it confirms, or accept the loss under recovery_points in the "

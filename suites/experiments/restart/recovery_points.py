@@ -6,10 +6,7 @@ from collections.abc import Sequence
 
 from pytest_rmqha.model.queues.plan import Target
 from pytest_rmqha.model.queues.queue import RecoveryPoint, find_recovery_point
-from pytest_rmqha.testing import (
-    Stage,
-    watch_for,
-)
+from pytest_rmqha.testing import Stage, watch_for
 
 MIN_LOAD_TIME = 2.0
 """Seconds for which the load runs before the cut, at least."""

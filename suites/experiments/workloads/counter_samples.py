@@ -10,9 +10,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from experiments.workloads.queue_load import QueueLoad
-from pytest_rmqha.testing import (
-    clock,
-)
+from pytest_rmqha.testing import clock
 
 SAMPLE_INTERVAL = 0.1
 

@@ -1,6 +1,6 @@
 """The table of RabbitMQ's release series, and of the changes that each one brought.
 
-To support a new series, add its row to ``RELEASES``, and a ``Change`` for each difference that matters to a test.
+To support a new series, add its row to ``RELEASES``, and a ``SeriesChange`` for each difference that matters to a test.
 ``expectations.series`` combines the changes with a metadata store.
 
 pytest loads this module in every project, so it imports no other module of the package.
@@ -12,7 +12,7 @@ from datetime import date
 from typing import NamedTuple
 
 
-class Release(NamedTuple):
+class ReleaseSeries(NamedTuple):
     """A supported release series."""
 
     upgrades_to: tuple[str, ...]
@@ -22,7 +22,7 @@ class Release(NamedTuple):
     support_source: str = "https://www.rabbitmq.com/release-information"
 
 
-class Change(NamedTuple):
+class SeriesChange(NamedTuple):
     """A behaviour that one series introduced. Every later series has it too, even one that is not known yet."""
 
     first_series: str
@@ -46,16 +46,16 @@ def parse_version(version: str) -> tuple[int, ...]:
 
 FORMER_TABLE = "https://github.com/rabbitmq/rabbitmq-website/blob/f805c422d3a7/release-information/versions.md"
 RELEASES = {
-    "3.8": Release(upgrades_to=("3.9",), end_of_support=date(2022, 7, 31), support_source=FORMER_TABLE),
-    "3.9": Release(upgrades_to=("3.10",), end_of_support=date(2023, 7, 31), support_source=FORMER_TABLE),
-    "3.10": Release(upgrades_to=("3.11",), end_of_support=date(2023, 12, 31)),
-    "3.11": Release(upgrades_to=("3.12",), end_of_support=date(2024, 6, 30)),
-    "3.12": Release(upgrades_to=("3.13",), end_of_support=date(2025, 6, 30)),
-    "3.13": Release(upgrades_to=("4.0", "4.1", "4.2"), end_of_support=date(2029, 12, 31)),
-    "4.0": Release(upgrades_to=("4.1", "4.2"), end_of_support=date(2026, 9, 30)),
-    "4.1": Release(upgrades_to=("4.2",), end_of_support=date(2027, 4, 30)),
-    "4.2": Release(upgrades_to=("4.3",), end_of_support=date(2030, 6, 30)),
-    "4.3": Release(upgrades_to=(), end_of_support=date(2028, 4, 30)),
+    "3.8": ReleaseSeries(upgrades_to=("3.9",), end_of_support=date(2022, 7, 31), support_source=FORMER_TABLE),
+    "3.9": ReleaseSeries(upgrades_to=("3.10",), end_of_support=date(2023, 7, 31), support_source=FORMER_TABLE),
+    "3.10": ReleaseSeries(upgrades_to=("3.11",), end_of_support=date(2023, 12, 31)),
+    "3.11": ReleaseSeries(upgrades_to=("3.12",), end_of_support=date(2024, 6, 30)),
+    "3.12": ReleaseSeries(upgrades_to=("3.13",), end_of_support=date(2025, 6, 30)),
+    "3.13": ReleaseSeries(upgrades_to=("4.0", "4.1", "4.2"), end_of_support=date(2029, 12, 31)),
+    "4.0": ReleaseSeries(upgrades_to=("4.1", "4.2"), end_of_support=date(2026, 9, 30)),
+    "4.1": ReleaseSeries(upgrades_to=("4.2",), end_of_support=date(2027, 4, 30)),
+    "4.2": ReleaseSeries(upgrades_to=("4.3",), end_of_support=date(2030, 6, 30)),
+    "4.3": ReleaseSeries(upgrades_to=(), end_of_support=date(2028, 4, 30)),
 }
 SERIES = tuple(RELEASES)
 REFERENCE = "3.10"
@@ -65,56 +65,56 @@ MNESIA = "mnesia"
 KHEPRI = "khepri"
 STORES = (MNESIA, KHEPRI)
 
-STREAMS = Change("3.9")
-FORMATION_LOCK = Change("3.9")
-IMAGE_KEEPS_SETTINGS = Change("3.9")
+STREAMS = SeriesChange("3.9")
+FORMATION_LOCK = SeriesChange("3.9")
+IMAGE_KEEPS_SETTINGS = SeriesChange("3.9")
 """Earlier, the official entrypoint can write its defaults into rabbitmq.conf, where they cannot be hidden."""
 
-SAFE_DEAD_LETTERING = Change("3.10")
-NO_DEFAULT_USER = Change("3.10")
+SAFE_DEAD_LETTERING = SeriesChange("3.10")
+NO_DEFAULT_USER = SeriesChange("3.10")
 """No default user or vhost is created, even if it is the management plugin that loads definitions."""
 
-STRICT_JSON = Change("3.11")
-HANGING_DECLARATIONS = Change("3.11")
+STRICT_JSON = SeriesChange("3.11")
+HANGING_DECLARATIONS = SeriesChange("3.11")
 """Declaring a queue whose only node is down hangs, instead of being refused."""
-OPTIONAL_QUEUE_FLAGS = Change("3.11")
+OPTIONAL_QUEUE_FLAGS = SeriesChange("3.11")
 """A queue's definition needs neither ``durable`` nor ``auto_delete`` (``add_queue_int``)."""
-UNMEASURED_MIRROR_SYNC = Change("3.11")
+UNMEASURED_MIRROR_SYNC = SeriesChange("3.11")
 """That classic queues of version 1 sync before they confirm was measured on 3.10.8, but on nothing later."""
 
-KHEPRI_PREVIEW = Change("3.13")
+KHEPRI_PREVIEW = SeriesChange("3.13")
 """Brokers can run on Khepri, although ``--rmq-store`` offers it only with ``KHEPRI_SUPPORTED``."""
-LONG_PEER_DISCOVERY = Change("3.13")
-READABLE_DELIVERY_LIMITS = Change("3.13")
-QUOTE_STRIPPING = Change("3.13")
+LONG_PEER_DISCOVERY = SeriesChange("3.13")
+READABLE_DELIVERY_LIMITS = SeriesChange("3.13")
+QUOTE_STRIPPING = SeriesChange("3.13")
 """Single quotes in rabbitmq.conf are stripped since 3.13.7, which ships cuttlefish 3.4.0 (release notes)."""
-VHOST_REQUIRED = Change("3.13")
+VHOST_REQUIRED = SeriesChange("3.13")
 """A single-vhost export is rejected at boot (``any_orphaned_in_doc``), also by later patches of 3.11 and 3.12."""
 
-MIRRORS_REMOVED = Change("4.0")
-KHEPRI_SUPPORTED = Change("4.0")
-DEFAULT_DELIVERY_LIMIT = Change("4.0")
-LEADER_LOCATOR = Change("4.0")
-CONFIRMS_AFTER_FAILOVER = Change("4.0")
-FLAGGED_QUEUE_COMMANDS = Change("4.0")
-UNSYNCED_CLASSIC_QUEUES = Change("4.0")
-FASTER_BOOT = Change("4.0")
+MIRRORS_REMOVED = SeriesChange("4.0")
+KHEPRI_SUPPORTED = SeriesChange("4.0")
+DEFAULT_DELIVERY_LIMIT = SeriesChange("4.0")
+LEADER_LOCATOR = SeriesChange("4.0")
+CONFIRMS_AFTER_FAILOVER = SeriesChange("4.0")
+FLAGGED_QUEUE_COMMANDS = SeriesChange("4.0")
+UNSYNCED_CLASSIC_QUEUES = SeriesChange("4.0")
+FASTER_BOOT = SeriesChange("4.0")
 """Brokers boot and rejoin sooner, and a stack needs fewer cores."""
 
-KUBERNETES_WITHOUT_API = Change("4.1")
+KUBERNETES_WITHOUT_API = SeriesChange("4.1")
 """The plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
 
-KHEPRI_STABLE = Change("4.2")
+KHEPRI_STABLE = SeriesChange("4.2")
 """Khepri is the default, and enabling all stable feature flags moves a cluster to it."""
-OPTIONAL_EXCHANGE_FLAGS = Change("4.2")
+OPTIONAL_EXCHANGE_FLAGS = SeriesChange("4.2")
 """An exchange's definition needs neither ``durable`` nor ``auto_delete`` (``add_exchange_int`` in 4.2.2)."""
-BOM_ACCEPTED_BY_LATE_PATCHES = Change("4.2")
+BOM_ACCEPTED_BY_LATE_PATCHES = SeriesChange("4.2")
 
-BOM_ACCEPTED = Change("4.3")
+BOM_ACCEPTED = SeriesChange("4.3")
 """Definitions may begin with a byte order mark (rabbit_json.erl)."""
-MNESIA_REMOVED = Change("4.3")
-TRANSIENT_QUEUES_REFUSED = Change("4.3")
-DISCONNECTED_CONSUMER_TIMEOUT = Change("4.3")
-EXPORT_WITHOUT_INTERNAL_EXCHANGES = Change("4.3")
-STRICT_PRIORITIES = Change("4.3")
+MNESIA_REMOVED = SeriesChange("4.3")
+TRANSIENT_QUEUES_REFUSED = SeriesChange("4.3")
+DISCONNECTED_CONSUMER_TIMEOUT = SeriesChange("4.3")
+EXPORT_WITHOUT_INTERNAL_EXCHANGES = SeriesChange("4.3")
+STRICT_PRIORITIES = SeriesChange("4.3")
 """See https://www.rabbitmq.com/docs/quorum-queues#priorities."""

@@ -52,7 +52,7 @@ def _require_mirrors(_topology: Topology, series: Series) -> str:
     return "" if series.has_mirrors else f"requires mirrored queues (RabbitMQ {supported}, not {series.name})"
 
 
-def _require_series(change: releases.Change, feature: str) -> SeriesCheck:
+def _require_series(change: releases.SeriesChange, feature: str) -> SeriesCheck:
     def check(_topology: Topology, series: Series) -> str:
         if change.is_in(series.name):
             return ""

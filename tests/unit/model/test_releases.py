@@ -8,7 +8,7 @@ import pytest
 from pytest_rmqha.model import releases
 
 ROOT = Path(__file__).parents[3]
-CHANGES = [value for value in vars(releases).values() if isinstance(value, releases.Change)]
+CHANGES = [value for value in vars(releases).values() if isinstance(value, releases.SeriesChange)]
 VERSION_LITERAL = re.compile(r'(?<!version_info) [<>=]=? \([34], \d+\)|(startswith|parse_version|Change)\("[34]\.')
 """Matches ``X_SINCE = (3, 13)``, ``number < (4, 0)`` and ``startswith("3.")``."""
 
@@ -23,7 +23,7 @@ def test_every_change_begins_in_a_known_series_and_lasts_into_unknown_ones():
     [("3.9", False, True), ("3.10", True, False), ("3.10.8", True, False), ("", False, False)],
 )
 def test_change_compares_versions_by_number(version, is_in, is_missing):
-    change = releases.Change("3.10")
+    change = releases.SeriesChange("3.10")
 
     assert (change.is_in(version), change.is_missing_from(version)) == (is_in, is_missing)
 

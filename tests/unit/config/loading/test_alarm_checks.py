@@ -5,7 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.config.loading.alarm_checks import find_alarm_checks
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from pytest_rmqha.session import selection
+from pytest_rmqha.session.markers import Marks
 from tests.support.member_files import make_config_file
 from tests.support.read_folders import read
 
@@ -81,7 +83,7 @@ def test_memory_alarm_joins_the_gate_only_for_such_a_check(tmp_path, series, che
     if check:
         (tmp_path / "haproxy.cfg").write_text(HAPROXY.format(check=check, options=""))
     _, files = read(tmp_path, line=series)
-    marks = SimpleNamespace(ids=("L1",), profile="nightly")
+    marks = Marks(scenarios=(CATALOGUE["L1"],), profile="nightly")
 
     objection = selection._check_profile(marks, SimpleNamespace(profile="gate", servers=None), files)
 

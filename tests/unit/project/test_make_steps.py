@@ -19,7 +19,7 @@ pytestmark = pytest.mark.skipif(not shutil.which("make"), reason="needs make")
 def run_make(folder: Path, target: str, failing_argument: str = "none") -> tuple[int, list[str]]:
     """Run the Makefile with a stub for each program, and return the exit code and the timed steps."""
     stubs = [folder / "scripts" / name for name in ("engine.sh", "bootstrap.sh", "sshd.sh")]
-    stubs += [folder / ".venv/bin" / name for name in ("python", "pytest", "rmqha", "ruff", "mypy")]
+    stubs += [folder / ".venv/bin" / name for name in ("python", "pytest", "rmqha", "ruff", "lint-imports", "mypy")]
     for stub in stubs:
         stub.parent.mkdir(parents=True, exist_ok=True)
         stub.write_text(f'#!/bin/sh\necho "$0 $*" >>calls\n[ "$1" != {failing_argument} ]\n')

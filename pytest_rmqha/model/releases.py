@@ -17,6 +17,10 @@ class ReleaseSeries(NamedTuple):
 
     upgrades_to: tuple[str, ...]
     """The series that one rolling upgrade can reach (rabbitmq.com/docs/upgrade, and the release notes of 4.3)."""
+    minimum_erlang: str
+    """The oldest Erlang version for the latest patch release (``ERLANG_SOURCE``). Earlier ones may accept less."""
+    newest_erlang: int
+    """The newest major version of Erlang that the latest patch release supports in a cluster that is upgraded."""
     end_of_support: date
     """The last day of commercial support, as published in August 2026. Community support ends earlier."""
     support_source: str = "https://www.rabbitmq.com/release-information"
@@ -44,18 +48,71 @@ def parse_version(version: str) -> tuple[int, ...]:
     return tuple(int(part) for part in parts)
 
 
+ERLANG_SOURCE = "https://www.rabbitmq.com/docs/which-erlang"
 FORMER_TABLE = "https://github.com/rabbitmq/rabbitmq-website/blob/f805c422d3a7/release-information/versions.md"
 RELEASES = {
-    "3.8": ReleaseSeries(upgrades_to=("3.9",), end_of_support=date(2022, 7, 31), support_source=FORMER_TABLE),
-    "3.9": ReleaseSeries(upgrades_to=("3.10",), end_of_support=date(2023, 7, 31), support_source=FORMER_TABLE),
-    "3.10": ReleaseSeries(upgrades_to=("3.11",), end_of_support=date(2023, 12, 31)),
-    "3.11": ReleaseSeries(upgrades_to=("3.12",), end_of_support=date(2024, 6, 30)),
-    "3.12": ReleaseSeries(upgrades_to=("3.13",), end_of_support=date(2025, 6, 30)),
-    "3.13": ReleaseSeries(upgrades_to=("4.0", "4.1", "4.2"), end_of_support=date(2029, 12, 31)),
-    "4.0": ReleaseSeries(upgrades_to=("4.1", "4.2"), end_of_support=date(2026, 9, 30)),
-    "4.1": ReleaseSeries(upgrades_to=("4.2",), end_of_support=date(2027, 4, 30)),
-    "4.2": ReleaseSeries(upgrades_to=("4.3",), end_of_support=date(2030, 6, 30)),
-    "4.3": ReleaseSeries(upgrades_to=(), end_of_support=date(2028, 4, 30)),
+    "3.8": ReleaseSeries(
+        upgrades_to=("3.9",),
+        minimum_erlang="23.2",
+        newest_erlang=24,
+        end_of_support=date(2022, 7, 31),
+        support_source=FORMER_TABLE,
+    ),
+    "3.9": ReleaseSeries(
+        upgrades_to=("3.10",),
+        minimum_erlang="24.3.4.2",
+        newest_erlang=25,
+        end_of_support=date(2023, 7, 31),
+        support_source=FORMER_TABLE,
+    ),
+    "3.10": ReleaseSeries(
+        upgrades_to=("3.11",),
+        minimum_erlang="24.3.4.8",
+        newest_erlang=25,
+        end_of_support=date(2023, 12, 31),
+    ),
+    "3.11": ReleaseSeries(
+        upgrades_to=("3.12",),
+        minimum_erlang="25.0",
+        newest_erlang=25,
+        end_of_support=date(2024, 6, 30),
+    ),
+    "3.12": ReleaseSeries(
+        upgrades_to=("3.13",),
+        minimum_erlang="25.0",
+        newest_erlang=26,
+        end_of_support=date(2025, 6, 30),
+    ),
+    "3.13": ReleaseSeries(
+        upgrades_to=("4.0", "4.1", "4.2"),
+        minimum_erlang="26.0",
+        newest_erlang=26,
+        end_of_support=date(2029, 12, 31),
+    ),
+    "4.0": ReleaseSeries(
+        upgrades_to=("4.1", "4.2"),
+        minimum_erlang="26.2",
+        newest_erlang=27,
+        end_of_support=date(2026, 9, 30),
+    ),
+    "4.1": ReleaseSeries(
+        upgrades_to=("4.2",),
+        minimum_erlang="26.2",
+        newest_erlang=27,
+        end_of_support=date(2027, 4, 30),
+    ),
+    "4.2": ReleaseSeries(
+        upgrades_to=("4.3",),
+        minimum_erlang="27.0",
+        newest_erlang=27,
+        end_of_support=date(2030, 6, 30),
+    ),
+    "4.3": ReleaseSeries(
+        upgrades_to=(),
+        minimum_erlang="27.0",
+        newest_erlang=27,
+        end_of_support=date(2028, 4, 30),
+    ),
 }
 SERIES = tuple(RELEASES)
 REFERENCE = "3.10"

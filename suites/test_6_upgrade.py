@@ -30,6 +30,7 @@ from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.session.notes import add_runbook, add_upgrade_step
 from pytest_rmqha.session.observations import OBSERVED
 from pytest_rmqha.session.upgrade import list_step_names
+from pytest_rmqha.session.upgrade_script import save_script
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
@@ -73,6 +74,7 @@ def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_no
     rehearsal = observe_rehearsal(rmq_observe, request)
     record = rehearsal.records[step_index]
 
+    save_script(request.config, rehearsal.script, rehearsal.script_output)
     add_upgrade_step(request.node, report_step(rehearsal, step_index))
     add_runbook(request.node, *write_runbook(rehearsal, record))
     rmq_note(*rehearsal.notes)
@@ -119,9 +121,12 @@ def judge_unless_aborted(verdicts: Sequence[Verdict], error: DiagnosedError | No
 
 def check_step(rehearsal: Rehearsal, record: StepRecord, budget: Budgets) -> list[Verdict]:
     verdicts = [*check_findings(record), *keep_worst(record.verdicts)]
-    if record.is_complete and record.window and rehearsal.history:
+    if record.is_complete and record.window and (histories := rehearsal.list_histories(record.window)):
         situation = BALANCER_FAILOVER if record.step.kind is StepKind.PREPARE else BROKER_KILL
-        verdicts += check_service(rehearsal.history, rehearsal.events, record.window, budget, situation)
+        service = []
+        for history in histories:
+            service += check_service(history, rehearsal.events, record.window, budget, situation)
+        verdicts += keep_worst(service)
     else:
         verdicts.append(leave_undecided(STEP_RAN, "the upgrade ended before this step was complete"))
     return [replace(verdict, reason=f"at “{record.step.title}”, {verdict.reason}") for verdict in verdicts]
@@ -179,15 +184,20 @@ def report_step(rehearsal: Rehearsal, index: int) -> UpgradeStepReport:
         origin=rehearsal.records[0].step.before.version,
         target=rehearsal.records[-1].step.after.version,
         is_complete=record.is_complete,
+        replaced_functions=rehearsal.replaced_functions,
+        client_pause=rehearsal.client_pause if index == 0 else None,
         findings=tuple(record.findings),
     )
-    if record.window is None or rehearsal.history is None:
+    if record.window is None or not (histories := rehearsal.list_histories(record.window)):
         return report
     began, ended = record.window
-    return replace(report, seconds=ended - began, outage=measure_outage(rehearsal.history, record.window))
+    outage = max(measure_outage(history, record.window) for history in histories)
+    return replace(report, seconds=ended - began, outage=outage)
 
 
 def write_runbook(rehearsal: Rehearsal, record: StepRecord) -> list[RunbookStep]:
-    if rehearsal.history is None:
-        return [action.entry for action in record.actions]
-    return [add_client_costs(action.entry, rehearsal.history, action.window) for action in record.actions]
+    entries = []
+    for action in record.actions:
+        histories = rehearsal.list_histories(action.window)
+        entries.append(add_client_costs(action.entry, histories[0], action.window) if histories else action.entry)
+    return entries

@@ -118,6 +118,12 @@ class UpgradeControl(ChangeControl, Protocol):
 
     def get_image(self, step: UpgradeStep) -> str: ...
     def get_files(self, step: UpgradeStep) -> Configuration: ...
+    def admit_harness(self) -> None:
+        """Give the run's own user access to the vhosts that an import has added."""
+
+    def read_versions(self, step: UpgradeStep) -> tuple[str, str]:
+        """Return the exact versions of RabbitMQ and Erlang that the step installs."""
+
     def check_files(self, step: UpgradeStep) -> FileCheck:
         """Let the step's version check its files, and leave out of them what it rejects."""
 

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.maintenance import drained_and_stopped
 from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.cluster import Cluster, Node
-from pytest_rmqha.stack.features import read_enabled
 
 LOG_LINES = 15
-MAX_OUTPUT_LENGTH = 300
 BROKER_ENDED = "start-broker: the broker ended"
 """The restart loop logs this after each failed boot."""
 TOLERATED_FAILURES = 2
@@ -74,46 +71,39 @@ def upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -
     )
 
 
-def drained_and_upgraded(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -> Fault:
-    """Drain and stop the broker, and heal by starting the next version in its place."""
+def upgraded_and_booted(cluster: Cluster, node: Node, put_next: Callable[[Node], object]) -> Fault:
+    """Upgrade the broker like ``upgraded``, but wait for the end of its boot."""
     upgrade = upgraded(cluster, node, put_next)
 
     def has_booted() -> bool:
         # The management API answers before the definitions are imported, which can still fail the boot.
         return upgrade.is_gone() and dialling.probe(node.address, node.services.amqp.port) == dialling.PortState.OPEN
 
-    drain_and_stop = drained_and_stopped(cluster, node).inject
-    return replace(upgrade, title=f"{node} drained and upgraded", inject=drain_and_stop, is_gone=has_booted)
+    return replace(upgrade, is_gone=has_booted)
 
 
-def flags_enabled(cluster: Cluster, names: Sequence[str]) -> Fault:
-    """Enable feature flags, which cannot be undone.
+def changed_for_good(title: str, change: Callable[[], object], is_changed: Callable[[], bool]) -> Fault:
+    """Make a change that cannot be undone, such as enabling a feature flag.
 
-    The fault is in effect once every broker reports them, or the cluster has refused one. A refusal is the stack's
-    failure rather than the harness's, so the heal raises it as InvariantNotUpheld.
+    If ``change`` raises InvariantNotUpheld, the stack has failed rather than the injection, so the heal raises that.
     """
-    refusals: list[str] = []
+    refusals: list[InvariantNotUpheld] = []
 
     def inject() -> None:
-        for name in names:
-            result = cluster.nodes[0].try_run("rabbitmqctl", "enable_feature_flag", name)
-            if result.code != 0:
-                output = " ".join((result.err or result.out).split())
-                refusals.append(f"the feature flag {name} cannot be enabled: {output[:MAX_OUTPUT_LENGTH]}")
-                return
-
-    def is_answered() -> bool:
-        return bool(refusals) or all(read_enabled(node).issuperset(names) for node in cluster.nodes)
+        try:
+            change()
+        except InvariantNotUpheld as error:
+            refusals.append(error)
 
     def raise_refusal() -> None:
         if refusals:
-            raise InvariantNotUpheld(refusals[0])
+            raise refusals[0]
 
     return Fault(
-        title=f"{names[0]} enabled" if len(names) == 1 else f"{len(names)} feature flags enabled",
+        title=title,
         inject=inject,
         heal=raise_refusal,
-        in_effect=is_answered,
+        in_effect=lambda: bool(refusals) or is_changed(),
         is_gone=lambda: True,
         within=seconds(30),
     )

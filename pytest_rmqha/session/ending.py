@@ -27,6 +27,7 @@ from pytest_rmqha.session.stash import (
     is_dry_run,
 )
 from pytest_rmqha.session.uncollected import list_collection_errors
+from pytest_rmqha.session.upgrade_script import complete_script
 
 
 def load_estimates(config: pytest.Config) -> Estimates:
@@ -87,6 +88,7 @@ def _write_manifest(session: pytest.Session) -> None:
     data = config.stash[MANIFEST].as_dict()
     config.hook.pytest_rmqha_manifest(config=config, manifest=data)
     try:
+        complete_script(run.folder, config.stash[MANIFEST])
         manifest.write(run.folder, data)
     except OSError as error:
         session.exitstatus = pytest.ExitCode.INTERNAL_ERROR

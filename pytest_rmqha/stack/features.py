@@ -19,6 +19,8 @@ class FeatureFlag:
     name: str
     is_enabled: bool
     is_experimental: bool
+    is_core: bool = True
+    """Whether the broker itself provides it, and not a plugin."""
 
 
 def read_flags(node: Node) -> list[FeatureFlag]:
@@ -27,7 +29,10 @@ def read_flags(node: Node) -> list[FeatureFlag]:
     for entry in node.api.get("feature-flags", TIMEOUT):
         is_enabled = entry["state"] == "enabled"
         is_experimental = entry.get("stability") == "experimental"
-        flags.append(FeatureFlag(entry["name"], is_enabled, is_experimental))
+        is_core = entry.get("provided_by", "rabbit") == "rabbit"
+        flags.append(
+            FeatureFlag(name=entry["name"], is_enabled=is_enabled, is_experimental=is_experimental, is_core=is_core)
+        )
     return sorted(flags, key=lambda flag: flag.name)
 
 
@@ -37,16 +42,8 @@ def read_enabled(node: Node) -> set[str]:
 
 def list_pending(flags: Sequence[FeatureFlag]) -> list[str]:
     """Return the stable flags that are disabled, except that of Khepri, which has a step of its own."""
-    return [name for name in _list_disabled_stable(flags) if name != KHEPRI_FLAG]
-
-
-def would_migrate(flags: Sequence[FeatureFlag]) -> bool:
-    """Return whether ``enable_feature_flag all`` would also move the cluster to Khepri."""
-    return KHEPRI_FLAG in _list_disabled_stable(flags)
-
-
-def _list_disabled_stable(flags: Sequence[FeatureFlag]) -> list[str]:
-    return [flag.name for flag in flags if not flag.is_enabled and not flag.is_experimental]
+    disabled = [flag for flag in flags if not flag.is_enabled and not flag.is_experimental]
+    return [flag.name for flag in disabled if flag.name != KHEPRI_FLAG]
 
 
 def read_deprecated_in_use(node: Node) -> list[str] | None:

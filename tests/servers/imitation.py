@@ -29,13 +29,14 @@ from tests.contract.small_run import SERVER_SUBNETS, free_subnet
 from tests.servers.sites.plain import PlainSite
 from tests.servers.sites.shared import DATABASE_SECRET, EXCHANGES, INTERRUPTIONS, PROMOTIONS, SharedSite
 from tests.servers.sites.standard import BALANCERS, BROKERS, CLUSTER, COOKIE, HOSTS, JUMP, PASSWORD, Site
+from tests.servers.sites.upgradable import UpgradableSite
 
 __all__ = [
     "BALANCERS", "BROKERS", "CLUSTER", "COOKIE", "DATABASE_SECRET", "DEFECTS", "HOSTS", "JUMP", "PASSWORD", "SITES",
     "Servers", "start_servers",
 ]  # fmt: skip
 
-SITES = {site.name: site for site in (Site(), PlainSite(), SharedSite())}
+SITES = {site.name: site for site in (Site(), PlainSite(), SharedSite(), UpgradableSite())}
 IMAGE_FOLDER = Path(__file__).parent / "image"
 ZONES = {"mq2": "Asia/Shanghai", "edge2": "America/Chicago"}  # both are abbreviated as CST
 # An internal network drops multicast. This one has no address on the machine and no NAT, and start-server removes
@@ -82,7 +83,7 @@ def build_image(engine, site):
         if find_missing([spec]):
             building.build(engine.client, spec, {}, {"BASE": image}, print)
         image = spec.tag
-    return image
+    return site.extend_image(engine, image)
 
 
 def choose_mode(path, text):

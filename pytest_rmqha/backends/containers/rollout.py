@@ -41,9 +41,13 @@ class Installer:
                 import_file(api, file, stack.timeline)
         except (DefinitionsRejected, UnsupportedSetting) as error:
             return str(error.locations[0])
+        self.admit_harness()
+        return ""
+
+    def admit_harness(self) -> None:
+        api = self.stack.cluster.any_answering().api
         for vhost in api.get("vhosts", 30):
             api.put_permissions(vhost["name"], ADMIN)
-        return ""
 
     def install(self, step: RolloutStep) -> None:
         """Put the step's files on the running member. Its programs read them when they reload or start."""

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.backends.containers import bring_up, listening, project, restore
+from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
+from pytest_rmqha.backends.containers.member_setup import PreflightContainer
 from pytest_rmqha.backends.containers.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.preflight import check_brokers
 from pytest_rmqha.backends.containers.rollout import Installer
 from pytest_rmqha.backends.protocol import FileCheck, Release
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding, select_errors
 from pytest_rmqha.errors import HarnessError, NoVerdict
@@ -19,8 +24,11 @@ from pytest_rmqha.procedures.rollout.state import omit_harness
 from pytest_rmqha.procedures.rollout.steps import plan_replacement
 from pytest_rmqha.procedures.upgrade.backup import RejectedEntry
 from pytest_rmqha.procedures.upgrade.omissions import omit_boot_definitions, omit_lines
+from pytest_rmqha.procedures.upgrade.script.rendering import PRINT_VERSIONS
 from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
 from pytest_rmqha.stack.node import Node
+
+TWO_VERSIONS = re.compile(r"^(\d+\.\S+) (\d+\.\S+)$", re.MULTILINE)  # 4.2.5 27.3.4.1
 
 
 @dataclass
@@ -38,6 +46,22 @@ class Upgrade(Installer):
 
     def get_image(self, step: UpgradeStep) -> str:
         return self.versions[step].image
+
+    def read_versions(self, step: UpgradeStep) -> tuple[str, str]:
+        image = self.get_image(step)
+        container = PreflightContainer(
+            client=endpoint.connect(timeout=60),
+            member=replace(self.stack.topology.brokers[0], environment=()),
+            image=image,
+            labels=self.stack.engine.helper_labels,
+            environment={},
+        )
+        with as_tool_failure(f"the versions in {image}"):
+            output, _certificates = container.run(PRINT_VERSIONS, (), ())
+        versions = TWO_VERSIONS.search(output)
+        if versions is None:
+            raise NoVerdict(f"{image} did not report its versions of RabbitMQ and Erlang: {truncate(output)}")
+        return versions[1], versions[2]
 
     def check_files(self, step: UpgradeStep) -> FileCheck:
         self.versions[step], result = self._omit_rejected(self.versions[step])

@@ -103,6 +103,8 @@ class Deployment:
     """The version in ``rmqha.yaml``, if any."""
     main_file: Path | None = None
     """The file that the user can name to select this deployment among others in the folder."""
+    project_files: tuple[Path, ...] = ()
+    """The Compose files with which the user starts the stack, in their order."""
     compose_file: Path | None = None
     """A Compose file that runs as it is written. Without one, the run composes the containers from ``services``."""
     is_inferred: bool = True

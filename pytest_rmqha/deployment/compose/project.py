@@ -67,7 +67,7 @@ def import_compose_project(source: Source) -> Deployment | None:
     if not files:
         return None
     deployment = import_compose(source.folder, files, source.overrides, notes)
-    return replace(deployment, main_file=files[-1])
+    return replace(deployment, main_file=files[-1], project_files=tuple(files))
 
 
 def _complete_project(file: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...]:

@@ -60,3 +60,7 @@ class UpgradeStepReport:
     outage: float = 0.0
     """The longest stall of any client, in seconds."""
     findings: tuple[UpgradeFinding, ...] = ()
+    replaced_functions: tuple[str, ...] = ()
+    """The site functions of upgrade.sh for which the rehearsal supplied its own. Empty if it ran no script."""
+    client_pause: float | None = None
+    """The seconds for which the clients of replaced queues were paused in this step."""

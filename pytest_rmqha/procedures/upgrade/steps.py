@@ -11,7 +11,7 @@ from pytest_rmqha.model.expectations.series import KHEPRI, MNESIA, Series
 from pytest_rmqha.model.expectations.upgrades import find_upgrade_path
 
 # Typical seconds on two cores, for the plan.
-SECONDS_PER_RESTART = 20
+SECONDS_PER_RESTART = 30
 SECONDS_PER_STEP = 15
 SECONDS_PER_INSPECTION = 30
 
@@ -61,7 +61,7 @@ class UpgradeStep:
 
     def estimate_seconds(self, brokers: int) -> float:
         if self.kind is StepKind.PREPARE:
-            return SECONDS_PER_STEP
+            return SECONDS_PER_STEP + brokers * SECONDS_PER_RESTART  # each broker stops for its backup
         restarts = brokers + 1 if self.kind is StepKind.BROKERS else 0  # one broker is also killed
         return SECONDS_PER_STEP + SECONDS_PER_INSPECTION + restarts * SECONDS_PER_RESTART
 

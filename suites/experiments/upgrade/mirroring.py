@@ -40,6 +40,15 @@ def find_mirroring(api: BrokerApi, queues: Sequence[Queue], sources: Sources) ->
             yield UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location)
 
 
+def list_mirroring(api: BrokerApi, queues: Sequence[Queue]) -> list[tuple[str, str, str]]:
+    """Return the kind, vhost and name of each mirroring policy and each mirrored queue."""
+    rows = []
+    for collection in KINDS:
+        policies = filter(is_mirroring_policy, api.get(collection, TIMEOUT))
+        rows += [("policy", policy["vhost"], policy["name"]) for policy in policies]
+    return rows + [("queue", queue.vhost, queue.name) for queue in queues if is_mirrored(queue)]
+
+
 def remove_mirroring(api: BrokerApi) -> None:
     """Remove the ha-* keys from every policy, and delete a policy that has no others."""
     for collection in KINDS:

@@ -1,199 +1,234 @@
-"""The operator's procedure for each kind of step, carried out under load."""
+"""Takes upgrade.sh through its actions on the copy, and confirms each one independently of the script.
+
+The script waits in ``before_action`` until the rehearsal lets it go on. What an operator must not do, such as killing a
+queue leader, happens during those waits.
+"""
 
 from __future__ import annotations
 
-import re
+import contextlib
 import shlex
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
 
-from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
-from experiments.maintenance.rollout import MAX_HOLD
-from experiments.maintenance.step_checks import to_runbook
+from experiments.maintenance.rolling_upgrade import await_healthy
 from experiments.upgrade.application import WatchedApplication
-from experiments.upgrade.failed_boot import remove_cause
+from experiments.upgrade.preparation import correct_proxies
 from experiments.upgrade.record import StepRecord
-from pytest_rmqha.backends.protocol import UpgradeControl
-from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.faults.upgrade import drained_and_upgraded, flags_enabled
+from experiments.upgrade.restart import SERVED_WITHIN, BrokerRestart
+from experiments.upgrade.script_process import ScriptProcess, SiteCall
+from experiments.workloads.queue_load import QueueLoad
+from pytest_rmqha.backends.protocol import get_upgrade
+from pytest_rmqha.execution.overload import explain_overload
+from pytest_rmqha.faults.upgrade import changed_for_good
 from pytest_rmqha.model.expectations.series import KHEPRI_FLAG, find_series
-from pytest_rmqha.procedures.rollout.steps import RolloutStep, plan_replacement
-from pytest_rmqha.procedures.rollout.timers import time_health_checks
-from pytest_rmqha.procedures.upgrade.commands import format_broker_upgrade, format_on_broker
-from pytest_rmqha.procedures.upgrade.machine_versions import CHECK_MACHINE_VERSIONS, describe_outdated_queues
+from pytest_rmqha.procedures.rollout.steps import plan_replacement
+from pytest_rmqha.procedures.upgrade.script.plan import (
+    BACK_UP,
+    CHECK_FUNCTIONS,
+    CONFIRM,
+    COPY_FILES,
+    ENABLE_FLAGS,
+    MIGRATE,
+    UPDATE_PROXIES,
+    UPGRADE_BROKER,
+    ScriptAction,
+    ScriptPlan,
+)
+from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.stack.features import list_pending, read_flags, would_migrate
+from pytest_rmqha.stack.features import list_pending, read_enabled, read_flags
 from pytest_rmqha.testing import (
-    Fault,
     InvariantNotUpheld,
-    Node,
+    NoVerdict,
+    ServiceState,
     Stage,
     Verdict,
-    Workload,
-    await_match,
     check,
     check_vip_stays,
     killed,
     require,
-    seconds,
-    watch_for,
 )
 
-MAX_WORKAROUNDS = 2
-SERVED_WITHIN = seconds(30)
-MACHINES_UPGRADED_WITHIN = seconds(60)  # a leader asks its members for their versions at each tick of 5 s
-FAILED_BOOT = AllowedLog(re.compile("the broker ended|Crash dump is being written|BOOT FAILED"), "it is a finding")
+REFUSED = 2
+TIMED_OUT = 3
+WITHOUT_EFFECT = (*CHECK_FUNCTIONS, COPY_FILES, "ask", "print_last_advice")
+"""The rehearsal agrees to every question, and gives a broker its files together with its version."""
+MAX_ARGUMENT_LENGTH = 100_000  # Linux allows 128 KiB
+COMMAND_MARGIN = 60  # seconds by which a command may outlast the script's own waits
 
 
-@dataclass
 class Procedure:
-    stage: Stage
-    control: UpgradeControl
-    workload: Workload
-    application: WatchedApplication
-    files: Configuration
-    """The files that the brokers have before the next step."""
-    can_return: bool = True
-    """Whether every broker still has its original version and metadata store."""
+    load: QueueLoad
+    """The load that runs now. It is set before the first action."""
 
-    def enable_stable_flags(self, record: StepRecord) -> None:
-        """Enable the flags that the next version may require."""
-        flags = read_flags(self.stage.cluster.nodes[0])
-        pending = list_pending(flags)
-        if pending:
-            self._await_machine_versions(record)
-            with record.acting(self._describe_flags("enable the stable feature flags", pending)):
-                self._enable(pending)
-        elif self.can_return and not would_migrate(flags):
-            # The copy has nothing to enable, but the real cluster may.
-            self._await_machine_versions(record)
-            with record.acting(self._describe_flags("make sure that all stable feature flags are enabled", ["all"])):
-                self.stage.cluster.nodes[0].run("rabbitmqctl", "enable_feature_flag", "all")
+    def __init__(self, stage: Stage, plan: ScriptPlan, script: ScriptProcess) -> None:
+        self.stage = stage
+        self.plan = plan
+        self.control = get_upgrade(stage)
+        self.application = WatchedApplication(stage)
+        self._script = script
+        self._files = plan.deployed
+        """The files that the brokers have before the next step."""
+        self._announced: str | None = None
+        """The description of the action before which the script waits. None once it has ended."""
 
-    def migrate_to_khepri(self, record: StepRecord) -> None:
-        entry = self._describe_flags("migrate the metadata to Khepri", [KHEPRI_FLAG])
-        with record.acting(self._mark_irreversible(entry)):
-            self._enable([KHEPRI_FLAG])
-        self._await_health_checks()
-        self.application.check(record, "after the migration to Khepri")
+    def pass_checks(self) -> None:
+        """Let the script check the cluster, up to its first action."""
+        with self.stage.timeline.waiting("the checks of upgrade.sh"):
+            self._serve({})
 
-    def upgrade_brokers(self, record: StepRecord) -> None:
-        """Upgrade one broker, kill a queue leader in the mixed cluster, upgrade the others, and enable new flags."""
+    def take_step(self, record: StepRecord) -> None:
+        """Take a step after the first. In a rolling upgrade, a queue leader is killed while the versions are mixed."""
+        if record.step.kind is StepKind.KHEPRI:
+            self.run_actions(record)
+            self.application.check(record, "after the migration to Khepri")
+            return
+
         stage = self.stage
         old_versions = {node: node.version for node in stage.cluster.nodes}
         holder = stage.find_vip_holder()
         earlier_moves = stage.count_vip_moves()
 
-        first, *others = stage.cluster.nodes
-        self._upgrade_broker(record, first)
-        self._await_health_checks()
+        self.run_actions(record, before=UPGRADE_BROKER)
+        self.run_action(record)
         self._kill_leader(record)
-        for node in others:
-            self._upgrade_broker(record, node)
-        self.files = self.control.get_files(record.step)
-        self.enable_stable_flags(record)
-        self._await_health_checks()
+        self.run_actions(record)
+        self._files = self.control.get_files(record.step)
         self.application.check(record, "after the last broker's upgrade")
 
         versions = {str(node): (old_version, node.version) for node, old_version in old_versions.items()}
         record.verdicts.append(check_versions(versions, record.step.after.name))
         record.verdicts += check_vip_stays((holder, stage.find_vip_holder()), stage.count_vip_moves() - earlier_moves)
 
-    def _upgrade_broker(self, record: StepRecord, node: Node) -> None:
-        stage = self.stage
-        change = plan_replacement(self.files, self.control.get_files(record.step), node.service)
-        with record.acting(self._describe_upgrade(change, node, record.step.after.version)):
-            await_quorum_without(stage, node)
-            self.control.install(change)
-            fault = drained_and_upgraded(stage.cluster, node, stage.upgrade)
-            with stage.chaos.inject(fault):
-                self._await_service(record, f"while {node} was being upgraded", node)
-                self._start_upgraded(record, node, fault)
-            await_healthy(stage)
-            self.workload.await_progress(within=SERVED_WITHIN)
+    def list_remaining(self, record: StepRecord) -> list[ScriptAction]:
+        return self.plan.list_actions(record.step)[len(record.actions) :]
 
-    def _start_upgraded(self, record: StepRecord, node: Node, fault: Fault) -> None:
-        """Start the new version, and again after each cause of a failed boot that the copy can work around."""
-        for _ in range(MAX_WORKAROUNDS):
-            try:
-                self.stage.chaos.heal(fault)
+    def run_actions(self, record: StepRecord, before: str = "") -> None:
+        """Run the step's remaining actions, or those before the first one with this function."""
+        for action in self.list_remaining(record):
+            if action.function == before:
                 return
-            except InvariantNotUpheld:
-                self.stage.allow_logs(FAILED_BOOT)
-                has_timed_out = fault not in self.stage.chaos.active
-                if has_timed_out or not remove_cause(self.stage, record, node, self.application):
-                    raise
-        self.stage.chaos.heal(fault)
+            self.run_action(record)
+
+    def run_action(self, record: StepRecord, carry_out: Callable[[], None] | None = None) -> None:
+        """Run the next action, and require a healthy stack that serves its clients afterwards."""
+        action = self.list_remaining(record)[0]
+        require(self._announced == action.description, f"upgrade.sh did not reach “{action.description}”")
+        with record.acting(RunbookStep(action.description, is_point_of_no_return=action.function == CONFIRM)):
+            if carry_out:
+                carry_out()
+            else:
+                self._carry_out(record, action)
+            await_healthy(self.stage)
+            self.load.workload.await_progress(within=SERVED_WITHIN)
+
+    def _carry_out(self, record: StepRecord, action: ScriptAction) -> None:
+        if action.function in (BACK_UP, UPGRADE_BROKER):
+            self._restart(record, action)
+        elif action.function == ENABLE_FLAGS:
+            self._enable(list_pending(read_flags(self.stage.cluster.nodes[0])))
+        elif action.function == MIGRATE:
+            self._enable([KHEPRI_FLAG])
+        elif action.function == UPDATE_PROXIES:
+            self.resume(update_proxies=lambda: correct_proxies(self.stage, self.control, self.load))
+        else:
+            self.resume()
+
+    def _restart(self, record: StepRecord, action: ScriptAction) -> None:
+        node = self.stage.cluster.node(action.arguments[0])
+        is_upgrade = action.function == UPGRADE_BROKER
+        if is_upgrade:
+            self.control.install(plan_replacement(self._files, self.control.get_files(record.step), node.service))
+        with contextlib.ExitStack() as cleanup:
+            restart = BrokerRestart(
+                stage=self.stage,
+                record=record,
+                node=node,
+                workload=self.load.workload,
+                application=self.application,
+                cleanup=cleanup,
+                is_upgrade=is_upgrade,
+            )
+            self.resume(
+                stop_broker=restart.stop,
+                back_up_broker=restart.back_up,
+                install_broker=restart.install,
+                start_broker=restart.start,
+            )
+            require(restart.is_complete, f"upgrade.sh did not restart {node}")
+
+    def _enable(self, flags: Sequence[str]) -> None:
+        if not flags:
+            self.resume()
+            return
+
+        def are_enabled() -> bool:
+            return all(read_enabled(node).issuperset(flags) for node in self.stage.cluster.nodes)
+
+        title = f"{flags[0]} enabled" if len(flags) == 1 else f"{len(flags)} feature flags enabled"
+        with self.stage.chaos.inject(changed_for_good(title, self.resume, are_enabled)):
+            self.load.workload.await_progress(within=SERVED_WITHIN)
 
     def _kill_leader(self, record: StepRecord) -> None:
         stage = self.stage
         cluster = stage.cluster
-        queue = self.workload.queue
-        leader = cluster.leader_of(queue)
+        workload = self.load.workload
+        leader = cluster.leader_of(workload.queue)
         versions = {node.version for node in cluster.nodes}
         require(len(versions) > 1, "the brokers did not run different versions when a queue leader was to be killed")
 
         with stage.chaos.inject(killed(cluster, leader)):
-            cluster.await_leader(queue, other_than=leader, within=SERVED_WITHIN)
-            self._await_service(record, f"with {leader} killed in the mixed cluster", leader)
+            cluster.await_leader(workload.queue, other_than=leader, within=SERVED_WITHIN)
+            self.application.check(record, f"with {leader} killed in the mixed cluster", stopped=leader)
+            workload.await_progress(within=SERVED_WITHIN)
         await_healthy(stage)
         self.application.check(record, "in the mixed cluster")
 
-    def _await_service(self, record: StepRecord, when: str, stopped: Node) -> None:
-        self.application.check(record, when, stopped=stopped)
-        self.workload.await_progress(within=SERVED_WITHIN)
+    def resume(self, **functions: Callable[..., None]) -> None:
+        """Let the script carry out the action that it has announced, with these further site functions."""
+        self._script.answer(out=f"{self._announced}\n")
+        with self.stage.timeline.waiting(f"upgrade.sh to {self._announced}"):
+            self._serve(functions)
 
-    def _await_health_checks(self) -> None:
-        """Give the balancers' checks the time to fail on the new version, and require every broker to be UP."""
-        duration = min(time_health_checks(self.control.tested.configuration), MAX_HOLD)
-        if duration:
-            with self.stage.timeline.waiting("the balancers' health checks"):
-                watch_for(duration, "the balancers' health checks")
-            await_healthy(self.stage)
+    def _serve(self, functions: Mapping[str, Callable[..., None]]) -> None:
+        """Answer the script's calls until it announces an action or ends."""
+        self._announced = None
+        while call := self._script.receive():
+            if call.function == "before_action":
+                self._announced = call.arguments[-1]
+                return
+            if call.function == "run_on_host":
+                self._run_on_host(call)
+                continue
+            if call.function not in WITHOUT_EFFECT:
+                require(call.function in functions, f"upgrade.sh called {call.function} at the wrong time")
+                functions[call.function](*call.arguments)
+            self._script.answer()
+        self._require_success()
 
-    def _await_machine_versions(self, record: StepRecord) -> None:
-        """Wait until enabling a feature flag cannot make a quorum queue lose messages."""
-        if not record.step.after.flags_change_queue_commands:
+    def _run_on_host(self, call: SiteCall) -> None:
+        broker, *command = call.arguments
+        node = self.stage.cluster.node(broker)
+        if node.state() != ServiceState.RUNNING:
+            self._script.answer(1, err=f"{broker} is not running\n")
             return
-        node = self.stage.cluster.nodes[0]
-        what = "every quorum queue to run the current version of its state machine"
-        command = format_on_broker(self.files, node.service, shlex.join(CHECK_MACHINE_VERSIONS))
-        entry = RunbookStep(f"wait for {what}", host=node.hostname, commands=(f"until {command}; do sleep 2; done",))
-        with record.acting(entry), self.stage.timeline.waiting(what):
-            await_match(
-                lambda: describe_outdated_queues(node),
-                lambda outdated: not outdated,
-                what=what,
-                within=MACHINES_UPGRADED_WITHIN,
-                every=2,
-                error=InvariantNotUpheld,
-            )
+        if call.input:
+            starts = range(0, len(call.input), MAX_ARGUMENT_LENGTH)
+            pieces = [call.input[start : start + MAX_ARGUMENT_LENGTH] for start in starts]
+            command = ["sh", "-c", f'printf %s "$@" | {shlex.join(command)}', "sh", *pieces]
+        result = node.service_control.exec(broker, *command, within=self._script.wait_seconds + COMMAND_MARGIN)
+        self._script.answer(result.code, result.out, result.err)
 
-    def _enable(self, flags: Sequence[str]) -> None:
-        cluster = self.stage.cluster
-        with self.stage.chaos.inject(flags_enabled(cluster, flags)):
-            self.workload.await_progress(within=SERVED_WITHIN)
-        await_healthy(self.stage)
-
-    def _describe_flags(self, action: str, flags: Sequence[str]) -> RunbookStep:
-        node = self.stage.cluster.nodes[0]
-        commands = [f"rabbitmqctl enable_feature_flag {shlex.quote(flag)}" for flag in flags]
-        typed = tuple(format_on_broker(self.files, node.service, command) for command in commands)
-        return RunbookStep(action, host=node.hostname, commands=typed)
-
-    def _describe_upgrade(self, change: RolloutStep, node: Node, version: str) -> RunbookStep:
-        commands = format_broker_upgrade(self.files, node.service, version)
-        entry = replace(
-            to_runbook(change), action=f"upgrade {node} to {version}", host=node.hostname, commands=commands
-        )
-        return self._mark_irreversible(entry)
-
-    def _mark_irreversible(self, entry: RunbookStep) -> RunbookStep:
-        """Make the first irreversible action the point of no return. RabbitMQ supports no downgrade."""
-        marked = replace(entry, is_point_of_no_return=self.can_return)
-        self.can_return = False
-        return marked
+    def _require_success(self) -> None:
+        code = self._script.process.wait()
+        if code == 0:
+            return
+        message = f"upgrade.sh stopped: {self._script.read_error()}"
+        if code == REFUSED or code < 0:  # its checks compare the copy with itself, and a signal is not the stack's
+            raise NoVerdict(message)
+        if code == TIMED_OUT and (overload := self.stage.measure_overload()):
+            raise NoVerdict(explain_overload(overload, message))
+        raise InvariantNotUpheld(message)
 
 
 def check_versions(versions: Mapping[str, tuple[str, str]], series: str) -> Verdict:

@@ -42,12 +42,12 @@ class StepRecord:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        began = clock.now()
+        """Extend the window by the block. The first step can take two, each with a load of its own."""
+        began = self.window[0] if self.window else clock.now()
         try:
             yield
         finally:
             self.window = (began, clock.now())
-        self.is_complete = True
 
     @contextlib.contextmanager
     def acting(self, entry: RunbookStep) -> Iterator[None]:
@@ -72,6 +72,15 @@ class Rehearsal:
     events: tuple[Event, ...] = ()
     history: History | None = None
     """None if the load never ran."""
+    correction_history: History | None = None
+    """That of the earlier load, under which the definitions were corrected."""
+    script: str = ""
+    """The text of upgrade.sh."""
+    script_output: str = ""
+    replaced_functions: tuple[str, ...] = ()
+    """The site functions of the script for which the rehearsal supplied its own."""
+    client_pause: float | None = None
+    """The seconds for which the clients of replaced queues were paused."""
     standard_streams: tuple[str, ...] = ()
     backlogs: tuple[Backlog, ...] = ()
     error: DiagnosedError | None = None
@@ -81,6 +90,12 @@ class Rehearsal:
     def current(self) -> StepRecord | None:
         """The first step that is not complete, if there is one."""
         return next((record for record in self.records if not record.is_complete), None)
+
+    def list_histories(self, window: Window) -> list[History]:
+        """Return the history of each load that ran during the window."""
+        began, ended = window
+        histories = [history for history in (self.correction_history, self.history) if history is not None]
+        return [history for history in histories if history.window[0] < ended and began < history.window[1]]
 
     def list_findings(self, impact: UpgradeImpact) -> list[UpgradeFinding]:
         findings = []

@@ -1,4 +1,4 @@
-"""Takes the stack through every step of an upgrade, under load and on one set of data.
+"""Takes the stack through every step of an upgrade by running upgrade.sh, under load and on one set of data.
 
 Where a step has a finding that the copy can work around, the rehearsal continues, so that one run reports everything.
 """
@@ -19,11 +19,12 @@ from experiments.maintenance.traffic import (
     run_traffic,
 )
 from experiments.upgrade import preparation
-from experiments.upgrade.application import WatchedApplication
+from experiments.upgrade.definitions import correct_definitions
 from experiments.upgrade.inspection import Inspector, read_user_queues, take_snapshot
 from experiments.upgrade.mirroring import find_mirroring, is_mirrored, remove_mirroring
 from experiments.upgrade.procedure import Procedure
 from experiments.upgrade.record import Rehearsal, StepRecord, summarise
+from experiments.upgrade.script_process import start_script
 from experiments.workloads.queue_load import to_target
 from pytest_rmqha.backends.protocol import UpgradeControl, get_upgrade
 from pytest_rmqha.base.location import Location
@@ -32,7 +33,10 @@ from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.execution.failure_causes import add_diagnosis
 from pytest_rmqha.execution.overload import explain_overload
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.queues.size import extend_for_queues
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.procedures.upgrade.script.plan import ENABLE_FLAGS
+from pytest_rmqha.procedures.upgrade.script.rendering import render_script
 from pytest_rmqha.procedures.upgrade.sources import Sources
 from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.testing import (
@@ -47,6 +51,7 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
+SCRIPT_WAITS_WITHIN = seconds(120)
 UNREPLICATED = "classic.backlog"
 CHANGE_CHECK = "Use a health check that both versions pass, and rehearse it with --new-config."
 READ_LOGS = "Read the brokers' logs in the run's evidence folder."
@@ -61,11 +66,12 @@ def rehearse_upgrade(stage: Stage) -> Rehearsal:
     stage.may_mirror = stage.may_mirror and stage.upgrade_series.has_mirrors  # for the test queues
     try:
         _prepare(stage, control, rehearsal)
-        _upgrade_under_load(stage, control, rehearsal)
+        _run_script(stage, control, rehearsal)
     except DiagnosedError as error:
         stage.abandon_stack()
         _record_error(stage, rehearsal, error)
-        rehearsal.history = stage.histories[0] if stage.histories else None
+        histories = [history for history in stage.histories if history is not rehearsal.correction_history]
+        rehearsal.history = histories[0] if histories else None
     rehearsal.events = tuple(stage.timeline.events)
 
     if rehearsal.list_findings(UpgradeImpact.STOPS_UPGRADE):
@@ -91,19 +97,31 @@ def _prepare(stage: Stage, control: UpgradeControl, rehearsal: Rehearsal) -> Non
             preparation.check_store(stage, control, record)
     first.coverage = f"the files were checked by {', '.join(images)}"
     rehearsal.notes.append(Note(ASSUMPTION, "stands for the version that you will install", tuple(images)))
-    rehearsal.notes += preparation.correct_definitions(stage, control, first)
 
 
-def _upgrade_under_load(stage: Stage, control: UpgradeControl, rehearsal: Rehearsal) -> None:
-    application = WatchedApplication(stage)
+def _run_script(stage: Stage, control: UpgradeControl, rehearsal: Rehearsal) -> None:
+    plan = preparation.plan_script(stage, control)
+    rehearsal.script = render_script(plan)
+    rehearsal.replaced_functions = plan.site_functions
+    cluster_name = stage.cluster.nodes[0].api.get("cluster-name")["name"]
+    waits_within = extend_for_queues(SCRIPT_WAITS_WITHIN, plan.tested.queue_count)
+
+    stage.request_rebuild()
+    with start_script(rehearsal.script, plan, cluster_name, waits_within) as script:
+        try:
+            procedure = Procedure(stage, plan, script)
+            procedure.pass_checks()
+            correct_definitions(procedure, rehearsal)
+            _upgrade_under_load(procedure, rehearsal)
+        finally:
+            rehearsal.script_output = script.read_output()
+
+
+def _upgrade_under_load(procedure: Procedure, rehearsal: Rehearsal) -> None:
+    stage = procedure.stage
+    application = procedure.application
     with run_traffic(stage, "the upgrade", partial(_choose_queues, stage)) as traffic:
-        procedure = Procedure(
-            stage=stage,
-            control=control,
-            workload=traffic.load.workload,
-            application=application,
-            files=control.deployed.configuration,
-        )
+        procedure.load = traffic.load
         inspector = _take_first_step(procedure, traffic, rehearsal)
         for record in rehearsal.records[1:]:
             if record.is_impassable:
@@ -139,7 +157,7 @@ def _choose_queues(stage: Stage, kinds: Kinds) -> QueueChoice:
 
 
 def _take_first_step(procedure: Procedure, traffic: MaintenanceTraffic, rehearsal: Rehearsal) -> Inspector:
-    """Correct the proxies, enable the feature flags, and return the inspector with the initial state."""
+    """Take the rest of the first step, and return the inspector with the initial state."""
     stage = procedure.stage
     first = rehearsal.records[0]
     sources = Sources(procedure.control.tested.configuration)
@@ -148,11 +166,12 @@ def _take_first_step(procedure: Procedure, traffic: MaintenanceTraffic, rehearsa
             record.findings += find_mirroring(stage.cluster.any_answering().api, traffic.user_queues, sources)
 
     with first.running():
-        preparation.correct_proxies(stage, procedure.control, first, traffic.load)
+        procedure.run_actions(first, before=ENABLE_FLAGS)
         procedure.application.start()
-        procedure.enable_stable_flags(first)
+        procedure.run_actions(first)
         inspector = Inspector(stage, sources)
         rehearsal.notes += [*inspector.list_untested(), *inspector.list_deprecated()]
+    first.is_complete = True
     return inspector
 
 
@@ -163,13 +182,11 @@ def _take_step(procedure: Procedure, inspector: Inspector, record: StepRecord) -
         if record.step.ends_mirroring:
             _stop_mirroring(stage)
             inspector.snapshot = take_snapshot(stage)
-        if record.step.kind is StepKind.KHEPRI:
-            procedure.migrate_to_khepri(record)
-        else:
-            procedure.upgrade_brokers(record)
+        procedure.take_step(record)
         procedure.control.complete(record.step)
         inspector.inspect(record)
         procedure.application.restart(record)
+    record.is_complete = True
 
 
 def _stop_mirroring(stage: Stage) -> None:

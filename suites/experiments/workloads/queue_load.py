@@ -221,6 +221,17 @@ class QueueLoad:
             self._publish(target, BACKLOG, limit=FILLING, window=100)
         self._await_backlog(targets)
 
+    def keep_publishing(self, targets: Sequence[Target]) -> None:
+        """Publish slowly to each queue until ``stop_publishing``, and wait for the first confirms."""
+        for target in targets:
+            self._publish(target, LIVE, rate=TRICKLE)
+        if streams := [self._name_client(target, LIVE) for target in targets]:
+            self.workload.await_progress(within=READY_WITHIN, deliveries=False, streams=streams)
+
+    def stop_publishing(self, targets: Sequence[Target]) -> None:
+        for target in targets:
+            self.workload.stop(stream=self._name_client(target, LIVE))
+
     def publish_steadily(self, limit: int) -> dict[str, Target]:
         """Publish up to ``limit`` messages to each queue, without a consumer. Return the queues by stream name."""
         for target in self.targets:

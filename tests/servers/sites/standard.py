@@ -109,6 +109,10 @@ class Site:
     needs_multicast = False
     definitions = DEFINITIONS
 
+    def extend_image(self, engine, image):
+        """Return the image of the hosts, given the one that the Dockerfiles have built."""
+        return image
+
     def list_files(self, servers, host):
         """Return the text of each file that the host has before its first boot."""
         if host in BROKERS:

@@ -6,8 +6,8 @@ import pytest
 
 from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags, require_stated_flags_exist
 from pytest_rmqha.errors import InvariantNotUpheld, UnsupportedSetting
-from pytest_rmqha.faults.upgrade import flags_enabled
-from pytest_rmqha.stack.features import list_pending, read_deprecated_in_use, read_flags, would_migrate
+from pytest_rmqha.faults.upgrade import changed_for_good
+from pytest_rmqha.stack.features import list_pending, read_deprecated_in_use, read_flags
 from tests.support.fakes import Answer
 
 
@@ -25,12 +25,6 @@ def test_pending_flags_exclude_khepri_and_experiments():
     )
 
     assert list_pending(read_flags(broker)) == ["new", "slow"]
-
-
-def test_enabling_all_flags_migrates_only_where_khepri_is_stable_and_disabled():
-    assert would_migrate(read_flags(make_broker(khepri_db="disabled")))
-    assert not would_migrate(read_flags(make_broker(khepri_db="enabled")))
-    assert not would_migrate(read_flags(make_broker(["khepri_db"], khepri_db="disabled")))
 
 
 @pytest.mark.parametrize(
@@ -70,23 +64,20 @@ def test_copy_must_start_with_exactly_the_chosen_flags():
         require_flags(broker, frozenset({"khepri_db"}))
 
 
-@pytest.mark.parametrize(("state", "is_in_effect"), [("enabled", True), ("state_changing", False)])
-def test_flag_is_enabled_only_when_every_broker_reports_it(state, is_in_effect):
-    cluster = Mock(nodes=[make_broker(khepri_db="enabled"), make_broker(khepri_db=state)])
-    fault = flags_enabled(cluster, ["khepri_db"])
+@pytest.mark.parametrize("is_changed", [True, False])
+def test_irreversible_change_is_in_effect_only_when_its_probe_says_so(is_changed):
+    fault = changed_for_good("khepri_db enabled", Mock(), lambda: is_changed)
 
     fault.inject()
 
-    assert fault.in_effect() is is_in_effect
+    assert fault.in_effect() is is_changed
 
 
-def test_refused_flag_is_a_failure_of_the_stack_with_the_brokers_reason():
-    broker = make_broker(khepri_db="disabled")
-    broker.try_run = lambda *_: Answer(69, err="Error:\n  unsupported")
-    fault = flags_enabled(Mock(nodes=[broker]), ["khepri_db"])
+def test_refused_change_is_a_failure_of_the_stack_with_its_reason():
+    fault = changed_for_good("khepri_db enabled", Mock(side_effect=InvariantNotUpheld("unsupported")), lambda: False)
 
     fault.inject()
 
     assert fault.in_effect()
-    with pytest.raises(InvariantNotUpheld, match="khepri_db cannot be enabled: Error: unsupported"):
+    with pytest.raises(InvariantNotUpheld, match="unsupported"):
         fault.heal()

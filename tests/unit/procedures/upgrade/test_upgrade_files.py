@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.procedures.upgrade.corrections import find_outdated, plan_deletion
+from pytest_rmqha.procedures.upgrade.corrections import find_outdated
 from pytest_rmqha.procedures.upgrade.omissions import omit_boot_definitions
 from tests.support.upgrades import (
     ORDERS,
@@ -49,23 +49,6 @@ def test_only_what_an_import_cannot_correct_is_outdated(tmp_path, correction, ou
     new = make_sources(tmp_path / "new", **(definitions | correction))
 
     assert list(find_outdated(old, new, {ORDERS: "classic"})) == outdated
-
-
-@pytest.mark.parametrize(
-    ("section", "component", "queue_type", "expected"),
-    [
-        ("queues", None, "classic", "rabbitmqctl delete_queue -p shop --if-empty -- -old"),
-        ("queues", None, "quorum", "rabbitmqctl delete_queue -p shop -- -old"),
-        ("policies", None, None, "rabbitmqctl clear_policy -p shop -- -old"),
-        ("parameters", "operator_policy", None, "rabbitmqctl clear_operator_policy -p shop -- -old"),
-        ("parameters", "shovel", None, "rabbitmqctl clear_parameter -p shop -- shovel -old"),
-        ("vhosts", None, None, ""),
-    ],
-)
-def test_deletion_spares_vhosts_and_classic_queues_with_messages(section, component, queue_type, expected):
-    command = plan_deletion({"section": section, "component": component, "vhost": "shop", "name": "-old"}, queue_type)
-
-    assert " ".join(command or ()) == expected
 
 
 def test_boot_definitions_are_emptied_on_every_broker_of_the_copy_only(tmp_path):

@@ -3,9 +3,7 @@
 import pytest
 
 from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.procedures.upgrade.commands import format_broker_upgrade
 from pytest_rmqha.procedures.upgrade.steps import Waypoint, plan_upgrade
-from tests.support.upgrades import load_files, write_cluster
 
 
 @pytest.mark.parametrize(
@@ -31,21 +29,3 @@ def test_named_image_and_the_end_of_mirroring_each_belong_to_one_step():
 
     assert [step.name for step in steps if step.image] == ["4.2-to-4.3.1"]
     assert [step.name for step in steps if step.ends_mirroring] == ["3.13-to-4.2"]
-
-
-def test_server_is_drained_and_then_stopped_with_systemctl(tmp_path):
-    commands = format_broker_upgrade(load_files(write_cluster(tmp_path)), "mq2", "4.2")
-
-    pytest.LineMatcher(list(commands)).fnmatch_lines(
-        ["rabbitmq-upgrade drain", "systemctl stop *", "# *RabbitMQ 4.2*", "systemctl start *"]
-    )
-
-
-def test_commands_of_a_compose_project_name_the_service(tmp_path):
-    (tmp_path / "compose.yaml").write_text("services: {bunny: {image: 'rabbitmq:3.13-management', hostname: mq}}")
-
-    commands = format_broker_upgrade(load_files(tmp_path), "bunny", "4.2")
-
-    pytest.LineMatcher(list(commands)).fnmatch_lines(
-        ["docker compose exec bunny rabbitmq-upgrade drain", "docker compose stop * bunny", "docker compose up * bunny"]
-    )

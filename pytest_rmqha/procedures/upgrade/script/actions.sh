@@ -1,0 +1,180 @@
+######## 7. Actions. Each one skips what is done already.
+
+export_definitions() {
+  local file=$WORK_DIR/definitions.json
+  if is_remembered point-of-no-return; then
+    return
+  fi
+  run_on_host "$(get_peer "$(recall restarting)")" rabbitmqctl --silent export_definitions - >"$file.new"
+  grep -q '"vhosts"' "$file.new" || fail "$file.new is not an export of definitions."
+  mv "$file.new" "$file"
+  say "The definitions are in $file, which holds password hashes."
+}
+
+back_up() {
+  restart_broker "$1" upgrade
+}
+
+upgrade_broker() {
+  restart_broker "$1" "$2" install
+}
+
+# restart_broker BROKER RELEASE [install] drains and stops a broker, copies its data, and starts it again.
+restart_broker() {
+  local broker=$1 release=$2 installs=${3-} name=$1-before-$2
+  if [[ $(recall restarting) != "$broker" ]]; then
+    read_broker "$broker"
+    if is_remembered "backup-$name" && { [[ -z $installs ]] || has_release "$release"; }; then
+      return
+    fi
+    read_data_paths "$broker"
+    wait_until_dispensable "$broker"
+    forget "backup-$name"
+    forget starting
+    remember restarting "$broker"
+  elif ! is_remembered starting && is_running "$broker"; then
+    wait_for "the other brokers to be healthy" list_problems "$(get_peer "$broker")" "$broker"
+    forget "backup-$name"
+  fi
+
+  if ! is_remembered starting; then
+    stop_and_back_up "$broker" "$name"
+    if [[ -n $installs ]]; then
+      copy_files "$broker" "$release"
+      install_broker "$broker" "$release" "$(get_setting RABBITMQ "$release")" "$(get_setting ERLANG "$release")"
+    fi
+    remember starting
+  fi
+
+  start_broker "$broker"
+  wait_for "$broker to boot" read_broker "$broker"
+  if [[ -n $installs ]]; then
+    read_broker "$broker"
+    has_release "$release" || fail "$broker runs RabbitMQ $RUNNING_RABBITMQ with Erlang $RUNNING_ERLANG, which are not" \
+      "the versions in the settings. Correct its installation or the settings, but never downgrade it."
+  fi
+  wait_until_healthy "$broker"
+  sleep "$BALANCER_SECONDS"
+  forget restarting
+}
+
+stop_and_back_up() {
+  local broker=$1 name=$2
+  if ! rabbitmq_upgrade "$broker" drain && is_running "$broker"; then
+    fail "$broker could not be drained."
+  fi
+  stop_broker "$broker"
+  wait_for "$broker to stop" list_if_up "$broker"
+  if ! is_remembered "backup-$name"; then
+    read_data_paths "$broker"
+    back_up_broker "$broker" "$name-$(date +%Y%m%d-%H%M%S)" "${DATA_PATHS[@]}"
+    require "Something started it during its backup. Turn that off." list_if_up "$broker"
+    remember "backup-$name"
+  fi
+}
+
+# A peer is asked, because a failed login would look like a stopped broker.
+list_if_up() {
+  evaluate "$(get_peer "$1")" '[[Input, " is up"] || lists:member(binary_to_atom(Input, utf8), nodes())]' \
+    "\"${NODES[$(get_index "$1")]}\""
+}
+
+wait_until_healthy() {
+  wait_for "all brokers and replicas to be healthy" list_problems "$1"
+}
+
+# Waits until every queue can do without the broker that was read last.
+wait_until_dispensable() {
+  wait_until_healthy "$1"
+  if [[ $RUNNING_RABBITMQ == 3.* ]]; then
+    wait_for "the mirrors to be synchronised" synchronise_mirrors "$1"
+    rabbitmq_upgrade "$1" await_online_synchronized_mirror --timeout "$WAIT_SECONDS" ||
+      fail "Stopping $1 would leave a queue without a synchronised mirror. Add one."
+  fi
+  rabbitmq_upgrade "$1" await_online_quorum_plus_one --timeout "$WAIT_SECONDS" ||
+    fail "Stopping $1 would leave a queue without a majority. Give each quorum queue and stream three members."
+}
+
+# With ha-sync-mode manual, a restarted mirror would stay behind. A queue serves no client while it synchronises.
+synchronise_mirrors() {
+  evaluate "$1" '
+    Behind = [Queue || Queue <- rabbit_amqqueue:list_by_type(classic), is_list(amqqueue:get_slave_pids(Queue)),
+      amqqueue:get_slave_pids(Queue) -- amqqueue:get_sync_slave_pids(Queue) =/= []],
+    [rabbit_mirror_queue_misc:sync_queue(Queue) || Queue <- Behind],
+    [rabbit_misc:rs(amqqueue:get_name(Queue)) || Queue <- Behind]'
+}
+
+confirm_point_of_no_return() {
+  local broker
+  if is_remembered point-of-no-return; then
+    return
+  fi
+  for broker in "${BROKERS[@]}"; do
+    say "$broker was backed up on $(recall "backup-$broker-before-upgrade")."
+  done
+  ask "This is the point of no return: RabbitMQ supports no downgrade, and a feature flag cannot be disabled."
+  remember point-of-no-return
+}
+
+# The flags are named, because on 4.2 "enable_feature_flag all" would also start the migration to Khepri.
+enable_stable_flags() {
+  local flags flag
+  flags=$(list_pending_flags)
+  if [[ -n $flags ]]; then
+    wait_until_flags_are_safe
+    for flag in $flags; do
+      enable_flag "$flag"
+    done
+    require "These flags are still disabled. Read the brokers' logs." list_pending_flags
+  fi
+}
+
+migrate_to_khepri() {
+  local broker
+  wait_until_flags_are_safe
+  enable_flag khepri_db
+  for broker in "${BROKERS[@]}"; do
+    read_broker "$broker"
+    [[ $RUNNING_STORE == khepri ]] || fail "$broker still uses $RUNNING_STORE. Read its log."
+  done
+  wait_until_healthy "${BROKERS[0]}"
+  sleep "$BALANCER_SECONDS"
+}
+
+wait_until_flags_are_safe() {
+  wait_until_healthy "${BROKERS[0]}"
+  read_broker "${BROKERS[0]}"
+  if [[ $RUNNING_RABBITMQ != 3.* ]]; then
+    wait_for "every quorum queue to run the current version of its state machine" list_outdated_machines
+  fi
+}
+
+enable_flag() {
+  local output
+  say "Enabling the feature flag $1."
+  output=$(run_on_host "${BROKERS[0]}" rabbitmqctl enable_feature_flag "$1" 2>&1) ||
+    fail "The feature flag $1 cannot be enabled: $output"
+}
+
+# The next two checks come before a step's first broker. Once that has stopped, the step must be able to continue.
+require_no_mirroring() {
+  if ! is_remembered restarting && ! is_remembered "backup-${BROKERS[0]}-before-$1"; then
+    require "RabbitMQ 4 would keep only one replica. $REHEARSE_AGAIN" list_mirroring "${BROKERS[0]}" '[]'
+  fi
+}
+
+confirm_transient_queues() {
+  local queues
+  if ! is_remembered restarting && ! is_remembered "backup-${BROKERS[0]}-before-$1"; then
+    queues=$(list_transient_queues "${BROKERS[0]}")
+    if [[ -n $queues ]]; then
+      ask "RabbitMQ $1 does not boot while these transient queues exist, unless its settings permit them:" "$queues."
+    fi
+  fi
+}
+
+rebalance() {
+  wait_until_healthy "${BROKERS[0]}"
+  run_on_host "${BROKERS[0]}" rabbitmq-queues rebalance quorum
+  wait_until_healthy "${BROKERS[0]}"
+}

@@ -1,0 +1,98 @@
+# The absolute path of the Compose project's folder, and any further options with which you start the project.
+PROJECT_DIR=''
+COMPOSE_OPTIONS=(--ansi never)
+
+######## 2. Site functions: a Compose project
+
+# run_on_host BROKER COMMAND... must pass on standard input, output and the exit code.
+run_on_host() {
+  compose exec -T "$@"
+}
+
+stop_broker() {
+  compose stop --timeout "$WAIT_SECONDS" "$1"
+}
+
+# back_up_broker BROKER NAME PATH... copies the data of a stopped broker.
+back_up_broker() {
+  local archive=$WORK_DIR/$2.tar container image
+  container=$(compose ps --all --quiet "$1")
+  image=$(docker inspect --format '{{.Image}}' "$container")
+  shift 2
+  docker run --rm --network none --log-driver none --volumes-from "$container:ro" --user 0 --entrypoint tar \
+    "$image" -chf - -C / "${@#/}" >"$archive.$$"
+  mv "$archive.$$" "$archive"
+}
+
+# install_broker BROKER RELEASE RABBITMQ_VERSION ERLANG_VERSION. check_version has compared the image with the versions.
+install_broker() {
+  local override=$PROJECT_DIR/$OVERRIDE_FILE broker
+  remember "image-$1" "$(get_setting IMAGE "$2")"
+  {
+    echo "$OVERRIDE_HEADING"
+    echo 'services:'
+    for broker in "${BROKERS[@]}"; do
+      if is_remembered "image-$broker"; then
+        printf '  "%s":\n    image: "%s"\n' "$broker" "$(recall "image-$broker")"
+      fi
+    done
+  } >"$override.$$"
+  chmod 644 "$override.$$"
+  mv "$override.$$" "$override"
+  compose up --no-start --no-deps --no-build "$1"
+}
+
+start_broker() {
+  compose up --detach --no-deps --no-recreate --no-build "$1"
+}
+
+# check_host BROKER KILOBYTES PATH... runs before the first change. The broker's backups need so much space.
+check_host() {
+  local broker=$1 kilobytes=$2 override=$PROJECT_DIR/$OVERRIDE_FILE container mounts path plan
+  shift 2
+  df -Pk "$WORK_DIR" | require_space "$WORK_DIR" $((kilobytes * ${#BROKERS[@]}))
+  if [[ -e $override && $(head -n 1 "$override") != "$OVERRIDE_HEADING" ]]; then
+    fail "$override exists, and is not this script's. Add it to COMPOSE_FILES, and choose another OVERRIDE_FILE."
+  fi
+
+  container=$(compose ps --quiet "$broker")
+  mounts=$(docker inspect --format '{{range .Mounts}}{{if ne .Type "tmpfs"}}{{println .Destination}}{{end}}{{end}}' \
+    "$container")
+  for path in "$@"; do
+    is_below "$path" "$mounts" || fail "$path of $broker is in no volume, so a new container would lose it. Move it to one."
+  done
+
+  plan=$(compose --dry-run up --no-start --no-deps --no-build "$broker" 2>&1) || fail "Compose has no dry run: $plan"
+  if [[ $plan == *Recreate* ]] && ! is_remembered point-of-no-return; then
+    fail "$broker was not started from these Compose files, variables and images, so more than its version would" \
+      "change. Correct COMPOSE_FILES, COMPOSE_OPTIONS or your environment."
+  fi
+}
+
+# check_version RELEASE RABBITMQ_VERSION ERLANG_VERSION runs before the first change.
+check_version() {
+  local image versions
+  image=$(get_setting IMAGE "$1")
+  versions=$(docker run --rm --network none --entrypoint sh "$image" -c "$PRINT_VERSIONS")
+  if [[ $versions != "$2 $3" ]]; then
+    fail "$image has RabbitMQ and Erlang $versions, but the settings say $2 $3. Correct the image or the versions."
+  fi
+}
+
+print_last_advice() {
+  say "The new images are named in $OVERRIDE_FILE. Move them to your own Compose file or Dockerfile now, and then" \
+    "delete that file. A broker that starts from its old image cannot read its data."
+}
+
+compose() {
+  local options=("${COMPOSE_OPTIONS[@]}") file
+  for file in "${COMPOSE_FILES[@]}"; do
+    options+=(--file "$file")
+  done
+  if [[ -e $PROJECT_DIR/$OVERRIDE_FILE ]]; then
+    options+=(--file "$OVERRIDE_FILE")
+  fi
+  (cd "$PROJECT_DIR" && docker compose "${options[@]}" "$@")
+}
+
+OVERRIDE_HEADING='# Written by upgrade.sh. Keep this file until your own Compose file names these images.'

@@ -1,0 +1,18 @@
+#!/usr/bin/env bash
+# Upgrades a RabbitMQ cluster, one broker at a time. rmqha wrote this script, and ran it on a copy of the cluster.
+#
+#   ./upgrade.sh                   prints the actions, and contacts nothing
+#   ./upgrade.sh --check           checks the settings and the cluster, and changes nothing
+#   ./upgrade.sh --confirm NAME    upgrades the cluster of that name
+#
+# Fill in part 1, and read part 2. Alternatively, --settings FILE reads your settings and functions from a Bash file.
+# The script stops at the first failed check. Run it again with the same settings, and it continues.
+# Exit codes: 0 done; 1 stopped; 2 refused before it changed anything; 3 stopped because a wait timed out.
+set -euo pipefail
+
+######## 1. Settings
+
+# The absolute path of a folder on this machine, for the exported definitions and the script's progress.
+WORK_DIR=''
+# The longest wait for any condition, such as a broker's boot.
+WAIT_SECONDS=900

@@ -1,0 +1,127 @@
+######## 8. The command line
+
+# step NUMBER TITLE
+step() {
+  STEP=$1
+  if [[ $MODE == print ]]; then
+    echo "Step $1: $2"
+  elif ((STEP > $(recall step 0))); then
+    remember step "$STEP"
+  fi
+}
+
+# act DESCRIPTION FUNCTION [ARGUMENT...]
+act() {
+  local description=$1
+  shift
+  if [[ $MODE == print ]]; then
+    echo "  $description"
+  elif ((STEP == $(recall step))); then
+    before_action "$STEP" "$1" "${2-}" "$description"
+    "$@"
+  fi
+}
+
+# act_once DESCRIPTION FUNCTION is for an action whose completion the cluster does not show.
+act_once() {
+  if [[ $MODE == print ]]; then
+    act "$@"
+  elif ! is_remembered "$2"; then
+    act "$@"
+    remember "$2"
+  fi
+}
+
+read_arguments() {
+  while (($#)); do
+    if [[ $1 == --check ]]; then
+      MODE=check
+    elif [[ $1 == --confirm && -n ${2-} ]]; then
+      [[ $MODE == check ]] || MODE=upgrade
+      CONFIRMED_NAME=$2
+      shift
+    elif [[ $1 == --settings && -f ${2-} ]]; then
+      SETTINGS_FILE=$(dirname -- "$2")/$(basename -- "$2")
+      shift
+    else
+      fail "Got \"$*\". Usage: upgrade.sh [--settings EXISTING_FILE] [--check | --confirm CLUSTER_NAME]"
+    fi
+    shift
+  done
+}
+
+# Two runs at once could stop two brokers at once. A run that was killed leaves its lock, which then counts for nothing.
+take_lock() {
+  local lock=$WORK_DIR/lock owner
+  if owner=$(readlink "$lock"); then
+    if kill -0 "$owner" 2>/dev/null; then
+      fail "The script is running already, as process $owner. If that is another program, delete $lock."
+    fi
+    rm "$lock"
+  fi
+  ln -s $$ "$lock"
+  LOCK=$lock
+}
+
+on_exit() {
+  local status=$?
+  [[ -z $LOCK ]] || rm -f "$LOCK"
+  if $IS_FINISHED; then
+    exit 0
+  fi
+  if ! $MAY_HAVE_CHANGED; then
+    echo "This run has changed nothing in the cluster."
+    exit 2
+  fi
+  if is_remembered restarting; then
+    echo "$(recall restarting) may be drained or stopped. Do not stop another broker."
+  fi
+  if is_remembered clients-paused; then
+    echo "Keep the clients of the replaced queues stopped. Their messages may be in the queues upgrade-backlog.*."
+  fi
+  echo "The script has stopped. Remove the cause, and run it again with the same settings."
+  ((status == 3)) || exit 1
+}
+
+main() {
+  if [[ $MODE == print ]]; then
+    procedure
+    echo "${REFUSAL:-Nothing was changed. Fill in the settings, and run this script with --check.}"
+    return
+  fi
+  [[ -z $REFUSAL ]] || fail "$REFUSAL"
+  [[ -z $WARNING ]] || say "$WARNING"
+  check_settings
+  mkdir -p "$WORK_DIR/progress"
+  take_lock
+  check_releases
+  check_cluster
+  if [[ $MODE == check ]]; then
+    say "All checks have passed. To upgrade, run this script with --confirm $(printf %q "$CLUSTER_NAME")"
+    return
+  fi
+  [[ $CONFIRMED_NAME == "$CLUSTER_NAME" ]] || fail "The cluster is called $CLUSTER_NAME, not $CONFIRMED_NAME."
+
+  MAY_HAVE_CHANGED=true
+  procedure
+  say "The upgrade is complete."
+  print_last_advice
+}
+
+MODE=print
+SETTINGS_FILE=''
+LOCK=''
+MAY_HAVE_CHANGED=false
+IS_FINISHED=false
+trap on_exit EXIT
+umask 077
+# Only ask reads the operator's input. ssh and docker would swallow it.
+exec 3<&0 </dev/null
+read_arguments "$@"
+if [[ -n $SETTINGS_FILE ]]; then
+  ! grep -q $'\r' "$SETTINGS_FILE" || fail "$SETTINGS_FILE has Windows line endings. Save it with Unix line endings."
+  # shellcheck source=/dev/null
+  source "$SETTINGS_FILE"
+fi
+main
+IS_FINISHED=true

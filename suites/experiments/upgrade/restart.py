@@ -1,0 +1,78 @@
+"""The site functions that stop, back up, install and start one broker of the copy."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from dataclasses import dataclass, field, replace
+
+from experiments.upgrade.application import WatchedApplication
+from experiments.upgrade.failed_boot import remove_cause
+from experiments.upgrade.record import StepRecord
+from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.faults.upgrade import upgraded_and_booted
+from pytest_rmqha.testing import Fault, InvariantNotUpheld, Node, Stage, Workload, drained, require, seconds, stopped
+
+MAX_WORKAROUNDS = 2
+SERVED_WITHIN = seconds(30)
+FAILED_BOOT = AllowedLog(re.compile("the broker ended|Crash dump is being written|BOOT FAILED"), "it is a finding")
+
+
+@dataclass
+class BrokerRestart:
+    """The stop is a fault that ``cleanup`` heals if the script ends early. Calls in an unsafe order are refused."""
+
+    stage: Stage
+    record: StepRecord
+    node: Node
+    workload: Workload
+    application: WatchedApplication
+    cleanup: contextlib.ExitStack
+    is_upgrade: bool
+    is_complete: bool = False
+    _is_backed_up: bool = False
+    _is_installed: bool = False
+    _fault: Fault = field(init=False)
+
+    def stop(self, broker: str) -> None:
+        cluster = self.stage.cluster
+        node = self.node
+        require(broker == node.service and drained(node).in_effect(), f"the script did not drain {broker}")
+        if self.is_upgrade:
+            fault = upgraded_and_booted(cluster, node, lambda _node: self.install())
+            self._fault = replace(fault, title=f"{node} drained and upgraded")
+        else:
+            self._fault = replace(stopped(cluster, node), title=f"{node} drained and backed up")
+        self.cleanup.enter_context(self.stage.chaos.inject(self._fault))
+        self.application.check(self.record, f"while {node} was being upgraded", stopped=node)
+        self.workload.await_progress(within=SERVED_WITHIN)
+
+    def back_up(self, _broker: str, _name: str, *paths: str) -> None:
+        """Read the data as a backup does, and discard the archive. This fails if the broker is running."""
+        self.node.offline("tar", "-chf", "/dev/zero", *paths)  # tar would read nothing for /dev/null
+        self._is_backed_up = True
+
+    def install(self, *_arguments: str) -> None:
+        if not self._is_installed:
+            self.stage.upgrade(self.node)
+            self._is_installed = True
+
+    def start(self, broker: str) -> None:
+        is_ready = self._is_backed_up and self._is_installed == self.is_upgrade
+        require(is_ready, f"the script started {broker} without its backup or its new version")
+        self._heal()
+        self.is_complete = True
+
+    def _heal(self) -> None:
+        """Start the broker, and a new version again after each cause of a failed boot that the copy can work around."""
+        stage = self.stage
+        for _ in range(MAX_WORKAROUNDS if self.is_upgrade else 0):
+            try:
+                stage.chaos.heal(self._fault)
+                return
+            except InvariantNotUpheld:
+                stage.allow_logs(FAILED_BOOT)
+                has_timed_out = self._fault not in stage.chaos.active
+                if has_timed_out or not remove_cause(stage, self.record, self.node, self.application):
+                    raise
+        stage.chaos.heal(self._fault)

@@ -34,15 +34,19 @@ class BrokerRestart:
     _is_installed: bool = False
     _fault: Fault = field(init=False)
 
-    def stop(self, broker: str) -> None:
+    def __post_init__(self) -> None:
+        # The fault reads the version from the management API, which a drained broker has closed.
         cluster = self.stage.cluster
         node = self.node
-        require(broker == node.service and drained(node).in_effect(), f"the script did not drain {broker}")
         if self.is_upgrade:
             fault = upgraded_and_booted(cluster, node, lambda _node: self.install())
             self._fault = replace(fault, title=f"{node} drained and upgraded")
         else:
             self._fault = replace(stopped(cluster, node), title=f"{node} drained and backed up")
+
+    def stop(self, broker: str) -> None:
+        node = self.node
+        require(broker == node.service and drained(node).in_effect(), f"the script did not drain {broker}")
         self.cleanup.enter_context(self.stage.chaos.inject(self._fault))
         self.application.check(self.record, f"while {node} was being upgraded", stopped=node)
         self.workload.await_progress(within=SERVED_WITHIN)

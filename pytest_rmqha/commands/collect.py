@@ -60,7 +60,7 @@ def parse_ssh_config(text: str | None) -> Path | None:
 def _collect(arguments: argparse.Namespace) -> int:
     ssh_config = parse_ssh_config(arguments.ssh_config)
     collect.require_empty(arguments.into)
-    reading = _read(list_hosts(arguments.hosts, arguments.inventory), str(ssh_config or ""), with_deprecated=True)
+    reading = _read(list_hosts(arguments.hosts, arguments.inventory), str(ssh_config or ""), with_usage=True)
     collect.write_folder(reading, arguments.into)
     if reading.record.deprecated_features:
         print(f"deprecated features in use: {', '.join(reading.record.deprecated_features)}")
@@ -83,15 +83,16 @@ def _check(arguments: argparse.Namespace) -> int:
     return DRIFTED if drift else 0
 
 
-def _read(accesses: Iterable[SshAccess], ssh_config: str, *, with_deprecated: bool = False) -> collect.CollectedFolder:
+def _read(accesses: Iterable[SshAccess], ssh_config: str, *, with_usage: bool = False) -> collect.CollectedFolder:
     """Read the servers, and print their roles and the warnings."""
     with survey.connect(accesses, ssh_config) as connections:
         hosts = survey.on_each(connections, survey.survey_host)
         for host in hosts:
             print(f"{host.name}: {_describe_roles(host)}")
         reading = collect.read_servers([host for host in hosts if host.programs or host.stopped], ssh_config)
-        if with_deprecated:
+        if with_usage:
             collect.add_deprecated_features(reading, hosts)
+            collect.add_disk_usage(reading, hosts)
     for warning in reading.warnings:
         print(f"warning: {warning}")
     return reading

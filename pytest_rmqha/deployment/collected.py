@@ -18,6 +18,7 @@ from pytest_rmqha.errors import UserInputError
 
 FILE_NAME = "servers.yaml"
 MAX_BYTES = 100_000
+MAX_MIB = 2**50
 REMEDY = "correct it, or write a new folder with rmqha collect"
 MAX_PROBLEMS_SHOWN = 3
 
@@ -104,6 +105,10 @@ class CollectedHost(SshAccess):
     address: str
     system: str = ""
     versions: dict[str, str] = {}
+    data_mib: int | None = Field(None, ge=0, lt=MAX_MIB)
+    """The size of the broker's data."""
+    free_mib: int | None = Field(None, ge=0, lt=MAX_MIB)
+    """The free space on the disk that holds it."""
 
 
 class TransientQueue(_Record):

@@ -63,7 +63,7 @@ _RESULT = """\
     list_to_integer(os:getenv("ERL_EPMD_PORT", "4369")),
     hd(ListPorts(fun(Protocol) -> Protocol =:= clustering end))
   ],
-  identity => ToBinaries([node(), rabbit_nodes:cluster_name(), rabbit_misc:version(), erlang:system_info(otp_release)]),
+  identity => ToBinaries([node(), rabbit_nodes:cluster_name(), rabbit_misc:version(), rabbit_misc:otp_release()]),
   members => ToBinaries(
     lists:usort(ListOrEmpty(rabbit_nodes, list_members, []) ++ ListOrEmpty(rabbit_mnesia, cluster_nodes, [all]))
   ),
@@ -88,7 +88,7 @@ _RESULT = """\
 BROKER_FACTS = _HELPERS + _CONNECTIONS + _CLIENTS + _LOOKUPS + _RESULT
 """Erlang that returns the map in ``_RESULT``. The less obvious keys have values such as these::
 
-    identity       ["rabbit@mq1", "orders", "3.10.8", "25"]   the node, the cluster, RabbitMQ's and Erlang's versions
+    identity       ["rabbit@mq1", "orders", "3.10.8", "25.2"] the node, the cluster, RabbitMQ's and Erlang's versions
     cluster_ports  [4369, 25672]                              the ports of epmd and of the distribution
     erlang_nodes   ["rabbit", "ejabberd"]                     every Erlang node on the host
     enabled        ["quorum_queue"]                           the stable feature flags in that state

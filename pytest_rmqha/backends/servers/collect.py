@@ -21,6 +21,7 @@ from pytest_rmqha.backends.servers.definitions import (
     list_transient_queues,
     omit_transient_queues,
 )
+from pytest_rmqha.backends.servers.disk_usage import measure_disk_usage
 from pytest_rmqha.backends.servers.remote_files import RemoteFile as RemoteFile
 from pytest_rmqha.backends.servers.survey import (
     HAPROXY,
@@ -104,6 +105,23 @@ def add_deprecated_features(reading: CollectedFolder, hosts: Sequence[Survey]) -
         if isinstance(answer, list):  # before 3.13, the answer is "unsupported"
             features.update(answer)
     reading.record = reading.record.model_copy(update={"deprecated_features": sorted(features)})
+
+
+def add_disk_usage(reading: CollectedFolder, hosts: Sequence[Survey]) -> None:
+    """Record the size of each broker's data and the free space, which are never drift. A failure is only a warning."""
+    records = dict(reading.record.hosts)
+    for host in hosts:
+        if not host.broker:
+            continue
+        try:
+            usage = measure_disk_usage(host)
+        except HarnessError:
+            reading.warnings.append(
+                f"the data on {host.name} could not be measured. Before an upgrade, check the space for its backups"
+            )
+            continue
+        records[host.name] = records[host.name].model_copy(update=usage._asdict())
+    reading.record = reading.record.model_copy(update={"hosts": records})
 
 
 def _add_host_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> list[str]:

@@ -13,7 +13,7 @@ from pytest_rmqha.backends.servers import substitutes
 from pytest_rmqha.backends.servers.named_files import find_paths
 from pytest_rmqha.backends.servers.remote_files import RemoteFile
 from pytest_rmqha.deployment import collected, overrides
-from pytest_rmqha.deployment.collected import Collected
+from pytest_rmqha.deployment.collected import Collected, CollectedHost
 
 
 def list_surplus_files(
@@ -50,13 +50,22 @@ def compare_records(known: Collected, live: Collected) -> Iterator[str]:
     for key in ("store", "feature_flags"):
         if getattr(known, key) != getattr(live, key):
             yield f"{collected.FILE_NAME}: {key} differs"
-    for name, host in live.hosts.items():
+    for name, live_host in live.hosts.items():
+        host = _match_erlang_precision(live_host, known.hosts.get(name))
         for key in ("address", "system", "versions"):
             live_value = getattr(host, key)
             known_value = getattr(known.hosts.get(name), key, "nothing")
             is_left_to_user = key == "address" and "" in (live_value, known_value)  # it has several candidates
             if live_value != known_value and not is_left_to_user:
                 yield f"{name}: {key} is {live_value}, but the folder has {known_value}"
+
+
+def _match_erlang_precision(live: CollectedHost, known: CollectedHost | None) -> CollectedHost:
+    """Return the host with only the first number of its Erlang version, if that is what an older folder has."""
+    major, _, _ = live.versions.get("erlang", "").partition(".")
+    if known is None or known.versions.get("erlang") != major:
+        return live
+    return live.model_copy(update={"versions": {**live.versions, "erlang": major}})
 
 
 def _is_default_name(cluster: str, record: Collected) -> bool:

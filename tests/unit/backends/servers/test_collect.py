@@ -5,13 +5,13 @@ import json
 
 import pytest
 
-from pytest_rmqha.backends.servers import collect, remote_files
+from pytest_rmqha.backends.servers import collect, drift, remote_files
 from pytest_rmqha.backends.servers.ssh import SshConnection
-from pytest_rmqha.deployment.collected import SshAccess, read_transient_queues
+from pytest_rmqha.deployment.collected import Collected, SshAccess, read_collected, read_transient_queues
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.collected_servers import CONF, FILES, read_fake_servers
-from tests.support.fake_servers import BROKERS, encode, make_broker
+from tests.support.fake_servers import BROKERS, encode, format_facts, make_broker
 
 
 @pytest.fixture
@@ -198,3 +198,34 @@ def test_recorded_arguments_that_are_no_json_object_are_refused(folder):
 
     with pytest.raises(UserInputError, match=r"transient_queues\.0\.arguments"):
         load_deployment(folder)
+
+
+@pytest.mark.parametrize(
+    ("failure", "sizes"),
+    [({}, (3, 0)), ({"du -": ""}, (None, None)), ({"df -": ""}, (None, None)), ({"data_dir": "{bad"}, (None, None))],
+)
+def test_disk_usage_is_recorded_or_unknown_and_is_no_drift(tmp_path, failure, sizes):
+    host = make_broker("mq1").survey
+    host.ssh.answers = {
+        "data_dir": format_facts(["/data/my node", "/wal"]),
+        "du -": "1025\t/data/my node\n1024\t/wal\n2049\ttotal\n",
+        "df -": "Filesystem 1024-blocks Used Available Capacity Mounted on\n/dev/sda1 9000 8000 1000 89% /data\n",
+        **failure,
+    }
+    reading = read_fake_servers()
+    collect.add_disk_usage(reading, [host])
+    collect.write_folder(reading, tmp_path)
+
+    recorded = read_collected(tmp_path).hosts["mq1"]
+    assert (recorded.data_mib, recorded.free_mib) == sizes
+    assert len(reading.warnings) == len(failure)
+    assert not host.ssh.changes
+    assert [*drift.compare_records(reading.record, read_fake_servers().record)] == []
+
+
+@pytest.mark.parametrize(("stored", "differs"), [("25", False), ("25.2.3", False), ("25.2", True), ("24", True)])
+def test_erlang_version_of_an_older_folder_is_compared_by_its_first_number(stored, differs):
+    def make_record(erlang):
+        return Collected(cluster="a", hosts={"mq1": {"ssh": "mq1", "address": "", "versions": {"erlang": erlang}}})
+
+    assert any(drift.compare_records(make_record(stored), make_record("25.2.3"))) == differs

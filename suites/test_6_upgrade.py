@@ -29,7 +29,7 @@ from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.session.notes import add_runbook, add_upgrade_step
 from pytest_rmqha.session.observations import OBSERVED
-from pytest_rmqha.session.upgrade import list_step_names
+from pytest_rmqha.session.upgrade import add_checklist, list_step_names
 from pytest_rmqha.session.upgrade_script import save_script
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
@@ -75,7 +75,11 @@ def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_no
     record = rehearsal.records[step_index]
 
     save_script(request.config, rehearsal.script, rehearsal.script_output)
-    add_upgrade_step(request.node, report_step(rehearsal, step_index))
+    report = report_step(rehearsal, step_index)
+    if step_index == 0:
+        completed = [other.step for other in rehearsal.records if other.is_complete]
+        report = add_checklist(request.config, report, [other.step for other in rehearsal.records], completed)
+    add_upgrade_step(request.node, report)
     add_runbook(request.node, *write_runbook(rehearsal, record))
     rmq_note(*rehearsal.notes)
 

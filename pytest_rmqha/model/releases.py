@@ -24,6 +24,8 @@ class ReleaseSeries(NamedTuple):
     end_of_support: date
     """The last day of commercial support, as published in August 2026. Community support ends earlier."""
     support_source: str = "https://www.rabbitmq.com/release-information"
+    minimum_patch: str = ""
+    """The oldest patch release that can be upgraded to the next series, if not all can (rabbitmq.com/docs/upgrade)."""
 
 
 class SeriesChange(NamedTuple):
@@ -46,6 +48,11 @@ def parse_version(version: str) -> tuple[int, ...]:
     if len(parts) != 2 or not all(part.isdecimal() for part in parts):
         return ()
     return tuple(int(part) for part in parts)
+
+
+def parse_release(version: str) -> tuple[int, ...]:
+    """Return all numbers of a version for comparison, such as (3, 11, 18)."""
+    return tuple(int(part) for part in version.split(".") if part.isdecimal())
 
 
 ERLANG_SOURCE = "https://www.rabbitmq.com/docs/which-erlang"
@@ -76,6 +83,7 @@ RELEASES = {
         minimum_erlang="25.0",
         newest_erlang=25,
         end_of_support=date(2024, 6, 30),
+        minimum_patch="3.11.18",
     ),
     "3.12": ReleaseSeries(
         upgrades_to=("3.13",),
@@ -149,6 +157,7 @@ VHOST_REQUIRED = SeriesChange("3.13")
 """A single-vhost export is rejected at boot (``any_orphaned_in_doc``), also by later patches of 3.11 and 3.12."""
 
 MIRRORS_REMOVED = SeriesChange("4.0")
+BUILT_IN_AMQP_1_0 = SeriesChange("4.0")
 KHEPRI_SUPPORTED = SeriesChange("4.0")
 DEFAULT_DELIVERY_LIMIT = SeriesChange("4.0")
 LEADER_LOCATOR = SeriesChange("4.0")

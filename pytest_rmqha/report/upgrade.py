@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeStepReport
+from pytest_rmqha.procedures.upgrade.findings import ReleaseNote, UpgradeFinding, UpgradeStepReport
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
+from pytest_rmqha.report.upgrade_checklist import NOT_COVERED, describe_host_needs, describe_release_note
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest
 from pytest_rmqha.results.overall import RunVerdict
 from pytest_rmqha.results.upgrade import NOT_RUN, JudgedStep, UpgradeResult, assemble_upgrade
 
 STEP_HEADS = ("step", "result", "step_duration", "step_longest_outage")
 NO_VALUE = "-"
+PLAIN_ADDRESS = re.compile(r"https://[\w./#-]+")  # https://www.rabbitmq.com/docs/which-erlang
 
 
 @dataclass(frozen=True)
@@ -56,7 +59,7 @@ class UpgradeView:
             conclusion = self._translate("upgrade_not_safe", reason=self._explain())
         else:
             conclusion = self._translate("upgrade_unproven", reason=self._explain())
-        return [conclusion, *self._describe_other_scenarios()]
+        return [conclusion, *self._warn_of_storage(), *self._describe_other_scenarios()]
 
     def count_findings(self) -> str:
         """Return a text such as "1 finding stops the upgrade, 2 findings change behaviour", or ""."""
@@ -70,6 +73,21 @@ class UpgradeView:
 
     def name_step(self, report: UpgradeStepReport) -> str:
         return name_step(self.words, report)
+
+    def list_host_needs(self) -> list[str]:
+        """Return a paragraph for each need, or none for a run that has not recorded them."""
+        needs = self.result.host_needs
+        return list(describe_host_needs(self.words, needs)) if needs else []
+
+    def describe_change(self, note: ReleaseNote) -> str:
+        return describe_release_note(self.words, note)
+
+    def link_source(self, note: ReleaseNote) -> str:
+        """Return the address of a change's source. A manifest may come from elsewhere, so only HTTPS is linked."""
+        return note.source if PLAIN_ADDRESS.fullmatch(note.source) else ""
+
+    def list_uncovered(self) -> list[str]:
+        return [self.words(key) for key in NOT_COVERED]
 
     def _explain(self) -> str:
         if self.result.has_loss:
@@ -86,6 +104,10 @@ class UpgradeView:
         else:
             key = "because_undecided"
         return self.words(key, step=self.name_step(step.report))
+
+    def _warn_of_storage(self) -> list[str]:
+        needs = self.result.host_needs
+        return [self.words("move_data_first")] if needs and needs.would_lose_data else []
 
     def _describe_other_scenarios(self) -> list[str]:
         records = self.manifest.scenarios

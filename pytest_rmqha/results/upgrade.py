@@ -9,6 +9,8 @@ from pytest_rmqha.checkers.delivery import LOSS
 from pytest_rmqha.procedures.upgrade.findings import (
     CHECK_NAMES,
     STEP_RAN,
+    HostNeeds,
+    ReleaseNote,
     UpgradeFinding,
     UpgradeImpact,
     UpgradeStepReport,
@@ -69,6 +71,18 @@ class UpgradeResult:
     @property
     def has_runbook(self) -> bool:
         return any(step.runbook for step in self.steps)
+
+    @property
+    def host_needs(self) -> HostNeeds | None:
+        return self.steps[0].report.host_needs
+
+    @property
+    def tested_changes(self) -> list[ReleaseNote]:
+        return [note for note in self.steps[0].report.release_notes if note.is_tested]
+
+    @property
+    def changes_to_check(self) -> list[ReleaseNote]:
+        return [note for note in self.steps[0].report.release_notes if not note.is_tested]
 
     def find_obstacle(self) -> JudgedStep | None:
         """Return the first step that failed, else the one at which the upgrade ended, else any that did not pass."""

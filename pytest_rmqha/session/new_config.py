@@ -18,10 +18,9 @@ from pytest_rmqha.results.compare.files import deployed_changes
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.session.output import plan
-from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
+from pytest_rmqha.session.stash import CONFIGURATION, NEW_FILES, SETTINGS
 from pytest_rmqha.settings.settings import Settings
 
-NEW_FILES: pytest.StashKey[Configuration] = pytest.StashKey()
 WARNINGS: pytest.StashKey[Sequence[Finding]] = pytest.StashKey()
 MAX_LINES = 20
 """The changed lines that are shown for each file, without ``-v``."""

@@ -16,6 +16,8 @@ from pytest_rmqha.settings.settings import Settings
 SETTINGS: pytest.StashKey[Settings] = pytest.StashKey()
 TOPOLOGY: pytest.StashKey[Topology] = pytest.StashKey()
 CONFIGURATION: pytest.StashKey[Configuration] = pytest.StashKey()
+NEW_FILES: pytest.StashKey[Configuration] = pytest.StashKey()
+"""The files of ``--rmq-new-config``, if it is given."""
 ENGINE: pytest.StashKey[str] = pytest.StashKey()
 """The header line that says where the stack runs; set only if the session needs a stack."""
 AGREEMENT: pytest.StashKey[AgreementTerms] = pytest.StashKey()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 import pytest
 
@@ -11,6 +12,9 @@ from pytest_rmqha.backends.common.upgrade_files import derive_settings, load_fil
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
+from pytest_rmqha.procedures.upgrade.host_needs import find_host_needs
+from pytest_rmqha.procedures.upgrade.release_notes import list_release_notes
 from pytest_rmqha.procedures.upgrade.steps import StepKind, UpgradeStep
 from pytest_rmqha.results.model import Reason
 from pytest_rmqha.results.runs.estimates import minutes
@@ -18,7 +22,7 @@ from pytest_rmqha.results.runs.records import NOT_CHOSEN, Deselected
 from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.stash import SETTINGS, TOPOLOGY
+from pytest_rmqha.session.stash import CONFIGURATION, NEW_FILES, SETTINGS, TOPOLOGY
 from pytest_rmqha.settings.settings import Settings
 
 NOT_UPGRADED = Reason("runs on the upgraded cluster, but the upgrade did not get there", "not_upgraded")
@@ -51,6 +55,16 @@ def format_steps(config: pytest.Config) -> Iterator[str]:
     for number, (step, seconds) in enumerate(estimate_steps(config).items(), 1):
         image = f" with {step.image}" if step.image else ""
         yield f"upgrade step {number}: {step.title}{image}; about {minutes(seconds)}"
+
+
+def add_checklist(
+    config: pytest.Config, report: UpgradeStepReport, steps: Sequence[UpgradeStep], completed: Sequence[UpgradeStep]
+) -> UpgradeStepReport:
+    """Return the first step's report with the hosts' needs and the breaking changes of the whole upgrade."""
+    deployed = config.stash[CONFIGURATION]
+    corrected = config.stash.get(NEW_FILES, deployed)
+    release_notes = list_release_notes(deployed, corrected, steps, completed)
+    return replace(report, host_needs=find_host_needs(deployed, steps), release_notes=release_notes)
 
 
 def is_upgrade(item: pytest.Item) -> bool:

@@ -46,6 +46,23 @@ def write_cluster(folder, settings="", *, brokers=3, **definitions):
     return folder
 
 
+def write_record(folder, **host_facts):
+    """Add the servers.yaml of ``rmqha collect``, in which only mq1 has these facts, and return the folder."""
+    hosts = {f"mq{number}": {"ssh": f"mq{number}", "address": f"198.18.0.{number}"} for number in (1, 2, 3)}
+    hosts["mq1"].update(host_facts)
+    record = {"cluster": "shop", "hosts": hosts, "store": "mnesia", "feature_flags": {"quorum_queue": True}}
+    write_files(folder, {"servers.yaml": json.dumps(record)})
+    return folder
+
+
+def write_compose_broker(folder, image="rabbitmq:3.13-management", **keys):
+    """Write a Compose project with one broker, and return its folder."""
+    volumes = {"data": None, "memory": {"driver_opts": {"type": "tmpfs", "device": "tmpfs"}}}
+    project = {"services": {"mq1": {"image": image, "hostname": "mq1", **keys}}, "volumes": volumes}
+    write_files(folder, {"compose.yaml": json.dumps(project)})
+    return folder
+
+
 def load_files(folder):
     return Configuration.of_deployment(load_deployment(folder))
 

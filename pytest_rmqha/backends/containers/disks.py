@@ -5,14 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import PurePosixPath
 from typing import Any
 
 from pytest_rmqha.backends.containers.adapters.disks import SYNCED, LoopDisks
 from pytest_rmqha.backends.containers.project import DATA
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.rabbitmq.broker_environment import find_node_folder
 from pytest_rmqha.stack.node import Node
 from pytest_rmqha.workload.load import Load
 
@@ -58,22 +56,11 @@ def find_data_folders(files: Configuration, project: Mapping[str, Any]) -> dict[
     """Return the mount point of each broker's disk: the volume that holds its data, or else the data's own folder."""
     mount_points = {}
     for broker in files.topology.brokers:
-        data_folder = _find_data_folder(files.members[broker.service], dict(broker.environment))
+        data_folder = find_node_folder(files.members[broker.service], dict(broker.environment), node="any").parent
         targets = [mount["target"] for mount in _list_mounts(project, broker.service)]
         enclosing = [target for target in (DATA, *targets) if data_folder.is_relative_to(target)]
         mount_points[broker.service] = max(enclosing, key=len, default=str(data_folder))  # the innermost
     return mount_points
-
-
-def _find_data_folder(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> PurePosixPath:
-    """Return the folder that contains the node's own data directory."""
-    node_folder = PurePosixPath(get_variable("MNESIA_DIR", files, environment)[0])
-    base_folder = PurePosixPath(get_variable("MNESIA_BASE", files, environment)[0])
-    if node_folder.is_absolute():
-        return node_folder.parent
-    if base_folder.is_absolute():
-        return base_folder
-    return PurePosixPath(DATA, "mnesia")
 
 
 def find_obstacle(folders: Mapping[str, str], project: Mapping[str, Any]) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.config.rabbitmq.env_conf import Assignment, read_env_conf
@@ -19,6 +19,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import Topology
 
 PREFIX = "RABBITMQ_"
+BROKER_HOME = "/var/lib/rabbitmq"
 _ERLANG_ARGUMENTS_VARIABLE = re.compile(r"RABBITMQ_SERVER_(?:(?:ADDITIONAL_)?ERL|START)_ARGS")
 """Matches the variables that hold Erlang arguments, such as ``RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS``."""
 RELEVANT_VARIABLES = (
@@ -154,6 +155,17 @@ def get_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[st
     """Return a variable's effective value and where it is set. Both are empty if it is unset."""
     text, place = _get_raw_variable(name, files, environment)
     return VariableValue(text.replace(LITERAL_DOLLAR, "$"), place)
+
+
+def find_node_folder(files: Sequence[ConfigFile], environment: Mapping[str, str], node: str) -> PurePosixPath:
+    """Return the folder in which the node of this name keeps its data."""
+    node_folder = PurePosixPath(get_variable("MNESIA_DIR", files, environment).value)
+    base_folder = PurePosixPath(get_variable("MNESIA_BASE", files, environment).value)
+    if node_folder.is_absolute():
+        return node_folder
+    if base_folder.is_absolute():
+        return base_folder / node
+    return PurePosixPath(BROKER_HOME, "mnesia", node)
 
 
 def _get_raw_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> VariableValue:

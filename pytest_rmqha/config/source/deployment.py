@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from enum import Enum, auto
+from enum import Enum, StrEnum, auto
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +31,17 @@ class Build:
     target: str = ""
 
 
+class Storage(StrEnum):
+    """Where a container keeps a folder. The values are stored."""
+
+    LASTING = "lasting"
+    """In a named volume, or in a folder of the host."""
+    ANONYMOUS = "anonymous"
+    TMPFS = "tmpfs"
+    CONTAINER = "container"
+    """In no mount."""
+
+
 @dataclass(frozen=True)
 class Service:
     """The private copy of one service, which can reach nothing outside the run."""
@@ -47,6 +58,8 @@ class Service:
     """The ``volumes`` that, like a bind mount, do not start with the image's content."""
     restart: str = "on-failure"
     """Compose's restart policy."""
+    storage: Mapping[str, Storage] = field(default_factory=dict)
+    """The kind of each mount in the user's Compose file, by target. The copy has other mounts."""
 
 
 class BrokerSoftware(Enum):
@@ -58,6 +71,10 @@ class BrokerSoftware(Enum):
     UPSTREAM_PACKAGE = auto()
     DEBIAN_PACKAGE = auto()
     UNKNOWN = auto()
+
+    @property
+    def is_image(self) -> bool:
+        return self in (BrokerSoftware.SHIPPED_IMAGE, BrokerSoftware.IMAGE)
 
     @property
     def is_package(self) -> bool:

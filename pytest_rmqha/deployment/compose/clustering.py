@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles, find_file
 from pytest_rmqha.config.source.deployment import Service
@@ -22,8 +23,6 @@ from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
 from pytest_rmqha.deployment.discovery import reject_external_discovery
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
-
-BROKER_HOME = "/var/lib/rabbitmq"
 
 _DISCOVERY_KEY = re.compile(r"classic_config\.nodes|cluster_nodes|cluster_formation\.dns")
 """Matches ``cluster_formation.classic_config.nodes.1`` and the other settings by which a broker finds its peers."""

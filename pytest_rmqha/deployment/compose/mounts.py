@@ -11,6 +11,7 @@ from typing import Any
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, read_file
+from pytest_rmqha.config.source.deployment import Storage
 from pytest_rmqha.deployment.compose.files import FOLDER
 from pytest_rmqha.deployment.compose_file.container_settings import ENGINE_SOCKETS, get_nested
 from pytest_rmqha.deployment.generated import make_file
@@ -160,6 +161,22 @@ def copy_mounts(name: str, body: Mapping[str, Any], project: Mapping[str, Any], 
         if file and len(file.lines) == 1:  # a password or a token, to be masked in all output
             learn([file.text.strip()])
     return mounts
+
+
+def classify_mounts(body: Mapping[str, Any], project: Mapping[str, Any]) -> dict[str, Storage]:
+    """Return the kind of each of a service's mounts, by target."""
+    kinds = {}
+    for target, mount in _collect_volumes(body, project).items():
+        source = mount.get("source") or ""
+        file_system = get_nested(project, "volumes", source, "driver_opts", "type")
+        if "tmpfs" in (mount.get("type"), file_system):
+            kinds[target] = Storage.TMPFS
+        else:
+            kinds[target] = Storage.LASTING if source else Storage.ANONYMOUS
+    for entry in body.get("tmpfs", ()):  # TARGET[:OPTIONS]
+        target, _, _options = str(entry).partition(":")
+        kinds[target] = Storage.TMPFS
+    return {posixpath.normpath(target): kind for target, kind in kinds.items()}
 
 
 def _collect_volumes(body: Mapping[str, Any], project: Mapping[str, Any]) -> dict[str, Any]:

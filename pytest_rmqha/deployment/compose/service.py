@@ -21,6 +21,7 @@ from pytest_rmqha.deployment.compose.mounts import (
     EXECUTABLE_MODE,
     SECRETS_FOLDER,
     Copier,
+    classify_mounts,
     copy_mounts,
     is_within,
 )
@@ -114,6 +115,7 @@ def copy_service(name: str, body: Mapping[str, Any], project: Mapping[str, Any],
         volumes=tuple(mounts.volumes),
         hidden=tuple(mounts.hidden),
         restart=_read_restart(body),
+        storage=classify_mounts(body, project),
     )
 
 

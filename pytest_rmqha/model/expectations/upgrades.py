@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.releases import RELEASES, SERIES, parse_version
+from pytest_rmqha.model.releases import RELEASES, SERIES, parse_release, parse_version
 
 PATHS = {name: release.upgrades_to for name, release in RELEASES.items()}
 
@@ -34,8 +34,8 @@ def refuse_upgrade(running: str, wished: str, option: str = "--rmq-upgrade-to") 
     target_series = series(wished)
     refusal = functools.partial(UserInputError, option, f"{wished}, from {running}")
     if current == target_series:
-        running_release = _parse_release(running)
-        wished_release = _parse_release(wished)
+        running_release = parse_release(running)
+        wished_release = parse_release(wished)
         have_patch_levels = len(running_release) > 2 and len(wished_release) > 2
         if have_patch_levels and wished_release <= running_release:
             raise refusal(f"a later release than {running}", "choose a later release")
@@ -48,7 +48,3 @@ def refuse_upgrade(running: str, wished: str, option: str = "--rmq-upgrade-to") 
         remedy = "keep a copy of each broker's data folder, or build a second cluster and move the messages"
         raise refusal(following, f"downgrades are not supported: {remedy}")
     raise refusal(following, f"upgrade to one of the series {', '.join(SERIES)}")
-
-
-def _parse_release(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in version.split(".") if part.isdecimal())

@@ -7,6 +7,9 @@ from enum import StrEnum
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.config.source.deployment import Storage
+from pytest_rmqha.model.breaking_changes import RehearsalCheck
+from pytest_rmqha.model.releases import parse_release
 
 
 class UpgradeImpact(StrEnum):
@@ -42,6 +45,90 @@ class UpgradeFinding:
         return self.impact != UpgradeImpact.CHANGES_BEHAVIOUR
 
 
+class ErlangFit(StrEnum):
+    SUITABLE = "suitable"
+    TOO_OLD = "too_old"
+    TOO_NEW = "too_new"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True)
+class ErlangRange:
+    """The Erlang versions for the latest patch release of a series. ``minimum`` is empty if they are unknown."""
+
+    series: str
+    minimum: str = ""
+    newest: int = 0
+    """The newest major version."""
+
+    def compare(self, version: str) -> ErlangFit:
+        """Compare a host's Erlang with the range. An older record has only the major version, which may not decide."""
+        numbers = parse_release(version)
+        minimum = parse_release(self.minimum.removesuffix(".0"))
+        if not numbers:
+            return ErlangFit.UNKNOWN
+        if numbers[0] > self.newest:
+            return ErlangFit.TOO_NEW
+        if numbers >= minimum:
+            return ErlangFit.SUITABLE
+        return ErlangFit.UNKNOWN if numbers == minimum[:1] else ErlangFit.TOO_OLD
+
+
+@dataclass(frozen=True)
+class RequiredPatch:
+    """The oldest patch release from which the upgrade to the next series is supported."""
+
+    version: str
+    next_series: str
+
+
+@dataclass(frozen=True)
+class BrokerHost:
+    """The place where a real broker runs. An empty value is unknown."""
+
+    name: str
+    rabbitmq: str = ""
+    erlang: str = ""
+    data_mib: int | None = None
+    free_mib: int | None = None
+    data_folder: str = ""
+    storage: Storage | None = None
+    """Where the user's Compose file keeps ``data_folder``."""
+
+
+@dataclass(frozen=True)
+class HostNeeds:
+    """What the real hosts have, and what the whole upgrade needs of them."""
+
+    runs_images: bool
+    hosts: tuple[BrokerHost, ...]
+    erlang_ranges: tuple[ErlangRange, ...]
+    required_patches: tuple[RequiredPatch, ...]
+    backup_count: int
+    """The number of copies of each broker's data that the upgrade keeps."""
+
+    @property
+    def would_lose_data(self) -> bool:
+        """Whether replacing a broker's container would destroy its data."""
+        return any(host.storage in (Storage.TMPFS, Storage.CONTAINER) for host in self.hosts)
+
+
+@dataclass(frozen=True)
+class ReleaseNote:
+    """A breaking change that is on the path, and can concern the deployment."""
+
+    key: str
+    version: str
+    text: str
+    source: str
+    check: RehearsalCheck | None = None
+    """The check that looked for its effects in this run."""
+
+    @property
+    def is_tested(self) -> bool:
+        return self.check is not None and not self.check.is_partial
+
+
 @dataclass(frozen=True)
 class UpgradeStepReport:
     """The course of one step of an upgrade."""
@@ -64,3 +151,7 @@ class UpgradeStepReport:
     """The site functions of upgrade.sh for which the rehearsal supplied its own. Empty if it ran no script."""
     client_pause: float | None = None
     """The seconds for which the clients of replaced queues were paused in this step."""
+    host_needs: HostNeeds | None = None
+    """The needs of the whole upgrade. Only the first step has them."""
+    release_notes: tuple[ReleaseNote, ...] = ()
+    """The breaking changes of the whole upgrade. Only the first step has them."""

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.model.notes import summarise_notes
+from pytest_rmqha.procedures.upgrade.findings import ReleaseNote
 from pytest_rmqha.report.caveats import collect_notes, list_substitutions
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.locales.translator import Words
@@ -42,6 +43,7 @@ def format_markdown(doc: Document) -> str:
     paragraphs += [f"- {_format_code(line)}" for line in manifest.refused]
     if doc.upgrade:
         paragraphs += _format_upgrade(doc.upgrade)
+        paragraphs += _format_checklist(doc.upgrade)
     if failures := _format_failures(doc):
         paragraphs.append(failures)
     if fixes := _format_fixes(doc):
@@ -81,6 +83,28 @@ def _format_upgrade(upgrade: UpgradeView) -> Iterator[str]:
             yield "<br>".join(parts)
         if len(findings) > MAX_FINDINGS:
             yield words("more_findings", n=len(findings) - MAX_FINDINGS)
+
+
+def _format_checklist(upgrade: UpgradeView) -> Iterator[str]:
+    """Yield the hosts' needs, the breaking changes and the limits of a rehearsal."""
+    words = upgrade.words
+    if needs := upgrade.list_host_needs():
+        yield f"#### {words('host_needs')}"
+        yield "\n".join(f"- {_escape(need)}" for need in needs)
+    if untested := upgrade.result.changes_to_check:
+        yield f"#### {words('changes_to_check')} ({len(untested)})"
+        yield words("changes_to_check_lead")
+        yield "\n".join(_format_release_note(upgrade, note) for note in untested)
+    if tested := upgrade.result.tested_changes:
+        yield f"#### {words('changes_tested')} ({len(tested)})"
+        yield "\n".join(_format_release_note(upgrade, note) for note in tested)
+    yield f"#### {words('uncovered')}"
+    yield "\n".join(f"- {_escape(text)}" for text in upgrade.list_uncovered())
+
+
+def _format_release_note(upgrade: UpgradeView, note: ReleaseNote) -> str:
+    link = f"[{_escape(note.version)}]({upgrade.link_source(note)})"
+    return f"- {link} {_escape(upgrade.describe_change(note))}"
 
 
 def _format_runbook(upgrade: UpgradeView) -> Iterator[str]:

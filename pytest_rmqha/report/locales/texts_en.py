@@ -259,6 +259,73 @@ TEXTS: Mapping[str, str] = {
     "step_longest_outage": "Longest outage",
     "step_not_reached": "not reached",
     "step_unfinished": "not completed",
+    "move_data_first": "First move the brokers' data into volumes, or replacing their containers will destroy it.",
+    "host_needs": "What the hosts need",
+    "data_in_tmpfs": (
+        "The data of {hosts} is in a tmpfs, so stopping a broker destroys it. The upgrade needs brokers whose "
+        "data is in a named volume or a host folder."
+    ),
+    "data_in_container": (
+        "The data of {hosts} is in no volume of the Compose file, so replacing a container destroys it. One "
+        "broker at a time, stop it, copy its data into a named volume with the same owner, and only then mount "
+        "that volume."
+    ),
+    "data_in_anonymous": (
+        "The data of {hosts} is at best in an anonymous volume. A broker starts empty after docker compose down, "
+        "rm or up --renew-anon-volumes, and also if you mount a new volume without copying the data into it."
+    ),
+    "need_patch": "Every broker must run at least RabbitMQ {version} before the upgrade to {series}.",
+    "need_erlang": "The latest RabbitMQ {series} needs Erlang {minimum} to {newest}.x.",
+    "need_unknown_erlang": "The Erlang versions for RabbitMQ {series} are unknown. See its release notes.",
+    "erlang_suitable": "Erlang {version} on {hosts} is in that range.",
+    "erlang_too_old": "Erlang {version} on {hosts} is too old.",
+    "erlang_too_new": "Erlang {version} on {hosts} is too new.",
+    "erlang_unknown": "The exact version on {hosts} is unknown; rmqha collect records it.",
+    "need_images": (
+        "Each image brings its own Erlang. Name the images by their full versions, because a tag such as 4 or "
+        "latest can skip a step."
+    ),
+    "need_packages": (
+        "Each host needs repositories with these versions of RabbitMQ and Erlang. Pin both before you add a "
+        "repository, because an unpinned install takes the newest and can skip a step. Change Erlang only "
+        "together with RabbitMQ: the old broker may not start on the new Erlang."
+    ),
+    "need_space_compose": (
+        "The Compose host needs space for {n} uncompressed backups of every broker's data, on top of "
+        "disk_free_limit. The size of the data and the free space are unknown to this run."
+    ),
+    "need_space_servers": (
+        "Each host needs space for {n} uncompressed backups of its broker's data, on top of disk_free_limit."
+    ),
+    "space_measured": "When collected, {host} needed {needed} and had {free} free on its data disk.",
+    "space_lacking": (
+        "When collected, {host} needed {needed} but had only {free} free on its data disk: use another disk."
+    ),
+    "space_unknown": "The sizes on {hosts} are unknown; rmqha collect records them.",
+    "changes_to_check": "Breaking changes to check yourself",
+    "changes_to_check_lead": (
+        "These changes are on the path, and your files do not rule them out. Each version links to the source."
+    ),
+    "changes_tested": "Breaking changes that the rehearsal tested",
+    "n_changes_to_check": (
+        "The report lists {n} breaking changes to check yourself, and what a rehearsal does not cover."
+    ),
+    "n_changes_to_check_one": (
+        "The report lists {n} breaking change to check yourself, and what a rehearsal does not cover."
+    ),
+    "change_tested": "{text} Test: {check}.",
+    "change_partly_tested": "{text} Partly tested: {check}.",
+    "rehearsed_files": "the new version checked your files",
+    "rehearsed_feature_flags": "the copy was upgraded from your servers' flags",
+    "rehearsed_store": "the recorded metadata store was checked",
+    "rehearsed_policies": "the policies in your definitions were searched for mirroring",
+    "rehearsed_declarations": "only the queues in your files were declared",
+    "rehearsed_delivery_limits": "only the limits of the copy's queues were compared",
+    "uncovered": "What a rehearsal does not cover",
+    "uncovered_protocols": "Federation links, and protocols other than AMQP 0-9-1.",
+    "uncovered_settings": "Changes to settings whose values are lists or text.",
+    "uncovered_scale": "The agreement's load, and the time that your amount of data needs.",
+    "uncovered_queues": "Queues that only your applications declare, unless those ran with --app.",
     "impact_stops_upgrade": "Stops the upgrade",
     "impact_breaks_applications": "Breaks applications",
     "impact_changes_behaviour": "Changes behaviour",

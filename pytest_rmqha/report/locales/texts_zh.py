@@ -234,6 +234,56 @@ TEXTS: Mapping[str, str] = {
     "step_longest_outage": "最长中断",
     "step_not_reached": "未执行到",
     "step_unfinished": "未完成",
+    "move_data_first": "请先将节点的数据移入卷中，否则替换容器时数据将丢失。",
+    "host_needs": "主机须满足的条件",
+    "data_in_tmpfs": "{hosts} 的数据位于 tmpfs，停止节点即会丢失。升级要求节点的数据位于命名卷或主机目录中。",
+    "data_in_container": (
+        "{hosts} 的数据不在 Compose 文件的任何卷中，替换容器即会丢失。请逐个节点操作：先停止节点，"
+        "将数据复制到命名卷并保留属主，然后才挂载该卷。"
+    ),
+    "data_in_anonymous": (
+        "{hosts} 的数据至多位于匿名卷中。执行 docker compose down、rm 或 up --renew-anon-volumes 之后，"
+        "或未复制数据就挂载新卷时，节点将以空数据启动。"
+    ),
+    "need_patch": "升级到 {series} 之前，每个节点至少须运行 RabbitMQ {version}。",
+    "need_erlang": "最新的 RabbitMQ {series} 需要 Erlang {minimum} 至 {newest}.x。",
+    "need_unknown_erlang": "RabbitMQ {series} 所需的 Erlang 版本未知。请查阅其发行说明。",
+    "erlang_suitable": "{hosts} 上的 Erlang {version} 在此范围内。",
+    "erlang_too_old": "{hosts} 上的 Erlang {version} 过旧。",
+    "erlang_too_new": "{hosts} 上的 Erlang {version} 过新。",
+    "erlang_unknown": "{hosts} 上的确切版本未知；rmqha collect 可记录该版本。",
+    "need_images": "每个镜像自带 Erlang。请用完整版本号指定镜像，因为 4 或 latest 之类的标签可能跳过某个步骤。",
+    "need_packages": (
+        "每台主机都需要提供这些 RabbitMQ 和 Erlang 版本的软件源。添加软件源之前请先锁定两者的版本，"
+        "否则会安装最新版，可能跳过某个步骤。Erlang 只能与 RabbitMQ 一同更换："
+        "旧版节点可能无法在新的 Erlang 上启动。"
+    ),
+    "need_space_compose": (
+        "除 disk_free_limit 之外，Compose 主机还须为每个节点的数据留出 {n} 份未压缩备份的空间。"
+        "本次运行不知道数据大小和可用空间。"
+    ),
+    "need_space_servers": "除 disk_free_limit 之外，每台主机还须为其节点的数据留出 {n} 份未压缩备份的空间。",
+    "space_measured": "采集时，{host} 需要 {needed}，其数据盘可用 {free}。",
+    "space_lacking": "采集时，{host} 需要 {needed}，但其数据盘仅剩 {free}：请使用其他磁盘。",
+    "space_unknown": "{hosts} 上的数据大小和可用空间未知；rmqha collect 可记录它们。",
+    "changes_to_check": "须自行检查的不兼容变更",
+    "changes_to_check_lead": "这些变更位于升级路径上，且无法根据您的文件排除。版本号链接到出处。",
+    "changes_tested": "演练已测试的不兼容变更",
+    "n_changes_to_check": "报告列出了 {n} 项须自行检查的不兼容变更，以及演练未涵盖的内容。",
+    "n_changes_to_check_one": "报告列出了 {n} 项须自行检查的不兼容变更，以及演练未涵盖的内容。",
+    "change_tested": "{text}测试方式：{check}。",
+    "change_partly_tested": "{text}已部分测试：{check}。",
+    "rehearsed_files": "新版本检查了您的文件",
+    "rehearsed_feature_flags": "副本以服务器的功能标志为起点完成了升级",
+    "rehearsed_store": "检查了所记录的元数据存储",
+    "rehearsed_policies": "在定义文件的策略中查找了镜像设置",
+    "rehearsed_declarations": "仅声明了文件中的队列",
+    "rehearsed_delivery_limits": "仅比较了副本中各队列的上限",
+    "uncovered": "演练未涵盖的内容",
+    "uncovered_protocols": "联邦链路，以及 AMQP 0-9-1 以外的协议。",
+    "uncovered_settings": "取值为列表或文本的配置项的变化。",
+    "uncovered_scale": "约定中的负载，以及实际数据量所需的时间。",
+    "uncovered_queues": "仅由应用声明的队列，除非该应用通过 --app 参与了运行。",
     "impact_stops_upgrade": "阻止升级",
     "impact_breaks_applications": "导致应用故障",
     "impact_changes_behaviour": "改变行为",

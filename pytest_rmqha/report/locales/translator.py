@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from pytest_rmqha.report.locales import texts_en, texts_zh
+from pytest_rmqha.report.locales import breaking_changes_zh, texts_en, texts_zh
 from pytest_rmqha.scenarios import catalogue
 
 
@@ -19,6 +19,8 @@ class Words:
     phases: Mapping[str, str]
     chapters: Mapping[int, str]
     titles: Mapping[str, str]
+    breaking_changes: Mapping[str, str] = field(default_factory=dict)
+    """Translations only: the English texts are in the manifest."""
 
     def __call__(self, key: str, **values: object) -> str:
         return self.texts[key].format(**values)
@@ -62,5 +64,6 @@ CHINESE = Words(
     phases=texts_zh.PHASES,
     chapters={**ENGLISH.chapters, **texts_zh.CHAPTERS},
     titles={**ENGLISH.titles, **texts_zh.TITLES},
+    breaking_changes=breaking_changes_zh.TEXTS,
 )
 LANGUAGES: Mapping[str, Words] = {"en": ENGLISH, "zh": CHINESE}

@@ -27,7 +27,7 @@ def format_rollout(record: ScenarioRecord) -> list[str]:
 
 
 def format_upgrade(manifest: Manifest, width: int, *, verbose: bool) -> Iterator[list[str]]:
-    """Yield the runbook, the table of steps and a block for each kind of finding, if the run has an upgrade."""
+    """Yield the runbook, the table of steps, the hosts' needs and each kind of finding, if the run has an upgrade."""
     upgrade = view_upgrade(ENGLISH, manifest, overall_result(manifest).verdict)
     if upgrade is None:
         return
@@ -38,6 +38,10 @@ def format_upgrade(manifest: Manifest, width: int, *, verbose: bool) -> Iterator
     heads[0] = upgrade.heading.lower()
     yield [sanitise(line) for line in format_table([heads, *upgrade.list_rows()], right=(2, 3))]
 
+    if upgrade.result.host_needs:
+        yield _format_host_needs(upgrade, width)
+        yield wrap(ENGLISH.count("n_changes_to_check", len(upgrade.result.changes_to_check)), width)
+
     for impact, findings in upgrade.result.group_findings().items():
         heading = ENGLISH(f"impact_{impact}").lower()
         lines = [f"{heading} ({len(findings)}):"]
@@ -47,6 +51,14 @@ def format_upgrade(manifest: Manifest, width: int, *, verbose: bool) -> Iterator
         if len(first_findings) < len(findings):
             lines.append(f"  and {len(findings) - len(first_findings)} more (-v, or the report)")
         yield lines
+
+
+def _format_host_needs(upgrade: UpgradeView, width: int) -> list[str]:
+    heading = ENGLISH("host_needs").lower()
+    lines = [f"{heading}:"]
+    for need in upgrade.list_host_needs():
+        lines += wrap(need, width, first="  ", rest=CONTINUATION)
+    return lines
 
 
 def _format_finding(report: UpgradeStepReport, finding: UpgradeFinding, width: int) -> list[str]:

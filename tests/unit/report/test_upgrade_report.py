@@ -3,11 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.procedures.upgrade.findings import CHECK_NAMES, UpgradeFinding, UpgradeImpact, UpgradeStepReport
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.upgrade.findings import (
+    CHECK_NAMES,
+    ReleaseNote,
+    UpgradeFinding,
+    UpgradeImpact,
+    UpgradeStepReport,
+)
+from pytest_rmqha.procedures.upgrade.host_needs import find_host_needs
+from pytest_rmqha.procedures.upgrade.steps import Waypoint, plan_upgrade
 from pytest_rmqha.report.ci.annotations import Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
@@ -15,8 +25,10 @@ from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, RunbookStep, Setting
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.session.upgrade import NOT_UPGRADED
+from pytest_rmqha.session.stash import CONFIGURATION
+from pytest_rmqha.session.upgrade import NOT_UPGRADED, add_checklist
 from tests.support.summaries import LOSS, make_failed_record, make_record
+from tests.support.upgrades import load_files, write_cluster, write_compose_broker
 
 LINE = Location("rabbitmq.conf", 7, "old_key = 1", fix="Remove the old key.")
 STOPS = UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, "it does not start", LINE)
@@ -55,6 +67,41 @@ def render(request, tmp_path):
         return format_markdown(doc) if request.param == "markdown" else (tmp_path / "verdict.html").read_text()
 
     return render
+
+
+def test_hosts_needs_are_in_every_report_and_the_terminal_only_counts_the_changes(render, tmp_path, request):
+    files = load_files(write_cluster(tmp_path / "shop"))
+    config = SimpleNamespace(stash={CONFIGURATION: files})
+    steps = plan_upgrade(Series("3.13"), [Waypoint("4.3")])
+    report = add_checklist(config, FIRST.upgrade, steps, completed=steps)
+
+    text = render(make_manifest(replace(FIRST, upgrade=report), SECOND, GATE))
+
+    assert "RabbitMQ 4.2 needs Erlang 27.0 to 27.x" in text
+    assert "First move" not in text
+    if request.node.callspec.id == "terminal":
+        assert f"lists {len(report.release_notes) - 1} breaking changes to check" in text  # all but mirroring
+        assert "amqplib" not in text
+    else:
+        untested = ["to check yourself", "Partly tested", "release-notes/4.1.0.md", "amqplib"]
+        parts = [*untested, "that the rehearsal tested", "searched for mirroring", "Federation links"]
+        assert sorted(parts, key=text.index) == parts
+
+
+def test_conclusion_warns_of_data_that_is_in_no_volume(render, tmp_path):
+    files = load_files(write_compose_broker(tmp_path / "shop", environment={"RABBITMQ_MNESIA_BASE": "/srv"}))
+    first = make_step(1, host_needs=find_host_needs(files, ()))
+
+    assert "First move the brokers" in render(make_manifest(first, SECOND, GATE))
+
+
+def test_stored_change_brings_no_markup_or_script_link(render):
+    note = ReleaseNote(key="retired", version="4.0", text="<img src=x>", source="javascript:alert(1)")
+
+    text = render(make_manifest(make_step(1, release_notes=(note,)), SECOND))
+
+    assert "javascript:" not in text
+    assert "<img src=x>" not in text
 
 
 def test_safe_upgrade_has_one_runbook_in_order(render):

@@ -75,7 +75,10 @@ class ServerGuard:
         signs = [f"the user {user} is connected" for user in sorted(users) if not is_own_user(user)]
         signs += [f"{subject} has had traffic" for subject in self._traffic.list_active_since(earlier)]
         if self._traffic.blind_nodes:
-            raise NoVerdict(f"no fault was injected, because {self._traffic.blind_nodes[0]} no longer counts messages")
+            raise NoVerdict(
+                f"no fault was injected, because {self._traffic.blind_nodes[0]} no longer counts messages, so other "
+                "clients would go unnoticed. If its log shows that the management agent has crashed, restart it"
+            )
         if signs:
             self._stop_faults()
             raise NoVerdict(f"no fault was injected, because other clients use the cluster: {format_list(signs)}")

@@ -9,7 +9,7 @@ from pytest_rmqha.commands.words import asks_for_help
 from pytest_rmqha.settings.options import OPTIONS
 
 HELP = """\
-Upgrade a copy of DEPLOYMENT step by step under load, report what will break, and write the runbook.
+Upgrade a copy of DEPLOYMENT step by step under load, report what will break, and save the script that did it.
 Then run the gate on the upgraded cluster; --scenario R9 omits that. No server is touched.
 Every other option and the exit codes are those of rmqha verify."""
 SHOWN = ("new_config", "app", "plan", "version", "image", "store", "agreement", "reports", "lang")

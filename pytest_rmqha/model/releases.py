@@ -160,6 +160,7 @@ MIRRORS_REMOVED = SeriesChange("4.0")
 BUILT_IN_AMQP_1_0 = SeriesChange("4.0")
 KHEPRI_SUPPORTED = SeriesChange("4.0")
 DEFAULT_DELIVERY_LIMIT = SeriesChange("4.0")
+NATIVE_AMQP_1_0 = SeriesChange("4.0")
 LEADER_LOCATOR = SeriesChange("4.0")
 CONFIRMS_AFTER_FAILOVER = SeriesChange("4.0")
 FLAGGED_QUEUE_COMMANDS = SeriesChange("4.0")
@@ -178,6 +179,8 @@ BOM_ACCEPTED_BY_LATE_PATCHES = SeriesChange("4.2")
 
 BOM_ACCEPTED = SeriesChange("4.3")
 """Definitions may begin with a byte order mark (rabbit_json.erl)."""
+AMQP_1_0_PROXY_REMOVED = SeriesChange("4.3")
+"""A cluster that had the plugin of 3.x must have been restarted since ``rabbitmq_4.0.0`` was enabled."""
 MNESIA_REMOVED = SeriesChange("4.3")
 TRANSIENT_QUEUES_REFUSED = SeriesChange("4.3")
 DISCONNECTED_CONSUMER_TIMEOUT = SeriesChange("4.3")

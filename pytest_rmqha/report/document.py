@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pytest_rmqha.model.notes import Note, merge_notes
+from pytest_rmqha.procedures.upgrade.script.rendering import FILE_NAME as SCRIPT_NAME
 from pytest_rmqha.report.caveats import collect_notes, describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.upgrade import UpgradeView, view_upgrade
@@ -133,6 +134,13 @@ class Document:
             candidates.append(("plot", f"scenarios/{name}.svg"))
             candidates.append(("logs", f"evidence/{name}"))
         return [(kind, file) for kind, file in candidates if self.evidence.has(file)]
+
+    def read_upgrade_script(self) -> str:
+        """Return upgrade.sh, or "" if the run's folder has none."""
+        file = self.evidence.folder / SCRIPT_NAME
+        if file.is_symlink() or not file.is_file():
+            return ""
+        return file.read_text(encoding="utf-8", errors="replace")
 
     def shares_id(self, record: ScenarioRecord) -> bool:
         """Return whether another test has one of this test's scenario ids."""

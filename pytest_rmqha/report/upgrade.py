@@ -51,6 +51,27 @@ class UpgradeView:
             return self.words("runbook_partial")
         return "" if self.is_safe else self.words("runbook_unproven")
 
+    @property
+    def has_script(self) -> bool:
+        """Whether the rehearsal ran upgrade.sh. Stored runs may have only a list of commands."""
+        return any(step.report.replaced_functions for step in self.result.steps)
+
+    def introduce_runbook(self) -> list[str]:
+        """Return the paragraphs that say what the rehearsal ran, and for how long clients had to pause."""
+        words = self.words
+        if not self.has_script:
+            return [words("runbook_without_script")]
+        reports = [step.report for step in self.result.steps]
+        functions = next(report.replaced_functions for report in reports if report.replaced_functions)
+        paragraphs = [words("upgrade_runbook_lead"), words("replaced_functions", names=", ".join(functions))]
+        for report in reports:
+            if report.client_pause is not None:
+                paragraphs.append(words("client_pause", seconds=words.seconds(report.client_pause)))
+        return paragraphs
+
+    def explain_no_return(self, action_number: int) -> str:
+        return self.words("no_return_of_script") if self.has_script else self.words("no_return_advice", n=action_number)
+
     def conclude(self) -> list[str]:
         """Return the sentences that say whether to upgrade, and on which version the other scenarios ran."""
         if self.is_safe:

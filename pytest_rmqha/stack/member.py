@@ -52,9 +52,11 @@ class Member:
             self.service, path, content.encode() if isinstance(content, str) else content, mode
         )
 
-    def try_run(self, *command: str, user: str = "") -> CommandResult:
+    def try_run(self, *command: str, user: str = "", within: float | None = None) -> CommandResult:
         """Run a command beside the service, and return its result whatever the exit code."""
-        return self.service_control.exec(self.service, *command, user=user)
+        if within is None:
+            return self.service_control.exec(self.service, *command, user=user)
+        return self.service_control.exec(self.service, *command, user=user, within=within)
 
     def run(self, *command: str, user: str = "", within: float | None = None) -> str:
         """Run a command beside the service, and return its output. Raise ToolFailed if it fails."""

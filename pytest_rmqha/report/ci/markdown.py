@@ -112,16 +112,16 @@ def _format_runbook(upgrade: UpgradeView) -> Iterator[str]:
     yield f"<details><summary>{words('upgrade_runbook')}</summary>"
     if upgrade.runbook_warning:
         yield f"> **{upgrade.runbook_warning}**"
-    yield words("upgrade_runbook_lead")
+    yield from map(_escape, upgrade.introduce_runbook())
     for step in upgrade.result.steps:
         for number, entry in enumerate(step.runbook, step.first_entry):
+            if entry.is_point_of_no_return:
+                yield f"> **{words('no_return')}**<br>{upgrade.explain_no_return(number)}"
             yield from _format_runbook_entry(words, number, entry)
     yield "</details>"
 
 
 def _format_runbook_entry(words: Words, number: int, entry: RunbookStep) -> Iterator[str]:
-    if entry.is_point_of_no_return:
-        yield f"> **{words('no_return')}**<br>{words('no_return_advice', n=number)}"
     parts = [f"**{number}. {_escape(entry.action)}**"]
     if entry.host:
         parts.append(_escape(words("on_host", host=entry.host)))

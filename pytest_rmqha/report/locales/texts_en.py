@@ -339,9 +339,19 @@ TEXTS: Mapping[str, str] = {
     "see_upgrade": "See the steps and findings of the upgrade, above.",
     "upgrade_runbook": "Runbook of the upgrade",
     "upgrade_runbook_lead": (
-        "These actions were rehearsed on the copy, in this order. Before each next one, wait until the cluster is "
-        "healthy. A feature flag cannot be disabled once it is enabled."
+        "The rehearsal ran upgrade.sh, which is beside the report, and measured these actions. "
+        "Copy the script, fill in its settings, and run it with --check."
     ),
+    "runbook_without_script": (
+        "This run predates upgrade.sh. Its commands were never run, and are not safe. Rehearse again to get the script."
+    ),
+    "replaced_functions": "The rehearsal supplied its own versions of these functions, so it did not test the script's: {names}.",
+    "client_pause": (
+        "The clients of the replaced queues must pause until the script says that they may use the new queues. "
+        "In the rehearsal, that took {seconds}. A longer backlog takes longer."
+    ),
+    "show_script": "Show upgrade.sh. Run the file and not this text, which is masked.",
+    "no_return_of_script": "Each broker has been backed up. RabbitMQ supports no downgrade, so the script asks first.",
     "runbook_blocked": (
         "Do not follow this runbook yet. Correct what stops the upgrade or breaks applications, and rehearse again. "
         "The copy may have worked around those findings in ways that are not listed here."

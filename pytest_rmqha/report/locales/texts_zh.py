@@ -296,9 +296,14 @@ TEXTS: Mapping[str, str] = {
     "more_findings": "另有 {n} 项，见 verdict.html。",
     "see_upgrade": "见上文的升级步骤与发现的问题。",
     "upgrade_runbook": "升级操作手册",
-    "upgrade_runbook_lead": (
-        "以下操作已按此顺序在副本上演练。每次操作后，须等集群恢复健康再继续。功能标志一旦启用便无法禁用。"
+    "upgrade_runbook_lead": "演练运行了报告旁的 upgrade.sh，并测量了以下操作。请复制该脚本，填写设置，再以 --check 运行。",
+    "runbook_without_script": "本次运行早于 upgrade.sh。其中的命令从未执行过，并不安全。请重新演练以获得脚本。",
+    "replaced_functions": "演练使用了自己的以下函数，因此未检验脚本中的同名函数：{names}。",
+    "client_pause": (
+        "被替换队列的客户端必须暂停，直到脚本提示可以使用新队列。演练中暂停了 {seconds}。积压越多，耗时越长。"
     ),
+    "show_script": "显示 upgrade.sh。此处文本已脱敏，请运行文件本身。",
+    "no_return_of_script": "每个节点均已备份。RabbitMQ 不支持降级，因此脚本会先询问。",
     "runbook_blocked": (
         "暂勿按本手册操作。请先修正阻止升级或导致应用故障的问题，然后重新演练。"
         "副本可能绕过了这些问题，而绕过的操作并未在此列出。"

@@ -84,15 +84,17 @@ def _format_upgrade_runbook(upgrade: UpgradeView, width: int, verbose: bool) -> 
     entries: list[RunbookStep] = []
     for step in upgrade.result.steps:
         entries += step.runbook
-    shows_commands = verbose or not upgrade.runbook_warning
+    shows_commands = verbose or upgrade.has_script or not upgrade.runbook_warning
     title = "runbook" if shows_commands else "runbook (commands: -v, or the report)"
     heading, *rows = _format_runbook_table(title, entries)
 
-    lines = wrap(upgrade.runbook_warning or ENGLISH("upgrade_runbook_lead"), width)
+    lines = []
+    for paragraph in filter(None, [upgrade.runbook_warning, *upgrade.introduce_runbook()]):
+        lines += wrap(paragraph, width)
     lines.append(heading)
     for number, (entry, row) in enumerate(zip(entries, rows, strict=True), 1):
         if entry.is_point_of_no_return:
-            advice = ENGLISH("no_return_advice", n=number)
+            advice = upgrade.explain_no_return(number)
             lines += wrap(f"{ENGLISH('no_return')}. {advice}", width, first="!!! ", rest="!!! ")
         lines.append(row)
         if shows_commands:

@@ -85,7 +85,9 @@ def correct_definitions(procedure: Procedure, rehearsal: Rehearsal) -> None:
                 else:
                     procedure.run_action(record)
         procedure.control.admit_harness()
-        load.read_back(destinations)
+        # QueueLoad's own readers would take the messages of a queue with another name for stray copies.
+        for number, queue in enumerate(destinations):
+            load.workload.consume(queue.name, role=f"reader.{number}", vhost=queue.vhost, timed=False)
 
     rehearsal.correction_history = load.workload.history
     rehearsal.notes += _list_notes(procedure, sources)

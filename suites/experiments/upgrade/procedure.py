@@ -216,7 +216,7 @@ class Procedure:
             starts = range(0, len(call.input), MAX_ARGUMENT_LENGTH)
             pieces = [call.input[start : start + MAX_ARGUMENT_LENGTH] for start in starts]
             command = ["sh", "-c", f'printf %s "$@" | {shlex.join(command)}', "sh", *pieces]
-        result = node.service_control.exec(broker, *command, within=self._script.wait_seconds + COMMAND_MARGIN)
+        result = node.try_run(*command, within=self._script.wait_seconds + COMMAND_MARGIN)
         self._script.answer(result.code, result.out, result.err)
 
     def _require_success(self) -> None:

@@ -218,3 +218,25 @@ def test_each_finding_annotates_its_own_line(tmp_path):
     assert (error.level, error.line, notice.level, notice.line) == ("error", 7, "notice", 9)
     assert error.text.startswith("Stops the upgrade at step 2 (title 2): it does not start.")
     assert error.text.count(LINE.fix) == 1
+
+
+def test_report_names_the_replaced_functions_and_the_pause(render):
+    first = make_step(1, replaced_functions=("ask", "stop"), client_pause=41.4)
+
+    text = render(make_manifest(first, SECOND, GATE))
+
+    assert "ask, stop" in text
+    assert "41.4" in text.replace("\\", "")
+    assert "were never run" not in text
+
+
+def test_commands_of_a_stored_run_are_not_called_rehearsed(render):
+    assert "were never run" in render(make_manifest(FIRST, SECOND, GATE))
+
+
+def test_page_shows_the_script_as_text(tmp_path):
+    (tmp_path / "upgrade.sh").write_text("echo '</pre><b>'")
+
+    page.write(make_manifest(make_step(1, replaced_functions=("ask",)), SECOND), tmp_path)
+
+    assert "&lt;/pre&gt;&lt;b&gt;" in (tmp_path / "verdict.html").read_text()

@@ -11,8 +11,9 @@ export_definitions() {
   say "The definitions are in $file, which holds password hashes."
 }
 
+# back_up BROKER [OCCASION]
 back_up() {
-  restart_broker "$1" upgrade
+  restart_broker "$1" "${2-upgrade}"
 }
 
 upgrade_broker() {

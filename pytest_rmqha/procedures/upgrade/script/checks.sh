@@ -62,6 +62,7 @@ check_broker() {
       "$step. The rehearsal began with $ORIGINAL_SERIES on ${STORE_AFTER_STEP[0]}. To continue an upgrade, use its" \
       "WORK_DIR and versions. Otherwise: $REHEARSE_AGAIN"
   fi
+  is_at_least "$RUNNING_RABBITMQ" "$OLDEST_VERSION" || fail "$broker runs $RUNNING_RABBITMQ. Install $OLDEST_VERSION first."
   for release in "${RELEASE_AFTER_STEP[@]:step}"; do
     if [[ $release != original ]] && ! is_at_least "$(get_setting RABBITMQ "$release")" "$RUNNING_RABBITMQ"; then
       fail "$broker runs RabbitMQ $RUNNING_RABBITMQ, so the version for $release is a downgrade. Choose a later one."

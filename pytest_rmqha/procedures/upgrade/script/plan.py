@@ -11,6 +11,7 @@ from pytest_rmqha.model import releases
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.procedures.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_steps
 from pytest_rmqha.procedures.upgrade.corrections import Corrections
+from pytest_rmqha.procedures.upgrade.sources import Sources
 from pytest_rmqha.procedures.upgrade.steps import StepKind, UpgradeStep
 from pytest_rmqha.stack.features import FeatureFlag
 
@@ -151,9 +152,22 @@ class ScriptPlan:
             yield ScriptAction("check that nothing is mirrored", "require_no_mirroring", (release,))
         if refusal.is_missing_from(step.before.name) and refusal.is_in(step.after.name):
             yield ScriptAction("look for transient queues", "confirm_transient_queues", (release,))
+        if self._needs_restart_before(step):
+            for broker in self.deployed.brokers:
+                yield ScriptAction(f"restart {broker} for its AMQP 1.0 clients", BACK_UP, (broker, "restart"))
         for broker in self.deployed.brokers:
             yield ScriptAction(f"upgrade {broker} to {release}", UPGRADE_BROKER, (broker, release))
         yield ScriptAction("enable the new stable feature flags", ENABLE_FLAGS)
+
+    def _needs_restart_before(self, step: UpgradeStep) -> bool:
+        removal = releases.AMQP_1_0_PROXY_REMOVED
+        is_concerned = removal.is_missing_from(step.before.name) and removal.is_in(step.after.name)
+        starts_with_proxy = releases.NATIVE_AMQP_1_0.is_missing_from(self.steps[0].before.name)
+        return is_concerned and starts_with_proxy and bool(Sources(self.deployed).find_setting("rabbitmq_amqp1_0", ""))
+
+    def count_backups(self) -> int:
+        """Count the copies that the script makes of each broker's data."""
+        return 1 + len(self.installations) + sum(map(self._needs_restart_before, self.installations))
 
 
 def name_setting(prefix: str, step: UpgradeStep) -> str:

@@ -142,15 +142,21 @@ def _format_procedure(plan: ScriptPlan) -> Iterator[str]:
     yield "check_releases() {"
     for step, installation in plan.installations.items():
         release = RELEASES[step.after.name]
-        required = [f"{step.after.name}.0", release.minimum_erlang, str(release.newest_erlang)]
+        required = [_get_oldest_patch(step.after.name), release.minimum_erlang, str(release.newest_erlang)]
         rehearsed = [installation.rabbitmq, installation.erlang]
         yield "  " + shlex.join(["check_release", step.after.version, step.after.name, *required, *rehearsed])
     yield "}"
 
 
+def _get_oldest_patch(series: str) -> str:
+    """Return the oldest release of the series from which an upgrade can go on."""
+    return RELEASES[series].minimum_patch or f"{series}.0"
+
+
 def _format_facts(plan: ScriptPlan) -> Iterator[str]:
     deployed = plan.deployed
     enabled_flags = [flag.name for flag in plan.flags if flag.is_enabled and flag.is_core]
+    original_series = plan.steps[0].before.name
     releases = ["original"]
     stores = [KHEPRI if KHEPRI_FLAG in enabled_flags else MNESIA]
     for step in plan.steps:
@@ -160,7 +166,9 @@ def _format_facts(plan: ScriptPlan) -> Iterator[str]:
 
     yield _assign_array("BROKERS", deployed.brokers)
     yield _assign_array("NODES", [deployed.node_names[broker] for broker in deployed.brokers])
-    yield assign("ORIGINAL_SERIES", plan.steps[0].before.name)
+    yield assign("ORIGINAL_SERIES", original_series)
+    leaves_series = next(iter(plan.installations)).after.name != original_series
+    yield assign("OLDEST_VERSION", _get_oldest_patch(original_series) if leaves_series else original_series)
     yield assign("ORIGINAL_VERSION", plan.original_version)
     yield "ENABLED_FLAGS=("
     yield textwrap.indent(textwrap.fill(shlex.join(enabled_flags), 110, break_on_hyphens=False), "  ")
@@ -170,7 +178,7 @@ def _format_facts(plan: ScriptPlan) -> Iterator[str]:
     yield "# The first entry is the state before step 1."
     yield _assign_array("RELEASE_AFTER_STEP", releases)
     yield _assign_array("STORE_AFTER_STEP", stores)
-    yield assign("BACKUP_COUNT", len(plan.installations) + 1)
+    yield assign("BACKUP_COUNT", plan.count_backups())
     yield "# The script cannot see the balancers. Their health checks notice a change within this time."
     yield assign("BALANCER_SECONDS", math.ceil(time_health_checks(deployed, plan.tested)))
     yield _assign_array("REQUIRED_SETTINGS", [*plan.rehearsed_versions, *plan.site_settings])

@@ -22,6 +22,7 @@ from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.procedures.rollout.state import State
 from pytest_rmqha.procedures.rollout.steps import RolloutStep
+from pytest_rmqha.procedures.upgrade.alert_rules import AlertRule
 from pytest_rmqha.procedures.upgrade.backup import RejectedEntry
 from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
 from pytest_rmqha.results.runs.records import Facts
@@ -115,6 +116,10 @@ class UpgradeControl(ChangeControl, Protocol):
     @property
     def precedes_gate(self) -> bool:
         """Whether the other scenarios are to run on the upgraded cluster."""
+
+    @property
+    def alert_rules(self) -> tuple[AlertRule, ...]:
+        """The rules of ``--rmq-alerts``."""
 
     def get_image(self, step: UpgradeStep) -> str: ...
     def get_files(self, step: UpgradeStep) -> Configuration: ...

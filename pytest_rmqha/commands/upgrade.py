@@ -6,13 +6,14 @@ import argparse
 
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.words import asks_for_help
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.options import OPTIONS
 
 HELP = """\
 Upgrade a copy of DEPLOYMENT step by step under load, report what will break, and save the script that did it.
 Then run the gate on the upgraded cluster; --scenario R9 omits that. No server is touched.
 Every other option and the exit codes are those of rmqha verify."""
-SHOWN = ("new_config", "app", "plan", "version", "image", "store", "agreement", "reports", "lang")
+SHOWN = ("new_config", "alerts", "app", "plan", "version", "image", "store", "agreement", "reports", "lang")
 """The options of ``rmqha verify`` that the help lists."""
 
 
@@ -29,11 +30,21 @@ def run(arguments: argparse.Namespace) -> int:
         _print_help()
         raise SystemExit(0)
 
+    _refuse_repeated_alerts(arguments.words)
     known, others = _build_parser().parse_known_args(arguments.words)
     words = [*others, verify.UPGRADE_FIRST, f"--rmq-upgrade-to={known.to}"]
     if known.via:
         words.append(f"--rmq-upgrade-via={','.join(known.via)}")
     return verify.run(argparse.Namespace(words=words), command=verify.UPGRADE)
+
+
+def _refuse_repeated_alerts(words: list[str]) -> None:
+    """Only the last file would count, and the rules of the others would seem to have passed."""
+    options = [word for word in words if word.partition("=")[0] in ("--alerts", "--rmq-alerts")]
+    if len(options) > 1:
+        remedy = "join the files, with a line of --- between them"
+        error = UserInputError("--alerts", f"{len(options)} files", "one file", remedy)
+        _build_parser().error(str(error))
 
 
 def _build_parser() -> argparse.ArgumentParser:

@@ -17,6 +17,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.procedures.campaign.reader import read_schedule
 from pytest_rmqha.procedures.campaign.schedule import CHECKS, Repertoire
+from pytest_rmqha.procedures.upgrade.alert_rules import read_alert_rules
 from pytest_rmqha.session import agreement, new_config
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS, TOPOLOGY
@@ -33,12 +34,14 @@ class SessionInputs:
 
 
 def load_inputs(config: pytest.Config, items: Sequence[pytest.Item], known_ids: Collection[str]) -> SessionInputs:
-    """Read and check the agreement, the topology, the configuration, the application and the schedule.
+    """Read and check the agreement, alert rules, topology, configuration, application and schedule.
 
     Hooks and fixtures find them in the stash. They are stored together, and only if all of them are valid.
     """
     requested = config.stash[SETTINGS]
     terms = read_agreement(requested.agreement, known_ids) if requested.agreement else AgreementTerms()
+    if requested.alerts is not None:
+        read_alert_rules(requested.alerts)
     topology = config.hook.pytest_rmqha_topology(config=config)
 
     backend = get_backend(requested)

@@ -142,6 +142,13 @@ OPTIONS: tuple[Option, ...] = (
         help="files for the target of the upgrade: a corrected copy of the deployment or the configuration folder",
     ),
     Option(
+        name="alerts",
+        default="",
+        read=_parser("alerts"),
+        metavar="FILE",
+        help="Prometheus rule file or PrometheusRule resources; the upgrade names each rule whose metric is gone",
+    ),
+    Option(
         name="balancer_image",
         default="",
         read=_parser("image"),
@@ -396,7 +403,7 @@ TASKS = {
         "disks",
     ),
     "choose the scenarios": ("plan", "profile", "scenario", "shard", "resume"),
-    "test a change": ("config_base", "rollout", "upgrade_to", "upgrade_via", "upgrade_first", "new_config"),
+    "test a change": ("config_base", "rollout", "upgrade_to", "upgrade_via", "upgrade_first", "new_config", "alerts"),
     "search for failures": ("campaign", "campaign_disks", "replay", "shrink", "seed"),
     "test the servers themselves": (
         "servers",

@@ -311,6 +311,7 @@ def _existing_file(expected: str) -> Reader:
 
 
 application = _existing_file("a Compose file")
+alerts = _existing_file("a Prometheus rule file")
 agreement = _existing_file("the path of an agreement (YAML)")
 schedule = _existing_file("the path of a schedule (YAML)")
 

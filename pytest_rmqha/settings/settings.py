@@ -70,6 +70,7 @@ NEVER_EMPTY = (
     "upgrade_to",
     "upgrade_via",
     "new_config",
+    "alerts",
     "campaign",
     "replay",
     "scenario",
@@ -167,6 +168,7 @@ class Settings:
     """The names of the options whose values came from environment variables."""
     is_series_detected: bool = False
     """Whether ``version`` was found in an image or a deployment."""
+    alerts: Path | None = None
 
     @property
     def broker_series(self) -> str:
@@ -444,7 +446,7 @@ def _check_upgrade_options(values: Mapping[str, Any]) -> None:
     for option in OPTIONS:
         if not values[option.name]:
             continue
-        if option.name in ("upgrade_via", "upgrade_first", "new_config") and not values["upgrade_to"]:
+        if option.name in ("upgrade_via", "upgrade_first", "new_config", "alerts") and not values["upgrade_to"]:
             raise UserInputError(option.option, "no --rmq-upgrade-to", "an upgrade", "use rmqha upgrade, or omit it")
         if option.name in ("shard", "resume", "rollout") and values["upgrade_first"]:
             expected = "one whole run, because its scenarios need the upgraded cluster"

@@ -14,6 +14,7 @@ from pytest_rmqha.config.source.deployment import BrokerSoftware
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations import upgrades
 from pytest_rmqha.model.expectations.series import SERIES, Series
+from pytest_rmqha.procedures.upgrade.alert_rules import AlertRule, read_alert_rules
 from pytest_rmqha.procedures.upgrade.steps import UpgradeStep, Waypoint, plan_upgrade, select_broker_steps
 from pytest_rmqha.settings.image_spec import PACKAGED, ImageSpec, image_specs, official_image
 from pytest_rmqha.settings.settings import Settings
@@ -45,6 +46,7 @@ class UpgradePath:
     steps: tuple[UpgradeStep, ...]
     versions: Mapping[UpgradeStep, BrokerVersion]
     precedes_gate: bool
+    alert_rules: tuple[AlertRule, ...] = ()
 
     @property
     def target(self) -> BrokerVersion:
@@ -161,4 +163,9 @@ def prepare_path(settings: Settings, files: Configuration, images: Mapping[str, 
         new_files = load_files_for(settings, files, series if settings.upgrade_first else step.after)
         built_images = build_members(new_files, {**images, "broker": spec.tag})
         versions[step] = BrokerVersion(spec.tag, series, Release(new_files, built_images))
-    return UpgradePath(settings.upgrade_steps, versions, settings.upgrade_first)
+    return UpgradePath(
+        steps=settings.upgrade_steps,
+        versions=versions,
+        precedes_gate=settings.upgrade_first,
+        alert_rules=read_alert_rules(settings.alerts) if settings.alerts else (),
+    )

@@ -175,6 +175,7 @@ class Stack(Parts):
                 steps=path.steps,
                 versions=dict(path.versions),
                 precedes_gate=path.precedes_gate,
+                alert_rules=path.alert_rules,
             )
         return self._upgrade
 

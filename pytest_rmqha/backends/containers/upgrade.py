@@ -22,6 +22,7 @@ from pytest_rmqha.config.source.findings import UNCHECKED, Finding, select_error
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.procedures.rollout.state import omit_harness
 from pytest_rmqha.procedures.rollout.steps import plan_replacement
+from pytest_rmqha.procedures.upgrade.alert_rules import AlertRule
 from pytest_rmqha.procedures.upgrade.backup import RejectedEntry
 from pytest_rmqha.procedures.upgrade.omissions import omit_boot_definitions, omit_lines
 from pytest_rmqha.procedures.upgrade.script.rendering import PRINT_VERSIONS
@@ -38,6 +39,7 @@ class Upgrade(Installer):
     steps: tuple[UpgradeStep, ...]
     versions: dict[UpgradeStep, BrokerVersion]
     precedes_gate: bool
+    alert_rules: tuple[AlertRule, ...] = ()
     _upgrades: Counter[str] = field(default_factory=Counter)
     """How many of the versions each broker has received."""
 

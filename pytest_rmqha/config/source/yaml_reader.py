@@ -7,10 +7,12 @@ than its YAML type, so a date may be quoted and ``010`` is ten.
 from __future__ import annotations
 
 import codecs
+import contextlib
 import difflib
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 import yaml
 
@@ -59,10 +61,20 @@ class YamlReader:
         excerpt = got if len(got) <= MAX_SHOWN else f"{got[:MAX_SHOWN]} (first {MAX_SHOWN} of {len(got)} characters)"
         return UserInputError(f"{self.name}:{line}: {what}", excerpt, allowed, remedy)
 
-    def _decode(self, raw: bytes) -> str:
-        if len(raw) > MAX_BYTES:
+    def _read_file(self, file: Path) -> str:
+        try:
+            self._check_size(file.stat().st_size)
+            return self._decode(file.read_bytes())
+        except OSError as error:
+            raise UserInputError(self.name, error.strerror, "a readable file", "make it readable") from None
+
+    def _check_size(self, size: int) -> None:
+        if size > MAX_BYTES:
             remedy = "check that this is the right file, or shorten it"
-            raise UserInputError(self.name, f"{len(raw)} bytes", f"at most {MAX_BYTES} bytes", remedy)
+            raise UserInputError(self.name, f"{size} bytes", f"at most {MAX_BYTES} bytes", remedy)
+
+    def _decode(self, raw: bytes) -> str:
+        self._check_size(len(raw))
         is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
             return raw.decode("utf-16" if is_utf16 else "utf-8-sig").translate(UNICODE_SPACES)
@@ -72,8 +84,25 @@ class YamlReader:
             raise self._make_error(line, "text", got, "UTF-8", "save the file as UTF-8") from None
 
     def _parse_yaml(self, text: str) -> yaml.Node | None:
-        try:
+        with self._explaining_errors(text):
             return parse_nodes(text)
+
+    def _parse_documents(self, text: str) -> list[yaml.Node]:
+        """Return the root of each document that is not empty."""
+        roots = []
+        with self._explaining_errors(text):
+            loader = TabTolerantLoader(text)
+            try:
+                while loader.check_node():
+                    roots.append(loader.get_node())
+            except RecursionError:
+                raise NestingTooDeep(loader.line + 1) from None
+        return [root for root in roots if root is not None and not is_null(root)]
+
+    @contextlib.contextmanager
+    def _explaining_errors(self, text: str) -> Iterator[None]:
+        try:
+            yield
         except yaml.reader.ReaderError as error:
             line = text[: error.position].count("\n") + 1
             got = f"the character U+{ord(text[error.position]):04X}"

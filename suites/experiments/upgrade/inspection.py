@@ -13,6 +13,7 @@ from experiments.upgrade.declarations import (
     explain_refusal,
     omit_replaced_check,
 )
+from experiments.upgrade.monitoring import Monitoring
 from experiments.upgrade.record import StepRecord
 from experiments.workloads.user_queues import EFFECTIVE_POLICY, list_shovels, with_policies
 from pytest_rmqha.backends.protocol import get_upgrade
@@ -73,6 +74,7 @@ class Inspector:
         self._running_shovels = list(await_running(stage, internal_shovels, SHOVELS_WITHIN))
         self._static_shovels = find_static_shovels(sources.configuration)
         self._running_static_shovels = self._await_static_shovels(set(self._static_shovels))
+        self.monitoring = Monitoring(stage, self._control.alert_rules)
         hosts = list_host_names(stage.cluster.nodes, stage.entry_proxies, stage.stack.vip)
         self.errors = BrokerErrors(stage, sources, hosts)
 
@@ -80,7 +82,8 @@ class Inspector:
         self._used_on_servers = set(deployment.deprecated_features) - {MIRRORING}
 
     def list_untested(self) -> Iterator[Note]:
-        """Yield the declarations and shovels that the upgrade cannot test. Call it before the first ``inspect``."""
+        """Yield what the upgrade cannot test. Call it before the first ``inspect``."""
+        yield from self.monitoring.untested
         for description, refusal in self._refusals.items():
             yield Note(NOT_TESTED, f"its declaration fails before the upgrade too: {refusal.reply}", (description,))
         for name in sorted(self._static_shovels.keys() - self._running_static_shovels):
@@ -112,6 +115,7 @@ class Inspector:
         snapshot = take_snapshot(self._stage)
         record.findings += find_changes(self.snapshot, snapshot, self.sources, self.find_temporary())
         self.snapshot = snapshot
+        record.findings += self.monitoring.find_gone(record.step.title)
 
         refusals = self._declare()
         for description, refusal in refusals.items():

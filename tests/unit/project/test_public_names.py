@@ -66,7 +66,7 @@ SETTINGS = (
     "agreement allow_clients app balancer_image budget_scale campaign campaign_disks client_host client_image config "
     "config_base confirm deadline deployment disks dump image keep lang new_config plan profile replay reports resume "
     "reuse rollout scenario seed servers shard shrink store topology toxiproxy_image upgrade_first upgrade_to "
-    "upgrade_via version"
+    "upgrade_via version alerts"
 )
 COMMANDS = dict(line.split(":") for line in (HERE / "public_commands.txt").read_text().splitlines())
 """The options, operands and choices of each command. ``verify`` has no parser of its own, and takes the settings."""

@@ -18,7 +18,7 @@ def test_dynamic_shovels_that_never_ran_are_named_as_not_tested(monkeypatch):
     inspection = importlib.import_module("experiments.upgrade.inspection")
     parameters = [define_shovel("a"), define_shovel("b"), define_shovel("c", "amqp://other.example")]
     running, stopped, external = read_shovels(parameters, {"mq1"})
-    for name in ("take_snapshot", "Sources", "collect_declarations", "list_host_names", "BrokerErrors"):
+    for name in ("take_snapshot", "Sources", "collect_declarations", "list_host_names", "BrokerErrors", "Monitoring"):
         monkeypatch.setattr(inspection, name, MagicMock())
     monkeypatch.setattr(inspection, "omit_replaced_check", lambda *_: {"a queue": {}})
     monkeypatch.setattr(inspection, "declare_all", lambda *_: {})

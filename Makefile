@@ -10,14 +10,14 @@ DEADLINE ?= $(or $(RMQ_DEADLINE),120)
 RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
-SETUP := engine environment sshd
+SETUP := engine environment sshd shellcheck
 # Many tests in these folders start processes, wait on sockets, render reports or import whole deployments.
-SLOW_FOLDERS := backends commands deployment project report suites
+SLOW_FOLDERS := backends commands deployment procedures/upgrade/script project report suites
 SLOW_TESTS := $(addprefix tests/unit/,$(SLOW_FOLDERS))
 CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py test_markdown_links.py test_options_doc.py)
 FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)
 
-.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options scenarios public claims report images apps engine environment sshd clean
+.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options scenarios public claims report images apps engine environment sshd shellcheck clean
 .PHONY: check fast test-images test-contract test-servers test-sabotage
 
 help:  ## list the targets
@@ -31,6 +31,9 @@ environment:  ## create .venv from requirements.lock
 
 sshd:  ## install the OpenSSH server for the tests of remote workers (as root on Debian; its service stays off)
 	@scripts/sshd.sh
+
+shellcheck:  ## install ShellCheck for the tests of upgrade.sh (as root on Debian)
+	@scripts/shellcheck.sh
 
 images: engine environment  ## pull or build the images of the default release series (RMQ_VERSION, RMQ_REGISTRY)
 	@.venv/bin/rmqha images build

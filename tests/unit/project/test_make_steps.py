@@ -18,7 +18,7 @@ pytestmark = pytest.mark.skipif(not shutil.which("make"), reason="needs make")
 
 def run_make(folder: Path, target: str, failing_argument: str = "none") -> tuple[int, list[str]]:
     """Run the Makefile with a stub for each program, and return the exit code and the timed steps."""
-    stubs = [folder / "scripts" / name for name in ("engine.sh", "bootstrap.sh", "sshd.sh")]
+    stubs = [folder / "scripts" / name for name in ("engine.sh", "bootstrap.sh", "sshd.sh", "shellcheck.sh")]
     stubs += [folder / ".venv/bin" / name for name in ("python", "pytest", "rmqha", "ruff", "lint-imports", "mypy")]
     for stub in stubs:
         stub.parent.mkdir(parents=True, exist_ok=True)
@@ -37,9 +37,9 @@ def test_each_command_runs_once_and_containers_come_last(tmp_path: Path) -> None
     calls = (tmp_path / "calls").read_text().splitlines()
     assert code == 0
     assert len(calls) == len(set(calls))
-    assert set(steps[:6]) == {"engine", "environment", "sshd", "unit", "lint", "test-images"}
-    assert set(steps[6:8]) == {"test-contract", "test-servers"}
-    assert steps[8:] == ["test-sabotage", "total"]
+    assert set(steps[:7]) == {"engine", "environment", "sshd", "shellcheck", "unit", "lint", "test-images"}
+    assert set(steps[7:9]) == {"test-contract", "test-servers"}
+    assert steps[9:] == ["test-sabotage", "total"]
 
 
 @pytest.mark.parametrize(("argument", "step"), [("check", "lint"), ("tests/contract", "test-contract")])

@@ -418,7 +418,7 @@ BREAKING_CHANGES = (
         version="4.3.0",
         text=(
             "A cluster that has served AMQP 1.0 since 3.13 needs a rolling restart after the flag rabbitmq_4.0.0 is "
-            "enabled, and before 4.3."
+            "enabled, and before 4.3. Check that the runbook has it."
         ),
         plugin=AMQP_1_0,
     ),

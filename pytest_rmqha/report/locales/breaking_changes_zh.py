@@ -67,5 +67,8 @@ TEXTS: Mapping[str, str] = {
     "policymaker_tag": "通过 HTTP 删除 shovel 或重启联邦链路需要 policymaker 标签。",
     "stomp_exclusive_queues": "部分 STOMP 订阅改用独占队列，而非临时队列。请检查共用此类队列的客户端。",
     "amqp10_addresses": "默认情况下，AMQP 1.0 客户端不能使用 v1 地址，也不能依赖 amqp_filter_set_bug。",
-    "amqp10_restart": "自 3.13 起提供 AMQP 1.0 的集群，须在启用 rabbitmq_4.0.0 标志之后、升级到 4.3 之前滚动重启一次。",
+    "amqp10_restart": (
+        "自 3.13 起提供 AMQP 1.0 的集群，须在启用 rabbitmq_4.0.0 标志之后、升级到 4.3 之前滚动重启一次。"
+        "请确认操作手册中有这一步。"
+    ),
 }

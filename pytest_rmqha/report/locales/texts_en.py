@@ -345,7 +345,9 @@ TEXTS: Mapping[str, str] = {
     "runbook_without_script": (
         "This run predates upgrade.sh. Its commands were never run, and are not safe. Rehearse again to get the script."
     ),
-    "replaced_functions": "The rehearsal supplied its own versions of these functions, so it did not test the script's: {names}.",
+    "replaced_functions": (
+        "The rehearsal supplied its own versions of these functions, so it did not test the script's: {names}."
+    ),
     "client_pause": (
         "The clients of the replaced queues must pause until the script says that they may use the new queues. "
         "In the rehearsal, that took {seconds}. A longer backlog takes longer."

@@ -51,6 +51,7 @@ from pytest_rmqha.testing import (
 
 REFUSED = 2
 TIMED_OUT = 3
+NO_ANSWER = 4
 WITHOUT_EFFECT = (*CHECK_FUNCTIONS, COPY_FILES, "ask", "print_last_advice")
 """The rehearsal agrees to every question, and gives a broker its files together with its version."""
 MAX_ARGUMENT_LENGTH = 100_000  # Linux allows 128 KiB
@@ -224,7 +225,8 @@ class Procedure:
         if code == 0:
             return
         message = f"upgrade.sh stopped: {self._script.read_error()}"
-        if code == REFUSED or code < 0:  # its checks compare the copy with itself, and a signal is not the stack's
+        # A refusal compares the copy with itself, and a question may not suit this version. Neither blames the stack.
+        if code in (REFUSED, NO_ANSWER) or code < 0:
             raise NoVerdict(message)
         if code == TIMED_OUT and (overload := self.stage.measure_overload()):
             raise NoVerdict(explain_overload(overload, message))

@@ -129,6 +129,7 @@ def _upgrade_under_load(procedure: Procedure, rehearsal: Rehearsal) -> None:
             _take_step(procedure, inspector, record)
 
         rehearsal.notes += inspector.list_deprecated()
+        rehearsal.notes += inspector.monitoring.untested
         application.stop(rehearsal.records[-1])
         rehearsal.notes += application.notes
         queues_at_the_end = read_queues(stage, traffic.filled, may_fail=False)

@@ -7,7 +7,7 @@
 #
 # Fill in part 1, and read part 2. Alternatively, --settings FILE reads your settings and functions from a Bash file.
 # The script stops at the first failed check. Run it again with the same settings, and it continues.
-# Exit codes: 0 done; 1 stopped; 2 refused before it changed anything; 3 stopped because a wait timed out.
+# Exit codes: 0 done; 1 a check failed; 2 refused before any change; 3 a wait timed out; 4 a broker gave no answer.
 set -euo pipefail
 
 ######## 1. Settings

@@ -80,7 +80,7 @@ on_exit() {
     echo "Keep the clients of the replaced queues stopped. Their messages may be in the queues upgrade-backlog.*."
   fi
   echo "The script has stopped. Remove the cause, and run it again with the same settings."
-  ((status == 3)) || exit 1
+  ((status == 3 || status == 4)) || exit 1
 }
 
 main() {

@@ -8,7 +8,7 @@ read_broker() {
     {ok, RabbitMQ} = application:get_key(rabbit, vsn),
     Store = case rabbit_feature_flags:is_enabled(khepri_db) of true -> khepri; false -> mnesia end,
     Facts = [node(), RabbitMQ, rabbit_misc:otp_release(), Store, rabbit_nodes:cluster_name()],
-    [io_lib:format("~s ~s ~s ~s ~ts", Facts)]') || return 1
+    [io_lib:format("~s ~s ~s ~s ~ts", Facts)]') || return
   read -r RUNNING_NODE RUNNING_RABBITMQ RUNNING_ERLANG RUNNING_STORE RUNNING_CLUSTER <<<"$answer"
 }
 
@@ -27,6 +27,7 @@ list_problems() {
     Members = try rabbit_nodes:list_members() catch error:undef -> rabbit_mnesia:cluster_nodes(all) end,
     Ask = fun(Node, Module, Function, Arguments) -> rpc:call(Node, Module, Function, Arguments, 10000) end,
     {Up, Down} = lists:partition(fun(Node) -> Ask(Node, rabbit, is_running, []) =:= true end, Members -- Excepted),
+    ListReplicas = fun(#{nodes := #{} = Nodes}) -> maps:keys(Nodes); (#{nodes := Nodes}) -> Nodes end,
     IsOnline = fun(Queue, Node) ->
       {Replica, _} = amqqueue:get_pid(Queue),
       case Ask(Node, ets, lookup, [ra_state, Replica]) of
@@ -46,7 +47,7 @@ list_problems() {
       || Node <- Up, Vhost <- rabbit_vhost:list_names(),
          Ask(Node, rabbit_vhost_sup_sup, is_vhost_alive, [Vhost]) =/= true]
     ++ [io_lib:format("~ts is not online on ~s", [rabbit_misc:rs(amqqueue:get_name(Queue)), Node])
-      || Queue <- rabbit_amqqueue:list_by_type(quorum), Node <- maps:get(nodes, amqqueue:get_type_state(Queue)),
+      || Queue <- rabbit_amqqueue:list_by_type(quorum), Node <- ListReplicas(amqqueue:get_type_state(Queue)),
          lists:member(Node, Up), not IsOnline(Queue, Node)]' "[\"${NODES[*]}\", \"$excepted\"]"
 }
 

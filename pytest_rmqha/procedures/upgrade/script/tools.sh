@@ -97,7 +97,7 @@ evaluated.
 END
   ) || true
   if ! grep -qx evaluated <<<"$output"; then
-    fail "rabbitmqctl failed on $1: ${output:0:600}"
+    (fail "rabbitmqctl failed on $1: ${output:0:600}") || exit 4
   fi
   sed -n 's/^> //p' <<<"$output"
 }
@@ -106,18 +106,23 @@ END
 require() {
   local advice=$1 problems
   shift
-  problems=$("$@") || exit 1
+  problems=$("$@") || exit
   [[ -z $problems ]] || fail "${problems//$'\n'/; }. $advice"
 }
 
 # wait_for CONDITION COMMAND... repeats the command until it succeeds and prints no problem.
 wait_for() {
-  local condition=$1 deadline=$((SECONDS + WAIT_SECONDS)) next_report=$((SECONDS + 20)) problems
+  local condition=$1 deadline=$((SECONDS + WAIT_SECONDS)) next_report=$((SECONDS + 20)) problems status
   shift
-  until problems=$("$@" 2>&1) && [[ -z $problems ]]; do
+  while true; do
+    status=0
+    problems=$("$@" 2>&1) || status=$?
+    if ((status == 0)) && [[ -z $problems ]]; then
+      return 0
+    fi
     if ((SECONDS >= deadline)); then
       printf 'upgrade.sh: %s\n' "Waited $WAIT_SECONDS s for $condition: ${problems//$'\n'/; }" >&2
-      exit 3
+      exit $((status == 4 ? 4 : 3))
     fi
     if ((SECONDS >= next_report)); then
       say "Waiting for $condition: ${problems//$'\n'/; }"

@@ -89,10 +89,8 @@ class Rehearsal:
         self.records = json.loads(manifest.read_text())["scenarios"]
         self.steps = [record["upgrade"] for record in self.records if record.get("upgrade")]
         self.outcomes = [record["outcome"] for record in self.records]
-        self.commands = []
-        for record in self.records:
-            for action in record["runbook"]:
-                self.commands += [line for line in action["commands"] if not line.startswith("#")]
+        self.script = manifest.with_name("upgrade.sh")
+        self.log = manifest.with_name("upgrade.log").read_text()
 
     def list_findings(self, step, impact):
         return [finding for finding in self.steps[step]["findings"] if finding["impact"] == impact]
@@ -107,14 +105,14 @@ class Rehearsal:
         return lines
 
 
-def test_disabled_flag_is_enabled_before_the_first_broker_stops(tmp_path):
+def test_disabled_flag_is_enabled_between_the_backups_and_the_upgrade(tmp_path):
     overrides = {"version": "3.13", "feature_flags": {"stream_filtering": False}}
     queues = [make_queue("audit", {"x-queue-type": "stream"}), make_queue("urgent", {"x-max-priority": 5})]
 
     run = Rehearsal(write_servers(tmp_path / "stack", overrides, queues=queues), "--to=4.2")
 
     assert run.outcomes == ["passed"] * 4
-    assert run.commands[0] == "rabbitmqctl enable_feature_flag stream_filtering"
+    assert run.log.index("start bus-c") < run.log.index("flag stream_filtering") < run.log.index("upgrade bus-a")
     assert "5 queues held a backlog of 5000" in str(run.records[-1]["verdicts"])
 
 
@@ -131,7 +129,7 @@ def test_rehearsal_continues_past_definitions_that_stop_the_boot(tmp_path):
 
     assert run.outcomes == ["passed", "failed", "passed", "failed"]
     assert run.quote_lines(1, "stops_upgrade") == [REMOVED_SETTING.strip(), '"ha-mode": "all"', '"ha-mode": "all"']
-    assert "docker compose exec bus-a rabbitmq-upgrade drain" in run.commands
+    assert "REFUSAL='The rehearsal has a finding that blocks" in run.script.read_text()
 
 
 def test_corrections_are_rehearsed(tmp_path):
@@ -144,11 +142,8 @@ def test_corrections_are_rehearsed(tmp_path):
     run = Rehearsal(old, "--to=4.2", "--new-config=new")
 
     assert run.outcomes == ["passed"] * 4
-    assert [command.split()[1] for command in run.commands[:3]] == [
-        "clear_policy",
-        "delete_queue",
-        "import_definitions",
-    ]
+    assert "HELD backlog_reaches_the_new_queues" in str(run.records[0]["verdicts"])
+    assert run.steps[0]["client_pause"] > 0
 
 
 def test_khepri_on_3_13_stops_the_upgrade(tmp_path):

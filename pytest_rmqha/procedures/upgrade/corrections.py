@@ -7,6 +7,7 @@ Only what differs is imported: the files may be older than the cluster, or have 
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -109,7 +110,8 @@ def _find_successors(outdated: Sequence[str], old: Sources, new: Sources) -> dic
 
     def has_derived_name(candidate: str, old_name: str) -> bool:
         name = new.definitions[candidate].entry["name"]
-        return old_name in name and name not in dead_letter_keys
+        as_whole_words = rf"(?<![^\W_]){re.escape(old_name)}(?![^\W_])"  # log in log.quorum, but not in catalog
+        return bool(re.search(as_whole_words, name)) and name not in dead_letter_keys
 
     chosen = {}
     for description in outdated:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from experiments.maintenance.step_checks import leave_undecided
 from experiments.maintenance.traffic import CLIENT_LIFETIME
@@ -43,8 +44,8 @@ NO_SUCCESSOR = (
     "It deletes the queue only once its consumers have emptied it"
 )
 NEW_ROUTING_KEY = (
-    "its moved messages arrive from the default exchange, with the new queue's name as their routing key. "
-    "Their TTL starts again, and some may arrive twice"
+    "its moved messages arrive from the default exchange, with the new queue's name as their routing key, "
+    "also when they are dead-lettered. Their TTL starts again, and some may arrive twice"
 )
 
 
@@ -81,7 +82,8 @@ def correct_definitions(procedure: Procedure, rehearsal: Rehearsal) -> None:
                 if action.function == REPLACE_QUEUES:
                     procedure.run_action(record, lambda: _replace_queues(procedure, rehearsal, sources))
                 elif action.function == UPDATE_DEFINITIONS:
-                    procedure.run_action(record, lambda: _update_definitions(procedure))
+                    update = partial(_import_whole_files, procedure)
+                    procedure.run_action(record, partial(procedure.resume, update_definitions=update))
                 else:
                     procedure.run_action(record)
         procedure.control.admit_harness()
@@ -142,7 +144,9 @@ def _replace_queues(procedure: Procedure, rehearsal: Rehearsal, sources: Sequenc
         return rehearsal.client_pause is not None and is_replaced(replacements, queues)
 
     def run() -> None:
-        procedure.resume(pause_clients=pause, resume_clients=resume)
+        procedure.resume(
+            pause_clients=pause, resume_clients=resume, update_definitions=partial(_import_whole_files, procedure)
+        )
 
     procedure.load.keep_publishing(sources)
     with stage.chaos.inject(changed_for_good("queues replaced", run, are_replaced)):
@@ -163,13 +167,10 @@ def is_replaced(replacements: Sequence[Replacement], queues: Sequence[Queue]) ->
     return True
 
 
-def _update_definitions(procedure: Procedure) -> None:
-    def import_whole_files() -> None:
-        rejection = procedure.control.import_definitions(procedure.control.tested)
-        advice = "The new definitions are imported before the upgrade, so leave out what only the target accepts"
-        require_testable(not rejection, f"RabbitMQ {procedure.plan.original_version} rejects {rejection}. {advice}")
-
-    procedure.resume(update_definitions=import_whole_files)
+def _import_whole_files(procedure: Procedure) -> None:
+    rejection = procedure.control.import_definitions(procedure.control.tested)
+    advice = "The new definitions are imported before the upgrade, so leave out what only the target accepts"
+    require_testable(not rejection, f"RabbitMQ {procedure.plan.original_version} rejects {rejection}. {advice}")
 
 
 def check_arrival(load: QueueLoad, sources: Sequence[Target]) -> Verdict:

@@ -40,6 +40,18 @@ def find_mirroring(api: BrokerApi, queues: Sequence[Queue], sources: Sources) ->
             yield UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location)
 
 
+def find_unmirrored(
+    mirroring: Sequence[tuple[str, str, str]], queues: Sequence[Queue], sources: Sources
+) -> Iterator[UpgradeFinding]:
+    """Yield a finding for each queue from which the corrections have taken its mirrors, without replacing it."""
+    was_mirrored = set(mirroring)
+    for queue in queues:
+        if ("queue", queue.vhost, queue.name) in was_mirrored and queue.type == "classic" and not is_mirrored(queue):
+            text = f"the corrections remove the mirrors of {queue}, but leave it a classic queue with one replica"
+            location = sources.locate_object(str(queue), 'Give it the argument "x-queue-type": "quorum".')
+            yield UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location)
+
+
 def list_mirroring(api: BrokerApi, queues: Sequence[Queue]) -> list[tuple[str, str, str]]:
     """Return the kind, vhost and name of each mirroring policy and each mirrored queue."""
     rows = []

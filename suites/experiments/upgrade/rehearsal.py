@@ -21,11 +21,12 @@ from experiments.maintenance.traffic import (
 from experiments.upgrade import preparation
 from experiments.upgrade.definitions import correct_definitions
 from experiments.upgrade.inspection import Inspector, read_user_queues, take_snapshot
-from experiments.upgrade.mirroring import find_mirroring, is_mirrored, remove_mirroring
+from experiments.upgrade.mirroring import find_mirroring, find_unmirrored, is_mirrored, remove_mirroring
 from experiments.upgrade.procedure import Procedure
 from experiments.upgrade.record import Rehearsal, StepRecord, summarise
 from experiments.upgrade.script_process import start_script
 from experiments.workloads.queue_load import to_target
+from experiments.workloads.user_queues import is_judged
 from pytest_rmqha.backends.protocol import UpgradeControl, get_upgrade
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import is_timeout
@@ -165,6 +166,8 @@ def _take_first_step(procedure: Procedure, traffic: MaintenanceTraffic, rehearsa
     for record in rehearsal.records:
         if record.step.ends_mirroring:
             record.findings += find_mirroring(stage.cluster.any_answering().api, traffic.user_queues, sources)
+    judged_queues = [queue for queue in traffic.user_queues if is_judged(stage, queue)]
+    first.findings += find_unmirrored(procedure.plan.mirroring, judged_queues, sources)
 
     with first.running():
         procedure.run_actions(first, before=ENABLE_FLAGS)

@@ -36,20 +36,19 @@ class Project:
         access = (",".join(BROKERS), "shop", "example-only", "shop")
         self.clients = Clients(self.engine, f"{self.folder.name}_default", owned(self.engine.run), access)
 
-    def compose(self, *arguments, text=""):
+    def compose(self, *arguments):
         command = ["docker", "compose", *arguments]
-        return subprocess.run(
-            command, cwd=self.folder, input=text, stdout=subprocess.PIPE, text=True, check=True
-        ).stdout
+        return subprocess.run(command, cwd=self.folder, input="", stdout=subprocess.PIPE, text=True, check=True).stdout
 
-    def control(self, *arguments, text=""):
-        return self.compose("exec", "-T", "mq1", "rabbitmqctl", *arguments, text=text)
+    def control(self, *arguments):
+        return self.compose("exec", "-T", "mq1", "rabbitmqctl", *arguments)
 
     def start(self):
         self.compose("up", "--detach")
         wait_until(lambda: self.compose("logs").count("Server startup complete") >= len(BROKERS))
         self.control("await_online_nodes", "3")
-        self.control("import_definitions", text=(self.folder / "definitions.json").read_text())
+        self.compose("cp", "definitions.json", "mq1:/tmp/")
+        self.control("import_definitions", "/tmp/definitions.json")
         wait_until(lambda: "mail" in self.control("eval", "rabbit_binding:list_explicit()."))
         self.control("add_user", "shop", "example-only")
         self.control("set_permissions", "-p", "shop", "shop", ".*", ".*", ".*")

@@ -34,8 +34,7 @@ restart_broker() {
     forget starting
     remember restarting "$broker"
   elif ! is_remembered starting && is_running "$broker"; then
-    wait_for "the other brokers to be healthy" list_problems "$(get_peer "$broker")" "$broker"
-    forget "backup-$name"
+    continue_with_running_broker "$broker" "$release" "$installs"
   fi
 
   if ! is_remembered starting; then
@@ -52,11 +51,31 @@ restart_broker() {
   if [[ -n $installs ]]; then
     read_broker "$broker"
     has_release "$release" || fail "$broker runs RabbitMQ $RUNNING_RABBITMQ with Erlang $RUNNING_ERLANG, which are not" \
-      "the versions in the settings. Correct its installation or the settings, but never downgrade it."
+      "the versions in the settings. Correct the settings or the function that installs them."
   fi
   wait_until_healthy "$broker"
   sleep "$BALANCER_SECONDS"
   forget restarting
+}
+
+# An earlier run ended during this broker's restart. It never stopped, or a package or the operator has started it.
+continue_with_running_broker() {
+  local broker=$1 release=$2 installs=$3 problems
+  if [[ -n $installs ]] && has_release "$release"; then
+    remember starting
+    return
+  fi
+  if is_after_step $((STEP - 1)); then
+    forget "backup-$broker-before-$release"
+  elif [[ -z $installs ]] || ! is_at_least "$(get_setting RABBITMQ "$release")" "$RUNNING_RABBITMQ"; then
+    fail "$broker runs RabbitMQ $RUNNING_RABBITMQ, which is not planned, and must not be downgraded."
+  fi
+  wait_for "the other brokers to be healthy" list_problems "$(get_peer "$broker")" "$broker"
+  # A broker that is still drained has passed these waits, and has served nothing since.
+  problems=$(list_problems "$(get_peer "$broker")")
+  if [[ -z $problems ]]; then
+    wait_until_dispensable "$broker"
+  fi
 }
 
 stop_and_back_up() {
@@ -99,9 +118,10 @@ wait_until_dispensable() {
 # With ha-sync-mode manual, a restarted mirror would stay behind. A queue serves no client while it synchronises.
 synchronise_mirrors() {
   evaluate "$1" '
-    Behind = [Queue || Queue <- rabbit_amqqueue:list_by_type(classic), is_list(amqqueue:get_slave_pids(Queue)),
+    Behind = [Queue || Queue <- rabbit_amqqueue:list(), amqqueue:is_classic(Queue),
+      is_list(amqqueue:get_slave_pids(Queue)),
       amqqueue:get_slave_pids(Queue) -- amqqueue:get_sync_slave_pids(Queue) =/= []],
-    [rabbit_mirror_queue_misc:sync_queue(Queue) || Queue <- Behind],
+    [rabbit_mirror_queue_misc:sync_queue(amqqueue:get_name(Queue)) || Queue <- Behind],
     [rabbit_misc:rs(amqqueue:get_name(Queue)) || Queue <- Behind]'
 }
 

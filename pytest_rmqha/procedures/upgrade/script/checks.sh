@@ -100,6 +100,9 @@ read_data_paths() {
 # Sets CLUSTER_NAME. A cluster without a name has that of the broker that is asked, so each broker's is remembered.
 check_cluster() {
   local broker restarting peer has_begun=false
+  if [[ $(recall procedure "$PROCEDURE_ID") != "$PROCEDURE_ID" ]]; then
+    fail "$WORK_DIR has the progress of another script. Finish that one, or use another WORK_DIR."
+  fi
   restarting=$(recall restarting)
   CLUSTER_NAME=$(recall "name-${BROKERS[0]}")
   for broker in "${BROKERS[@]}"; do
@@ -124,6 +127,9 @@ check_cluster() {
     if [[ -n $KNOWN_MIRRORING ]] && ! $has_begun; then
       require "RabbitMQ 4 has no mirrors, and the rehearsal did not know these. $REHEARSE_AGAIN" \
         list_mirroring "$peer" "$KNOWN_MIRRORING"
+    fi
+    if [[ -n ${REPLACED_QUEUES-} && -z $restarting ]] && ! $has_begun; then
+      require "The queues cannot be replaced until then." list_obstacles_to_replacement
     fi
   fi
 }

@@ -20,7 +20,10 @@ back_up_broker() {
   image=$(docker inspect --format '{{.Image}}' "$container")
   shift 2
   docker run --rm --network none --log-driver none --volumes-from "$container:ro" --user 0 --entrypoint tar \
-    "$image" -chf - -C / "${@#/}" >"$archive.$$"
+    "$image" -chf - -C / "${@#/}" >"$archive.$$" || {
+    rm -f "$archive.$$"
+    fail "The backup $archive failed."
+  }
   mv "$archive.$$" "$archive"
 }
 
@@ -81,7 +84,7 @@ check_version() {
 
 print_last_advice() {
   say "The new images are named in $OVERRIDE_FILE. Move them to your own Compose file or Dockerfile now, and then" \
-    "delete that file. A broker that starts from its old image cannot read its data."
+    "delete that file. Until then, build nothing: a broker of the old version cannot read its data."
 }
 
 compose() {

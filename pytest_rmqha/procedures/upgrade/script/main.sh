@@ -69,15 +69,19 @@ on_exit() {
   if $IS_FINISHED; then
     exit 0
   fi
-  if ! $MAY_HAVE_CHANGED; then
-    echo "This run has changed nothing in the cluster."
-    exit 2
-  fi
   if is_remembered restarting; then
     echo "$(recall restarting) may be drained or stopped. Do not stop another broker."
   fi
   if is_remembered clients-paused; then
     echo "Keep the clients of the replaced queues stopped. Their messages may be in the queues upgrade-backlog.*."
+  fi
+  if ! $MAY_HAVE_CHANGED; then
+    echo "This run has changed nothing in the cluster."
+    exit 2
+  fi
+  # After a failure, unlike after a signal, the next run installs again. The operator may have corrected that.
+  if ((status > 0 && status < 128)); then
+    forget starting
   fi
   echo "The script has stopped. Remove the cause, and run it again with the same settings."
   ((status == 3 || status == 4)) || exit 1
@@ -86,6 +90,7 @@ on_exit() {
 main() {
   if [[ $MODE == print ]]; then
     procedure
+    echo "While a broker is stopped, its unreplicated queues are unavailable. They lose their transient messages."
     echo "${REFUSAL:-Nothing was changed. Fill in the settings, and run this script with --check.}"
     return
   fi
@@ -103,6 +108,7 @@ main() {
   [[ $CONFIRMED_NAME == "$CLUSTER_NAME" ]] || fail "The cluster is called $CLUSTER_NAME, not $CONFIRMED_NAME."
 
   MAY_HAVE_CHANGED=true
+  remember procedure "$PROCEDURE_ID"
   procedure
   say "The upgrade is complete."
   print_last_advice
@@ -119,7 +125,9 @@ umask 077
 exec 3<&0 </dev/null
 read_arguments "$@"
 if [[ -n $SETTINGS_FILE ]]; then
-  ! grep -q $'\r' "$SETTINGS_FILE" || fail "$SETTINGS_FILE has Windows line endings. Save it with Unix line endings."
+  if LC_ALL=C grep -q -e $'\r' -e $'^\xef\xbb\xbf' -e $'\xff' "$SETTINGS_FILE"; then
+    fail "$SETTINGS_FILE has Windows line endings or a byte order mark. Save it as plain UTF-8 with Unix line endings."
+  fi
   # shellcheck source=/dev/null
   source "$SETTINGS_FILE"
 fi

@@ -139,7 +139,7 @@ class ScriptPlan:
             yield ScriptAction(f"replace {queues} while the clients pause", REPLACE_QUEUES, runs_once=True)
         elif corrections.imports or corrections.removed_parameters:
             yield ScriptAction("correct the definitions", "import_definitions", runs_once=True)
-        if UPDATE_DEFINITIONS in open_tasks:
+        if UPDATE_DEFINITIONS in open_tasks and not corrections.replacements:  # or else before the clients resume
             yield ScriptAction("update the remaining definitions", UPDATE_DEFINITIONS, runs_once=True)
         if UPDATE_PROXIES in open_tasks:
             yield ScriptAction("roll out the files of the proxies", UPDATE_PROXIES, runs_once=True)

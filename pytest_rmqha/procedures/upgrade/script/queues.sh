@@ -22,6 +22,9 @@ replace_queues() {
   wait_until_healthy "$broker"
   move_queues from_backlog
   on_queues from_backlog '[rabbit_policy:delete(Vhost, <<"upgrade-backlog">>, User) || Vhost <- Vhosts], []'
+  if declare -F update_definitions >/dev/null; then
+    update_definitions
+  fi
   resume_clients
   forget clients-paused
 
@@ -35,6 +38,7 @@ move_queues() {
   remove_shovels
   wait_for "the clients to disconnect" list_queue_users "$1"
   if [[ $1 == to_backlog ]]; then
+    confirm_new_routing_keys
     declare_backlog_queues
   fi
   require "Consume some of the messages, or raise the limit." list_overflows "$1"
@@ -93,8 +97,8 @@ on_queues() {
       Pid = amqqueue:get_pid(Queue),
       case amqqueue:get_type(Queue) of
         rabbit_classic_queue ->
-          {monitors, Monitors} = rpc:call(node(Pid), erlang, process_info, [Pid, monitors]),
-          Channels = [Channel || Channel <- rabbit_channel:list(), lists:member({process, Channel}, Monitors)],
+          {dictionary, Dictionary} = rpc:call(node(Pid), erlang, process_info, [Pid, dictionary]),
+          Channels = [Channel || {{credit_to, Channel}, _} <- Dictionary],
           Counts = maps:from_list(rabbit_amqqueue:info(Queue, [messages, message_bytes, consumers])),
           Counts#{clients => max(length(Channels), maps:get(consumers, Counts))};
         rabbit_quorum_queue ->
@@ -126,13 +130,38 @@ list_queue_users() {
     ++ [[Problem, ", and dead-letters to a replaced queue"] || Other <- Feeders, Problem <- ListMessages(Other)]'
 }
 
+# This runs before the first change. A classic queue knows its publishers only through flow control.
+list_obstacles_to_replacement() {
+  on_queues to_backlog '
+    {ok, PluginsFile} = application:get_env(rabbit, enabled_plugins_file),
+    IsWritable = fun(Path) -> {ok, Info} = file:read_file_info(Path), element(4, Info) =:= read_write end,
+    [[PluginsFile, " is read-only, so add rabbitmq_shovel to it and restart the broker"]
+      || not lists:member(rabbitmq_shovel, rabbit_plugins:active()), not IsWritable(PluginsFile),
+         {error, erofs} <- [file:open(PluginsFile, [append])]]
+    ++ [io_lib:format("~s is false, which hides the publishers of classic queues, so remove that setting", [Key])
+      || Key <- [mirroring_flow_control, classic_queue_flow_control], application:get_env(rabbit, Key) =:= {ok, false}]
+    ++ [[Describe(New(R)), " exists with other properties, so choose another name and rehearse again"]
+      || R <- Replacements, Backlog(R) =/= none, New(R) =/= Old(R), Exists(New(R)), not IsNew(New(R), R)]'
+}
+
+confirm_new_routing_keys() {
+  local queues
+  queues=$(on_queues to_backlog '
+    [Problem || {From, To, _} <- Moves, To =/= none, is_binary(DeadLetter(<<"exchange">>, From)),
+      DeadLetter(<<"routing-key">>, From) =:= undefined, Problem <- ListMessages(From)]')
+  if [[ -n $queues ]]; then
+    ask "$queues. A moved message has its queue's name as its routing key. If it expires or is rejected, your" \
+      "dead-letter exchange may then drop it. To avoid that, answer no, and let the consumers empty these queues."
+  fi
+}
+
 list_missing_queues() {
   on_queues from_backlog '
     [[Describe(New(R)), " does not exist as it is defined"]
       || R <- Replacements, Backlog(R) =/= none, not IsNew(New(R), R)]'
 }
 
-# The policy hides yours, whose limits could drop messages. A message with a TTL of its own is dead-lettered as before.
+# The policy hides yours, whose limits could drop messages. A message with a TTL of its own goes to the same exchange.
 declare_backlog_queues() {
   on_queues to_backlog '
     Declare = fun(From, {resource, Vhost, queue, _} = To) ->

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import math
 import os
@@ -164,6 +165,8 @@ def _format_facts(plan: ScriptPlan) -> Iterator[str]:
         stores.append(KHEPRI if step.kind is StepKind.KHEPRI else stores[-1])
     ends_mirroring = any(step.ends_mirroring for step in plan.steps)
 
+    procedure = "\n".join([*_format_procedure(plan), *_format_corrections(plan)])
+    yield f"PROCEDURE_ID='{hashlib.sha256(procedure.encode()).hexdigest()[:16]}'"
     yield _assign_array("BROKERS", deployed.brokers)
     yield _assign_array("NODES", [deployed.node_names[broker] for broker in deployed.brokers])
     yield assign("ORIGINAL_SERIES", original_series)

@@ -1,7 +1,7 @@
 # How to log in to a broker's host by its name, and how to become root there. Leave SUDO empty if you log in as root.
 SSH=(ssh -o BatchMode=yes -o ServerAliveInterval=15)
 SUDO='sudo -n'
-UNIT=rabbitmq-server
+UNIT='rabbitmq-server'
 # The absolute path of a folder for the backups. It must exist on each host.
 BACKUP_DIR=''
 # apt or dnf. For anything else, write a function install_with_NAME, and put its NAME here.
@@ -29,7 +29,10 @@ back_up_broker() {
   local broker=$1 archive=$BACKUP_DIR/$2.tar
   shift 2
   run_on_host "$broker" install -m 600 /dev/null "$archive.$$"
-  run_on_host "$broker" tar -chf "$archive.$$" -C / "${@#/}"
+  run_on_host "$broker" tar -chf "$archive.$$" -C / "${@#/}" || {
+    run_on_host "$broker" rm -f "$archive.$$"
+    fail "The backup of $broker failed."
+  }
   run_on_host "$broker" mv "$archive.$$" "$archive"
 }
 

@@ -11,7 +11,8 @@ fail() {
 }
 
 not_filled_in() {
-  fail "The function ${FUNCNAME[1]} has not been filled in."
+  echo "upgrade.sh: The function ${FUNCNAME[1]} has not been filled in." >&2
+  return 1
 }
 
 # get_setting RABBITMQ 4.2 prints the value of RABBITMQ_4_2.

@@ -79,3 +79,10 @@ def test_streams_and_exchanges_are_never_deleted(compare):
     assert sorted(corrections.not_made) == ["exchange events in vhost shop", ORDERS]
     assert not corrections.replacements
     assert not corrections.imports
+
+
+def test_name_within_another_word_is_no_successor(tmp_path):
+    old = make_sources(tmp_path / "old", queues=[define_queue("log")])
+    new = make_sources(tmp_path / "new", queues=[define_queue("catalog")])
+
+    assert plan_corrections(old, new, {}).replacements[0].successor is None

@@ -55,3 +55,18 @@ def test_removal_keeps_other_keys_and_other_policies(mirroring):
         ("PUT", "policies/shop/rules", define_policy(LIMITED)),
         ("DELETE", "operator-policies/%2F/rules"),
     ]
+
+
+def test_queue_that_the_corrections_leave_without_mirrors_blocks(mirroring, tmp_path):
+    were_mirrored = [("queue", "shop", name) for name in ("orders", "replaced", "kept")]
+    queues = [
+        report_queue("orders", type="classic"),
+        report_queue("replaced", type="quorum"),
+        report_queue("kept", type="classic", policy=MIRRORED),
+        report_queue("never-mirrored", type="classic"),
+    ]
+
+    [finding] = mirroring.find_unmirrored(were_mirrored, queues, make_sources(tmp_path))
+
+    assert finding.is_blocking
+    assert "queue orders in vhost shop" in finding.text

@@ -46,6 +46,12 @@ def test_script_for_compose_passes_shellcheck():
     assert result.returncode == 0, result.stdout
 
 
+def test_script_for_servers_with_corrections_passes_shellcheck(awkward_plan):
+    result = run_shellcheck(awkward_plan)
+
+    assert result.returncode == 0, result.stdout
+
+
 def test_names_stay_text(tmp_path, awkward_plan):
     cluster = ScriptedCluster(tmp_path, awkward_plan)
     cluster.script = set_result(cluster.script, refusal=AWKWARD, warning=AWKWARD)

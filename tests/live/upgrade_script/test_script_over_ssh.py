@@ -50,6 +50,7 @@ def test_script_upgrades_servers_under_load_although_it_is_killed(script, server
     assert "mq2 is not running" in operator.output
     servers.run("mq2", "systemctl start rabbitmq-server")
 
+    servers.run("mq1", "rabbitmqctl add_vhost é订")
     access = (servers.vip, "orders-app", PASSWORD, "orders")
     clients = Clients(servers.engine, servers.engine.run, servers.labels, access)
     live = clients.start("publish", "orders", "order.new")
@@ -63,6 +64,7 @@ def test_script_upgrades_servers_under_load_although_it_is_killed(script, server
     assert operator.run(lambda: "Enabling the feature flag rabbitmq_4.1.0" in operator.output) == KILLED
     assert operator.run() == 0
 
+    assert "é订" in (operator.work / "definitions.json").read_text(encoding="utf-8")
     for broker in BROKERS:
         assert servers.run(broker, "rabbitmq-diagnostics -q server_version").startswith("4.3.")
         archive = servers.run(broker, f"tar -tf /var/backups/{broker}-before-upgrade-*.tar")

@@ -196,6 +196,6 @@ confirm_transient_queues() {
 
 rebalance() {
   wait_until_healthy "${BROKERS[0]}"
-  run_on_host "${BROKERS[0]}" rabbitmq-queues rebalance quorum
+  run_on_host "${BROKERS[0]}" rabbitmq-queues rebalance quorum >/dev/null
   wait_until_healthy "${BROKERS[0]}"
 }

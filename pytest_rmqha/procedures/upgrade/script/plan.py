@@ -162,7 +162,7 @@ class ScriptPlan:
     def _needs_restart_before(self, step: UpgradeStep) -> bool:
         removal = releases.AMQP_1_0_PROXY_REMOVED
         is_concerned = removal.is_missing_from(step.before.name) and removal.is_in(step.after.name)
-        starts_with_proxy = releases.NATIVE_AMQP_1_0.is_missing_from(self.steps[0].before.name)
+        starts_with_proxy = releases.BUILT_IN_AMQP_1_0.is_missing_from(self.steps[0].before.name)
         return is_concerned and starts_with_proxy and bool(Sources(self.deployed).find_setting("rabbitmq_amqp1_0", ""))
 
     def count_backups(self) -> int:

@@ -4,11 +4,16 @@
 read_broker() {
   local answer
   answer=$(evaluate "$1" '
-    true = rabbit:is_running(),
-    {ok, RabbitMQ} = application:get_key(rabbit, vsn),
-    Store = case rabbit_feature_flags:is_enabled(khepri_db) of true -> khepri; false -> mnesia end,
-    Facts = [node(), RabbitMQ, rabbit_misc:otp_release(), Store, rabbit_nodes:cluster_name()],
-    [io_lib:format("~s ~s ~s ~s ~ts", Facts)]') || return
+    Describe = fun() ->
+      {ok, RabbitMQ} = application:get_key(rabbit, vsn),
+      Store = case rabbit_feature_flags:is_enabled(khepri_db) of true -> khepri; false -> mnesia end,
+      io_lib:format("~s ~s ~s ~s ~ts", [node(), RabbitMQ, rabbit_misc:otp_release(), Store, rabbit_nodes:cluster_name()])
+    end,
+    [Describe() || rabbit:is_running()]') || return
+  if [[ -z $answer ]]; then
+    echo "RabbitMQ is booting or paused on $1." >&2
+    return 1
+  fi
   read -r RUNNING_NODE RUNNING_RABBITMQ RUNNING_ERLANG RUNNING_STORE RUNNING_CLUSTER <<<"$answer"
 }
 

@@ -11,7 +11,8 @@ INSTALL_WITH=''
 
 # run_on_host BROKER COMMAND... must pass on standard input, output and the exit code.
 run_on_host() {
-  local host command=$SUDO word escaped_quote="'\\''"
+  # In another locale, rabbitmqctl garbles the names in its export that are not ASCII.
+  local host command="$SUDO env LC_ALL=C.UTF-8" word escaped_quote="'\\''"
   host=${HOSTS[$(get_index "$1")]}
   shift
   for word in "$@"; do

@@ -132,13 +132,15 @@ list_queue_users() {
 
 # This runs before the first change. A classic queue knows its publishers only through flow control.
 list_obstacles_to_replacement() {
+  local file
+  file=$(evaluate "${BROKERS[0]}" '
+    {ok, File} = application:get_env(rabbit, enabled_plugins_file),
+    [File || filelib:is_file(File), not lists:member(rabbitmq_shovel, rabbit_plugins:active())]') || return
+  if [[ -n $file ]] && ! run_on_host "${BROKERS[0]}" test -w "$file"; then
+    echo "$file is read-only, so add rabbitmq_shovel to it and restart ${BROKERS[0]}"
+  fi
   on_queues to_backlog '
-    {ok, PluginsFile} = application:get_env(rabbit, enabled_plugins_file),
-    IsWritable = fun(Path) -> {ok, Info} = file:read_file_info(Path), element(4, Info) =:= read_write end,
-    [[PluginsFile, " is read-only, so add rabbitmq_shovel to it and restart the broker"]
-      || not lists:member(rabbitmq_shovel, rabbit_plugins:active()), not IsWritable(PluginsFile),
-         {error, erofs} <- [file:open(PluginsFile, [append])]]
-    ++ [io_lib:format("~s is false, which hides the publishers of classic queues, so remove that setting", [Key])
+    [io_lib:format("~s is false, which hides the publishers of classic queues, so remove that setting", [Key])
       || Key <- [mirroring_flow_control, classic_queue_flow_control], application:get_env(rabbit, Key) =:= {ok, false}]
     ++ [[Describe(New(R)), " exists with other properties, so choose another name and rehearse again"]
       || R <- Replacements, Backlog(R) =/= none, New(R) =/= Old(R), Exists(New(R)), not IsNew(New(R), R)]'

@@ -340,7 +340,7 @@ TEXTS: Mapping[str, str] = {
     "upgrade_runbook": "Runbook of the upgrade",
     "upgrade_runbook_lead": (
         "The rehearsal ran upgrade.sh, which is beside the report, and measured these actions. "
-        "Copy the script, fill in its settings, and run it with --check."
+        "Once the upgrade is safe, copy the script, fill in its settings, and run it with --check."
     ),
     "runbook_without_script": (
         "This run predates upgrade.sh. Its commands were never run, and are not safe. Rehearse again to get the script."

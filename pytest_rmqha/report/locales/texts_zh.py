@@ -297,7 +297,7 @@ TEXTS: Mapping[str, str] = {
     "see_upgrade": "见上文的升级步骤与发现的问题。",
     "upgrade_runbook": "升级操作手册",
     "upgrade_runbook_lead": (
-        "演练运行了报告旁的 upgrade.sh，并测量了以下操作。请复制该脚本，填写设置，再以 --check 运行。"
+        "演练运行了报告旁的 upgrade.sh，并测量了以下操作。放行后，请复制该脚本，填写设置，再以 --check 运行。"
     ),
     "runbook_without_script": "本次运行早于 upgrade.sh。其中的命令从未执行过，并不安全。请重新演练以获得脚本。",
     "replaced_functions": "演练使用了自己的以下函数，因此未检验脚本中的同名函数：{names}。",

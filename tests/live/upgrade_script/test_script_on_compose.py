@@ -56,7 +56,8 @@ class Project:
     def read_state(self):
         containers = [self.engine.client.containers.get(name) for name in self.compose("ps", "-aq").split()]
         states = [container.attrs["State"] for container in containers]
-        return states, self.control("list_feature_flags"), self.control("list_policies", "-p", "shop")
+        # list_feature_flags fails while a broker is down.
+        return states, self.control("eval", "{maps:keys(rabbit_feature_flags:list(enabled)), rabbit_policy:list()}.")
 
 
 @pytest.fixture(scope="module")

@@ -55,9 +55,10 @@ class Project:
 
     def read_state(self):
         containers = [self.engine.client.containers.get(name) for name in self.compose("ps", "-aq").split()]
-        states = [container.attrs["State"] for container in containers]
-        # list_feature_flags fails while a broker is down.
-        return states, self.control("eval", "{maps:keys(rabbit_feature_flags:list(enabled)), rabbit_policy:list()}.")
+        return [container.attrs["State"] for container in containers]
+
+    def read_metadata(self):
+        return self.control("eval", "{maps:keys(rabbit_feature_flags:list(enabled)), rabbit_policy:list()}.")
 
 
 @pytest.fixture(scope="module")
@@ -94,6 +95,7 @@ def test_script_changes_nothing_in_a_cluster_that_was_not_rehearsed(project, ope
         assert reason in operator.output
         assert project.read_state() == before
 
+    metadata = project.read_metadata()
     file = project.folder / "compose.yaml"
     original = file.read_text()
     file.write_text(original.replace("example-only", "another-cookie"))
@@ -108,10 +110,13 @@ def test_script_changes_nothing_in_a_cluster_that_was_not_rehearsed(project, ope
     require_refusal("mq3 is not running")
     project.compose("start", "mq3")
     wait_until(lambda: project.compose("logs", "mq3").count("Server startup complete") == 2)
+    assert project.read_metadata() == metadata
 
     project.control("clear_policy", "-p", "shop", "mirrored")
     project.control("enable_feature_flag", "khepri_db")
+    metadata = project.read_metadata()
     require_refusal("on khepri")
+    assert project.read_metadata() == metadata
 
 
 def test_script_upgrades_under_load_although_it_is_killed(project, operator):

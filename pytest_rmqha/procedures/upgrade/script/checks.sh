@@ -112,7 +112,9 @@ check_cluster() {
       fail "$WORK_DIR belongs to the cluster $CLUSTER_NAME, but $broker is in $RUNNING_CLUSTER. Use another WORK_DIR."
     fi
     remember "name-$broker" "$RUNNING_CLUSTER"
-    check_space "$broker"
+  done
+  for broker in "${BROKERS[@]}"; do
+    [[ $broker == "$restarting" ]] || check_space "$broker"
   done
   CLUSTER_NAME=$(recall "name-${BROKERS[0]}")
 

@@ -88,15 +88,17 @@ forget() {
 # evaluate BROKER ERLANG [JSON] prints the list of lines that the code returns. The code gets the JSON as Input.
 # Commands such as list_queues would not do: their counts can be stale, and they hang behind some firewalls.
 evaluate() {
-  local input output
+  local input program output _attempt
   input=$(printf '%s' "${3-null}" | base64 | tr -d '\n')
-  output=$(run_on_host "$1" rabbitmqctl eval 2>&1 <<END
-Input = rabbit_json:decode(base64:decode("$input")),
-Lines = begin $2 end,
+  program='Input = rabbit_json:decode(base64:decode("'$input'")),
+Lines = begin '$2' end,
 [io:format("> ~ts~n", [string:replace(Line, "\n", " ", all)]) || Line <- Lines],
-evaluated.
-END
-  ) || true
+evaluated.'
+  # While a peer is down, rabbitmqctl sometimes fails to connect to a running broker. All code may run twice.
+  for _attempt in 1 2 3; do
+    output=$(run_on_host "$1" rabbitmqctl eval 2>&1 <<<"$program") && break
+    [[ $output == *'unable to perform an operation'* || $output == *nodedown* ]] || break
+  done
   if ! grep -qx evaluated <<<"$output"; then
     (fail "rabbitmqctl failed on $1: ${output:0:600}") || exit 4
   fi

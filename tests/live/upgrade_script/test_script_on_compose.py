@@ -113,7 +113,7 @@ def test_script_changes_nothing_in_a_cluster_that_was_not_rehearsed(project, ope
     assert project.read_metadata() == metadata
 
     project.control("clear_policy", "-p", "shop", "mirrored")
-    project.control("enable_feature_flag", "khepri_db")
+    project.control("enable_feature_flag", "--experimental", "khepri_db")
     metadata = project.read_metadata()
     require_refusal("on khepri")
     assert project.read_metadata() == metadata

@@ -23,6 +23,8 @@ pytestmark = pytest.mark.timeout(2400)
 EXAMPLE = Path(__file__).parents[3] / "examples/upgrade"
 BROKERS = ("mq1", "mq2", "mq3")
 REHEARSED = re.compile(r"# The rehearsal used RabbitMQ ((\d+)\.(\d+)\S+) with Erlang (\S+)\.")
+# On an internal network, looking up a stopped container otherwise takes 20 s (docs/known-behaviour.md).
+SHORT_DNS_TIMEOUT = "  dns_opt: ['timeout:1', 'attempts:1']\n"
 NETWORK = "networks: {default: {internal: true, ipam: {config: [{subnet: %s}]}}}\n"
 
 
@@ -31,8 +33,9 @@ class Project:
         self.engine = Engine(f"script-{secrets.token_hex(3)}")
         self.folder = parent / self.engine.run
         shutil.copytree(EXAMPLE / "mirrored", self.folder)
-        with (self.folder / "compose.yaml").open("a") as file:
-            file.write(NETWORK % free_subnet(self.engine))
+        file = self.folder / "compose.yaml"
+        services = file.read_text().replace("&broker\n", f"&broker\n{SHORT_DNS_TIMEOUT}")
+        file.write_text(services + NETWORK % free_subnet(self.engine))
         access = (",".join(BROKERS), "shop", "example-only", "shop")
         self.clients = Clients(self.engine, f"{self.folder.name}_default", owned(self.engine.run), access)
 

@@ -94,7 +94,8 @@ evaluate() {
 Lines = begin '$2' end,
 [io:format("> ~ts~n", [string:replace(Line, "\n", " ", all)]) || Line <- Lines],
 evaluated.'
-  # While a peer is down, rabbitmqctl sometimes fails to connect to a running broker. All code may run twice.
+  # If the name of a stopped peer resolves slowly, rabbitmqctl can fail to connect to a running broker.
+  # All code in this script may therefore run twice.
   for _attempt in 1 2 3; do
     output=$(run_on_host "$1" rabbitmqctl eval 2>&1 <<<"$program") && break
     [[ $output == *'unable to perform an operation'* || $output == *nodedown* ]] || break

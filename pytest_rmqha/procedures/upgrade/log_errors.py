@@ -23,6 +23,19 @@ COLOUR = re.compile(r"\x1b\[[\d;]*m")
 LINE = re.compile(r"(?P<time>[\d:.+TZ -]+) \[(?P<level>[A-Za-z]+)\] (?P<process><[\d.]+>)? ?(?P<text>.*)")
 # A crash report begins with the same words whatever has happened. Its reason follows one of these labels.
 REASON = re.compile(r"(?:\*\* Reason for termination ==|exception (?:error|exit|throw):|\breason:)\s*(?:\*\* )?(.+)")
+# Matches "<0.7.0> (198.18.0.2:4711 -> 198.18.0.11:5672 - my client, vhost: 'shop')". A client chooses its name.
+CONNECTION = re.compile(r"<[\d.]+> \(\S+ -> .*?\)(?=(?:, channel \d+)?:|$)")
+# Matches "Channel error on connection <0.7.0> (...), channel 1: ", which says nothing about the error.
+PREAMBLE = re.compile(r"^(?:Channel error on|Error on AMQP) connection <[\d.]+> \(.*?\)(?:, channel \d+)?: (?=.)")
+# Matches "operation queue.declare caused a channel exception not_found: no queue 'a' in vhost 'shop'".
+# The explanation of a connection exception is in double quotes.
+AMQP_EXCEPTION = re.compile(
+    r'operation (?P<operation>\S+) caused a (?:channel|connection) exception (?P<code>\w+): "?(?P<explanation>.*)'
+)
+# Matches "queue 'a' in vhost 'shop'", which some errors enclose in further quotes.
+RESOURCE_NAME = re.compile(r"'[^']*' in vhost '[^']*'")
+# Matches the names in "vhost shop not found" and "no binding eu.orders between", which a broker does not quote.
+BARE_NAME = re.compile(r"(?<=vhost )\S+(?= not found)|(?<=no binding )\S+(?= between)")
 # What differs between two errors of one kind: quoted names, node names, URIs, references, and words with digits.
 VARIABLE = re.compile(r"""'[^']*'|"[^"]*"|\S+@[\w.-]+|\w+://\S+|#\w+<[^>]*>|\b\d\w*""")
 WORD = re.compile(r"[A-Za-z]\w+")
@@ -37,9 +50,11 @@ class LoggedError:
 
     @cached_property
     def kind(self) -> tuple[str, ...]:
-        """The first words of its reason, or else of its text, without those that vary."""
-        words = WORD.findall(VARIABLE.sub(" ", _find_reason(self.text)))
-        return tuple(words[:WORDS_PER_KIND])
+        """The first words of its reason that do not vary, after the operation and code of an AMQP exception."""
+        reason = _find_reason(self.text)
+        if exception := AMQP_EXCEPTION.match(reason):
+            return (exception["operation"], exception["code"], *_list_first_words(exception["explanation"]))
+        return _list_first_words(reason)
 
     @property
     def summary(self) -> str:
@@ -48,8 +63,19 @@ class LoggedError:
 
 
 def _find_reason(text: str) -> str:
+    """Return the text from the point at which it says what went wrong."""
+    text = PREAMBLE.sub("", text)
+    if AMQP_EXCEPTION.match(text):
+        return text
     reason = REASON.search(text)
     return reason[1] if reason else text
+
+
+def _list_first_words(text: str) -> tuple[str, ...]:
+    """Return the first words, without the names and numbers that differ between two errors of one kind."""
+    for varying_part in (CONNECTION, RESOURCE_NAME, BARE_NAME, VARIABLE):
+        text = varying_part.sub(" ", text)
+    return tuple(WORD.findall(text)[:WORDS_PER_KIND])
 
 
 @dataclass(frozen=True)

@@ -175,3 +175,46 @@ def test_log_that_loses_its_beginning_is_undecided(watch, broker):
 
     with pytest.raises(NoVerdict, match="was lost"):
         errors.find_new()
+
+
+CHANNEL = "Channel error on connection <0.7.0> (198.18.0.2:4711 -> 198.18.0.11:5672, vhost: 'a', user: 'b'), channel 1:"
+CONNECTION = "Error on AMQP connection <0.7.0> (198.18.0.2:4711 -> 198.18.0.11:5672, state: running), channel 0:"
+DECLARE = "operation queue.declare caused a channel exception"
+CLOSE = "operation queue.declare caused a connection exception"
+
+
+@pytest.mark.parametrize("preamble", [CHANNEL, CONNECTION])
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (f"{DECLARE} not_found: no queue 'a' in vhost 'b'", f"{DECLARE} precondition_failed: invalid arg 'x'"),
+        (f"{DECLARE} precondition_failed: inequivalent arg 'x'", f"{DECLARE} precondition_failed: invalid arg 'x'"),
+        (f'{CLOSE} internal_error: "timed out"', f'{CLOSE} internal_error: "Feature is deprecated"'),
+        ("PLAIN login refused: user 'a' - invalid credentials", "PLAIN login refused: user 'a' can only connect"),
+    ],
+)
+def test_old_error_does_not_hide_another_with_the_same_preamble(watch, broker, preamble, old, new):
+    broker.log(f"{preamble}\n{old}")
+
+    [finding] = take_step(watch(), broker, repeated=[f"{preamble}\n{new}"])
+
+    assert finding.is_blocking
+    assert new in finding.text
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        f"{CHANNEL}\n{DECLARE} not_found: no queue 'NAME' in vhost 'NAME'",
+        f"{CHANNEL}\n{DECLARE} not_found: no binding NAME between exchange 'NAME' in vhost 'NAME'",
+        f"{CONNECTION}\n{CLOSE} internal_error: \"Cannot declare a queue 'queue 'NAME' in vhost 'NAME'' on node\"",
+        f"{CONNECTION}\nvhost NAME not found",
+        "Error on AMQP connection <0.7.0> (198.18.0.2:4711 -> 198.18.0.11:5672 - NAME (NAME), state: running):\nfailed",
+        "closing AMQP connection <0.7.0> (198.18.0.2:4711 -> 198.18.0.11:5672 - NAME):\nmissed heartbeats",
+    ],
+)
+def test_names_and_numbers_make_no_new_kind(watch, broker, template):
+    broker.log(template.replace("NAME", "orders"))
+    later_error = template.replace("NAME", "eu.invoices").replace("7", "93")
+
+    assert take_step(watch(), broker, repeated=[later_error]) == []

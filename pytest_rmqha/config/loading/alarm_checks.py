@@ -7,12 +7,19 @@ to alarms is left out, because the scenario that raises one shows what the other
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, get_word, parse_duration, read_sections
+from pytest_rmqha.config.haproxy.parser import (
+    BackendServer,
+    Section,
+    find_amqp_sections,
+    get_word,
+    parse_duration,
+    read_sections,
+)
 from pytest_rmqha.config.keepalived.parser import Statement, parse_statements
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.loading.origin import Files
@@ -34,6 +41,13 @@ _AMQP_HEADER = "414d5150"
 _PARAMETER_WRITE = "PUT /api/global-parameters/"
 """An alarm blocks only publishers, so this write of the reference configuration succeeds during one."""
 _SERVER_CHECKS = ("agent-check", "healthcheck")
+_BLIND_PORTS = (5671, 5672, 15672)
+"""A broker accepts connections on these ports during an alarm."""
+_BACKEND_STATE = re.compile(
+    r"(?<![\w.-])(?:nbsrv|connslots|be_conn_free|srv_is_up|srv_conn_free|srv_[iu]?weight)(?![\w.-])"
+    r"(?:\((?P<backend>[^/)]*))?"
+)
+"""Matches ``nbsrv(health`` and ``srv_is_up(health``: the samples whose value depends on a backend's health checks."""
 _COMMAND_SEPARATOR = re.compile(r"[;&|`(){}\n]")
 _REDIRECTION = re.compile(r"\d*>&[\d-]|&>")
 """Matches ``2>&1``, whose ampersand separates no commands."""
@@ -62,12 +76,70 @@ def find_alarm_checks(topology: Topology, members: Mapping[str, Files]) -> list[
         files = members[proxy.service]
         haproxy = find_haproxy_config(files)
         if proxy.program == HAPROXY and haproxy:
-            for section in find_amqp_sections(read_sections(haproxy, dict(proxy.environment)), ports):
-                checks += _find_in_section(haproxy, section)
+            checks += _find_in_haproxy(haproxy, dict(proxy.environment), ports)
         elif proxy.program != "nginx":  # which has no active checks
             checks.append(AlarmCheck(Location(proxy.service, text="its health check is not read", why=WHY, fix=FIX)))
         checks += _find_in_keepalived(files)
     return sorted(dict.fromkeys(checks), key=lambda check: "alarm" not in check.location.text)
+
+
+def _find_in_haproxy(
+    haproxy: ConfigFile, environment: Mapping[str, str], ports: Collection[int]
+) -> Iterator[AlarmCheck]:
+    sections = read_sections(haproxy, environment)
+    amqp_sections = find_amqp_sections(sections, ports)
+    for section in amqp_sections:
+        yield from _find_in_section(haproxy, section)
+
+    for backend in _find_deciding_backends(sections, amqp_sections):
+        yield from _find_in_section(haproxy, backend)
+        for server in backend.servers:
+            if _checks_own_address(server) and not _has_blind_port(server, ports):
+                yield AlarmCheck(locate_line(haproxy, server.line, WHY, fix=FIX), _compute_reaction(backend))
+
+
+def _find_deciding_backends(sections: Sequence[Section], amqp_sections: Sequence[Section]) -> list[Section]:
+    """Return the backends that carry no AMQP, but whose health may decide whether AMQP clients are served.
+
+    A rule counts in any section, because keepalived or an outer balancer may follow the page that it controls.
+    """
+    backends = [section for section in sections if section.is_backend]
+    deciding_names: set[str] = set()
+    for section in sections:
+        deciding_names.update(_list_consulted_backends(section, backends))
+
+    pending = [*amqp_sections, *(backend for backend in backends if backend.name in deciding_names)]
+    while pending:  # a tracked server may itself track another
+        new_names = _list_tracked_backends(pending.pop()) - deciding_names
+        deciding_names |= new_names
+        pending += [backend for backend in backends if backend.name in new_names]
+    return [backend for backend in backends if backend.name in deciding_names and backend not in amqp_sections]
+
+
+def _list_consulted_backends(section: Section, backends: Sequence[Section]) -> Iterator[str]:
+    """Yield the backends whose state the section's rules read. A sample that names no known backend may read any."""
+    names = [backend.name for backend in backends]
+    for line in section.lines:
+        for sample in _BACKEND_STATE.finditer(" ".join(line.words)):
+            if sample["backend"] in names:
+                yield sample["backend"]
+            else:
+                yield from names
+
+
+def _list_tracked_backends(section: Section) -> set[str]:
+    """Return the backends that the section's servers name in options such as ``track health/mq1``."""
+    tracked_servers = [server.value_of("track") for server in section.servers]
+    return {name.partition("/")[0] for name in tracked_servers if "/" in name}
+
+
+def _checks_own_address(server: BackendServer) -> bool:
+    return server.find_last("check", "no-check") == "check" and not server.value_of("port")
+
+
+def _has_blind_port(server: BackendServer, broker_ports: Collection[int]) -> bool:
+    _, _, port = server.address.rpartition(":")
+    return port.isdecimal() and int(port) in (*_BLIND_PORTS, *broker_ports)
 
 
 def _find_in_section(haproxy: ConfigFile, section: Section) -> Iterator[AlarmCheck]:
@@ -84,7 +156,8 @@ def _find_in_section(haproxy: ConfigFile, section: Section) -> Iterator[AlarmChe
             lines.append(directive.number)
     for server in section.servers:
         # Another port may belong to an agent that closes it during an alarm.
-        checks_other_program = server.value_of("addr") or server.value_of("port") not in ("", "5671", "5672", "15672")
+        checks_other_port = server.value_of("port") not in ("", *map(str, _BLIND_PORTS))
+        checks_other_program = server.value_of("addr") or checks_other_port
         if checks_other_program or server.find_last(*_SERVER_CHECKS):
             lines.append(server.line)
 

@@ -88,3 +88,40 @@ def test_memory_alarm_joins_the_gate_only_for_such_a_check(tmp_path, series, che
     objection = selection._check_profile(marks, SimpleNamespace(profile="gate", servers=None), files)
 
     assert bool(objection) is not is_in_gate
+
+
+HEALTH = "backend health\n option httpchk GET /api/health/checks/alarms\n server mq1 mq1:15672 check inter 7s\n"
+AMQP = "listen amqp\n bind :5672\n server mq1 mq1:5672"
+
+
+def find_lines(text):
+    proxy = SimpleNamespace(service="lb1", program="haproxy", environment=())
+    files = [make_config_file("haproxy.cfg", text)]
+    checks = find_alarm_checks(SimpleNamespace(brokers=(), balancers=[proxy]), {"lb1": files})
+    return [(check.location.line, check.reacts_within) for check in checks]
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        " track health/mq1",
+        " track relay/mq1\nbackend relay\n server mq1 mq1:80 track health/mq1",
+        "\n tcp-request connection reject if { nbsrv(health) lt 1 }",
+        "\n acl up srv_is_up(health/mq1)\n tcp-request content reject unless up",
+        "\n tcp-request connection reject if { str(health),nbsrv lt 1 }",
+        "\nfrontend alive\n bind :8405\n monitor fail if { nbsrv(health) lt 1 }",
+        "\nfrontend alive\n bind :8405\n http-request return status 503 if { nbsrv(health) lt 1 }",
+    ],
+)
+def test_check_of_another_backend_is_found_if_its_state_is_used(rest):
+    assert find_lines(HEALTH + AMQP + rest) == [(2, 21)]
+
+
+@pytest.mark.parametrize("rest", [" check", " check\nfrontend alive\n monitor fail if { nbsrv(amqp) lt 1 }"])
+def test_check_of_another_backend_is_left_out_if_nothing_uses_its_state(rest):
+    assert find_lines(HEALTH + AMQP + rest) == []
+
+
+@pytest.mark.parametrize(("port", "checks"), [(9200, [(2, 6)]), (5672, []), (15672, [])])
+def test_tracked_server_may_see_alarms_if_it_is_another_program(port, checks):
+    assert find_lines(f"backend health\n server mq1 mq1:{port} check\n{AMQP} track health/mq1") == checks

@@ -14,10 +14,15 @@ from collections.abc import Iterator, Sequence
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.loading.site_settings import locate_line
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
-from pytest_rmqha.config.source.references import PathReference, find_required_paths
+from pytest_rmqha.config.source.references import (
+    PathReference,
+    find_absolute_includes,
+    find_erlang_strings,
+    find_paths_in_value,
+)
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.stack.node import Node
@@ -40,8 +45,27 @@ INSPECT = (
 )
 _ANSWER = re.compile(r"""\{(version|running|enabled|absent),\s*['"]?([^'"}]+)['"]?\}""")
 """Matches ``{running,rabbit}`` and ``{version,"4.3.6"}``."""
-_ABOUT_LOGS = re.compile(r"(?<![a-z])logs?(?![a-z])")
-"""Matches in ``log.dir = /srv/rabbitmq`` and ``{file, "/srv/rabbit.log"}``. The copy logs to the console instead."""
+_LOG_KEY = re.compile(r"(?<![a-z])(?:logs?|logger|lager|syslog)(?![a-z])")
+"""Matches in ``log.dir`` and ``kernel.logger.handler.file``. The copy logs to the console instead."""
+_USER_CHOSEN_NAME = re.compile(r"(signing_keys|shovels|resource_servers|oauth_providers)\.(?!map$)[^.]+")
+"""Matches ``signing_keys.log-in``, whose last part says nothing about the setting. A ``map`` holds a key itself."""
+_OUTPUT_KEY = re.compile(
+    r"(?:data|wal|mnesia|core|expand|dump|tmp|temp|cache|backup|output)[._]dir(?:ectory)?$"
+    r"|tracing\.dir(?:ectory)?$"
+    r"|(?:pid|dump|output|feature_flags)_file$"
+)
+"""Matches in ``ra.wal_data_dir`` and ``mnesia.dir``: the folders and files that a broker creates."""
+_URL_KEY = re.compile(r"(?:prefix|ws_path|endpoint_path|endpoint|url|prometheus\.path)$")
+"""Matches in ``management.path_prefix`` and ``web_stomp.ws_path``."""
+_TEXT_KEY = re.compile(
+    r"vhost|virtual_host|_query\b|\bqueries\b|permissions|_tags\b"
+    r"|(?<![a-z])(?:name|user|username|queue|exchange|topic|routing_key|address|pattern)$"
+    r"|(?<![a-z])(?:pass|password|passcode|passphrase|secret|secret_key|token|cookie|map)$"
+)
+"""Matches in ``mqtt.vhost`` and ``default_pass``: names and secrets, which may begin with a slash."""
+_KUBERNETES_KEY = re.compile(r"^cluster_formation\.k8s\.|peer_discovery_k8s\.")
+"""Matches in ``cluster_formation.k8s.token_path``. Only Kubernetes supplies that file, and it is outside the stack."""
+_KEYS_WITHOUT_INPUT = (_LOG_KEY, _OUTPUT_KEY, _URL_KEY, _TEXT_KEY, _KUBERNETES_KEY)
 
 
 def record_missing_parts(stack: Parts) -> None:
@@ -70,17 +94,32 @@ def find_missing_parts(node: Node, files: Sequence[ConfigFile]) -> Iterator[Miss
 
 
 def _list_named_files(files: Sequence[ConfigFile]) -> list[PathReference]:
-    """Return the paths in the broker's settings, except those of its logs."""
-    # rabbitmq-env.conf names folders to create, and files without their suffix.
-    settings_files = [file for file in read_settings(files).files if file.name != "rabbitmq-env.conf"]
+    """Return the paths that the broker's settings tell it to read. The key decides, and the folder does not."""
+    settings = read_settings(files)
     references = []
-    for reference in find_required_paths(settings_files):
-        line = dict(reference.file.bare_lines)[reference.line]
-        if reference.file.target.endswith(".conf"):  # only the key counts, because any path may contain "log"
-            line, _, _value = line.partition("=")
-        if not _ABOUT_LOGS.search(line):
-            references.append(reference)
+    for file, line, key, value in _iter_values(settings):
+        if _may_name_input(key):
+            references += [PathReference(file, line, path) for path in find_paths_in_value(value)]
+    for file in settings.files:
+        references += find_absolute_includes(file)
     return references
+
+
+def _iter_values(settings: BrokerSettings) -> Iterator[tuple[ConfigFile, int, str, str]]:
+    """Yield the file, line, key and text of each value."""
+    # The effective settings lack the strings in nested Erlang terms, and in a file that cannot be parsed.
+    erlang_files = [file for file in settings.files if file.target.endswith(".config")]
+    for setting in settings.values.values():
+        if setting.file not in erlang_files:
+            yield setting.file, setting.line, setting.key, setting.value
+    for file in erlang_files:
+        for line, key, text in find_erlang_strings(file):
+            yield file, line, key, text
+
+
+def _may_name_input(key: str) -> bool:
+    general_key = _USER_CHOSEN_NAME.sub(r"\1", key)
+    return not any(pattern.search(general_key) for pattern in _KEYS_WITHOUT_INPUT)
 
 
 def _inspect(node: Node, paths: Sequence[str]) -> dict[str, list[str]]:

@@ -41,6 +41,23 @@ _INSTALLED_PATH = re.compile(r"/(?:etc|usr|opt|srv|home|root|bin|sbin|lib|lib64|
 """Matches the start of ``/etc/ssl/site.pem``, but not of ``/dev/log`` or of a URI such as ``/stats``."""
 _RUNTIME_PATH = re.compile(r"/(?:var/(?:run|log|lib|cache|tmp|spool)|usr/share/zoneinfo|etc/default)(?:/|$)")
 """Matches the start of paths such as ``/var/run/haproxy.pid``, which are not expected in a configuration folder."""
+_PATH_AS_VALUE = re.compile(r"/[^/:$*\n][^:$*\n]*(?=:|\Z)")
+"""Matches ``/data/k.pem`` and the first path in ``/a:/b``, but not ``/``, a pattern or a path with a variable."""
+_PATH_IN_URI = re.compile(r"[?&]\w*file=(/[^&\s$]+)(?=&|\Z)")
+"""Matches ``?cacertfile=/certs/ca.pem`` in the URI of a shovel."""
+_ERLANG_STRING = re.compile(r'"((?:[^"\\]|\\.)*)"')
+"""Matches ``"text"``."""
+_ERLANG_PART = re.compile(
+    r"""(?:\b(?P<map_key>[a-z]\w*)\s*=>\s*(?:<<\s*|\#)?)?
+        (?: (?P<opening>\{) (?:\s*(?P<tuple_key>[a-z][\w@]*|'[^']*')\s*,)?
+          | (?P<strings>(?:"(?:[^"\\]|\\.)*"\s*)+)
+        )
+      | (?P<closing>\})
+      | '(?:[^'\\]|\\.)*' | \$\\?.   # an atom or a character, which may contain a brace or a quotation mark
+    """,
+    re.VERBOSE,
+)
+"""Matches ``{keyfile,``, ``"text"``, ``file => "text"`` and ``}``."""
 _RABBITMQ_LINE = re.compile(r"[\w.\\-]+\s*=")
 """Matches ``log.console =``."""
 _KEEPALIVED_LINE = re.compile(r"[$@~]|[\w-]+(?:\s+\S+)?\s*\{|(?:vrrp|static|virtual|global)_")
@@ -96,6 +113,45 @@ def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[PathReference]:
                 path = match[0].rstrip(".")
                 if _INSTALLED_PATH.match(path) and not _RUNTIME_PATH.match(path):
                     yield PathReference(file, number, path)
+
+
+def find_paths_in_value(value: str) -> list[str]:
+    """Return the paths in the value of a broker's setting: the value itself, or the files that a URI names."""
+    if path := _PATH_AS_VALUE.match(value.strip('"')):
+        return [path[0]]
+    return _PATH_IN_URI.findall(value)
+
+
+def find_erlang_strings(file: ConfigFile) -> Iterator[tuple[int, str, str]]:
+    """Yield the line, key and text of each string in a file of Erlang terms, even if the file cannot be parsed.
+
+    The key joins the atoms under which the string is nested, as in ``rabbit.ssl_options.keyfile``.
+    """
+    text = "\n".join(line for _, line in file.bare_lines)
+    enclosing_keys: list[str] = []
+    for part in _ERLANG_PART.finditer(text):
+        if part["opening"]:
+            tuple_key = (part["tuple_key"] or "").strip("'").replace(".", "_")
+            enclosing_keys.append(_join_keys(part["map_key"], tuple_key))
+        elif part["closing"] and enclosing_keys:
+            enclosing_keys.pop()
+        elif part["strings"]:
+            line = text.count("\n", 0, part.start("strings")) + 1
+            pieces = _ERLANG_STRING.findall(part["strings"])  # "a" "b" is one string
+            yield line, _join_keys(*enclosing_keys, part["map_key"]), "".join(pieces)
+
+
+def _join_keys(*keys: str | None) -> str:
+    return ".".join(key for key in keys if key)
+
+
+def find_absolute_includes(file: ConfigFile) -> Iterator[PathReference]:
+    """Yield each file that rabbitmq.conf includes by an absolute path. For a pattern, yield its folder."""
+    for number, line in file.bare_lines:
+        include = CUTTLEFISH_INCLUDE.fullmatch(line)
+        if include and include[1].startswith("/"):
+            start, wildcard, _ = include[1].partition("*")
+            yield PathReference(file, number, os.path.dirname(start) if wildcard else start)  # noqa: PTH120
 
 
 def _strip_script_arguments(line: str) -> str:

@@ -1,6 +1,7 @@
 """What a broker of the copy lacks, and what that does to the result of a run."""
 
 import base64
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -89,3 +90,68 @@ def test_file_with_log_in_its_path_is_missing_like_any_other():
     parts = find(RUNNING + ",{absent,0}", "rabbitmq.conf", "auth_oauth2.signing_keys.a = /etc/log-in/key.pem\n")
 
     assert parts == [("file", "/etc/log-in/key.pem", 1)]
+
+
+def list_missing(name, text):
+    """Return the paths and lines that are reported for a broker that has no file at all."""
+
+    def evaluate(question):
+        paths = re.findall(r'"[^"]+"', question)
+        return RUNNING + "".join(f",{{absent,{position}}}" for position in range(len(paths)))
+
+    parts = find_missing_parts(SimpleNamespace(evaluate=evaluate), [make_config_file(name, text)])
+    return [(part.name, part.location.line) for part in parts]
+
+
+@pytest.mark.parametrize("folder", ["/run/secrets", "/data", "/certs", "/var/lib/rabbitmq", "/etc/log-keys"])
+@pytest.mark.parametrize(
+    ("name", "template"),
+    [
+        ("rabbitmq.conf", "\nauth_oauth2.signing_keys.log = PATH"),
+        ("rabbitmq.conf", "\ninclude PATH"),
+        ("advanced.config", '[{oauth2, [{signing_keys,\n #{<<"a">> => {pem_file, "PATH"}}}]}].'),
+        ("advanced.config", '[{rabbit, [{log, [{file, [{file, "/srv/a"}]}]},\n {motd_file, ~"PATH"}]}].'),
+        ("advanced.config", '[{rabbitmq_shovel, [{shovels, [{logs,\n [{uris, ["amqps://a?cacertfile=PATH"]}]}]}]}].'),
+    ],
+)
+def test_file_is_missing_in_any_folder(name, template, folder):
+    path = f"{folder}/k.pem"
+
+    assert list_missing(name, template.replace("PATH", path)) == [(path, 2)]
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        "log.file = /data/rabbit.txt",
+        "management.http_log_dir = /data/http",
+        "tracing.dir = /data/traces",
+        "management.path_prefix = /opt/rabbit",
+        "prometheus.path = /metrics",
+        "web_mqtt.ws_path = /ws",
+        "default_vhost = /shop",
+        "default_pass = /Zq8Zq8",
+        "auth_http.user_path = http://auth/etc/user",
+        "cluster_formation.k8s.token_path = /var/run/secrets/token",
+        "motd_file = /data/$(UNKNOWN)/motd",
+        "motd_file = /data/overridden\nmotd_file = none",
+    ],
+)
+def test_setting_that_names_no_input_is_not_missing(settings):
+    assert list_missing("rabbitmq.conf", settings) == []
+
+
+@pytest.mark.parametrize(
+    "application",
+    [
+        '{ra, [{wal_data_dir, "/srv/wal"}]}',
+        '{mnesia, [{dir, "/srv/mnesia"}]}',
+        '{rabbit, [{log,\n [{file,\n [{file, "/srv/out.txt"}]}]}]}',
+        '{kernel, [{logger, [{handler, default, std, #{config => #{file => "/srv/out.txt"}}}]}]}',
+        '{rabbitmq_shovel, [{shovels, [{a, [{destination, [{target_address, <<"/queues/a">>}]}]}]}]}',
+        '{oauth2, [{signing_keys, #{<<"a">> => {map, #{<<"value">> => <<"/Zq8Zq8">>}}}}]}',
+        '{rabbit, []} % {motd_file, "/data/motd"}\n',
+    ],
+)
+def test_erlang_term_that_names_no_input_is_not_missing(application):
+    assert list_missing("advanced.config", f"[{application}].") == []

@@ -1,6 +1,7 @@
 """Parses Erlang terms as ``file:consult/1`` does, for rabbitmq.config and advanced.config.
 
-Atoms, strings, binaries, numbers, tuples, lists and maps are supported. Sizes in binaries are ignored.
+Atoms, strings, binaries, numbers, tuples, lists, maps and ``fun M:F/A`` are supported.
+Sizes in binaries are ignored.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ NUMBER = "number"
 TUPLE = "tuple"
 LIST = "list"
 MAP = "map"
+FUN = "fun"
 
 _BLANK = "\x00-\x20\x80-\xa0"
 _ESCAPE = r"\\(?:x\{[0-9a-fA-F]+\}|x[0-9a-fA-F]{2}|[0-7]{1,3}|\^.|.)"
@@ -125,18 +127,35 @@ class _TermReader:
             number = self.read_term(depth + 1)
             if number.kind == NUMBER:
                 return Term(NUMBER, token.line, token.text.replace("+", "") + number.text)
+        elif token.text == "fun" and self.next.kind in ("atom", "quoted"):
+            return self._read_fun(token)
         elif token.kind == "atom":
             return Term(ATOM, token.line, token.text)
         elif token.kind == "quoted":
             return Term(ATOM, token.line, _unescape(token.text[1:-1]))
         elif token.kind == "string":
-            pieces = [token.text[1:-1]]
-            while self.next.kind == "string":  # "a" "b" is one string
-                pieces.append(self.take().text[1:-1])
-            return Term(STRING, token.line, _unescape("".join(pieces)))
+            return self._read_string(token)
         elif token.kind in ("integer", "float", "based", "char"):
             return Term(NUMBER, token.line, _format_number(token))
         raise ErlangSyntaxError(token.line, f"expected a term before {token}")
+
+    def _read_string(self, first: _Token) -> Term:
+        pieces = [first.text[1:-1]]
+        while self.next.kind == "string":  # "a" "b" is one string
+            pieces.append(self.take().text[1:-1])
+        return Term(STRING, first.line, _unescape("".join(pieces)))
+
+    def _read_fun(self, keyword: _Token) -> Term:
+        """Read the rest of a term such as ``fun logger_filters:progress/2``."""
+        module = self._take_atom("a module")
+        self.take("mark", text=":")
+        function = self._take_atom("a function")
+        self.take("mark", text="/")
+        arity = self.take("integer", "an arity")
+        return Term(FUN, keyword.line, f"fun {module.text}:{function.text}/{arity.text}")
+
+    def _take_atom(self, wanted: str) -> _Token:
+        return self.take("quoted" if self.next.kind == "quoted" else "atom", wanted)
 
     def _read_parts(self, opened: _Token, depth: int) -> Term:
         closing, kind = _CLOSED_BY[opened.text]

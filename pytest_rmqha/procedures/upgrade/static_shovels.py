@@ -21,6 +21,8 @@ IsRunning = fun({running, _}) -> true; (_) -> false end,
 States = [{element(1, Status), IsRunning(element(3, Status))} || Status <- Statuses, element(2, Status) =:= static],
 base64:encode(iolist_to_binary(rabbit_json:encode(maps:from_list(States)))).
 """
+PLUGIN = "rabbitmq_shovel"
+REWRITE_TERM = "Write this term in a simpler form, and rehearse the upgrade again."
 CORRECT_SHOVEL = (
     "Correct this shovel as the brokers' logs say, or replace it with a dynamic shovel in the definitions. "
     "Rehearse the result with --new-config."
@@ -52,6 +54,22 @@ def find_static_shovels(configuration: Configuration) -> dict[str, StaticShovel]
     return shovels
 
 
+def find_unreadable_files(configuration: Configuration) -> list[Location]:
+    """Return where parsing fails in each file that may define shovels. A broker may accept such a file."""
+    locations = []
+    for files in configuration.brokers.values():
+        for file in filter(_may_define_shovels, files):
+            try:
+                parse_terms(file.text)
+            except ErlangSyntaxError as error:
+                locations.append(locate_line(file, error.line, error.why, fix=REWRITE_TERM))
+    return list(dict.fromkeys(locations))
+
+
+def _may_define_shovels(file: ConfigFile) -> bool:
+    return file.target.endswith(".config") and any(PLUGIN in line for _, line in file.bare_lines)
+
+
 def _iter_texts(term: Term) -> Iterator[str]:
     yield term.text
     for part in term.parts:
@@ -63,10 +81,10 @@ def _iter_shovels(file: ConfigFile) -> Iterator[tuple[str, Term]]:
         return
     try:
         terms = parse_terms(file.text)
-    except ErlangSyntaxError:  # the broker's own check reports it
+    except ErlangSyntaxError:  # find_unreadable_files reports it
         return
     for applications in terms:
-        plugin = dict(_iter_pairs(applications)).get("rabbitmq_shovel")
+        plugin = dict(_iter_pairs(applications)).get(PLUGIN)
         shovels = dict(_iter_pairs(plugin)).get("shovels")
         yield from _iter_pairs(shovels)
 

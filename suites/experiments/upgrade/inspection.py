@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from experiments.baseline.shovels import await_running
+from experiments.maintenance.step_checks import leave_undecided
 from experiments.upgrade.broker_errors import BrokerErrors
 from experiments.upgrade.declarations import (
     Refusal,
@@ -17,6 +18,7 @@ from experiments.upgrade.monitoring import Monitoring
 from experiments.upgrade.record import StepRecord
 from experiments.workloads.user_queues import EFFECTIVE_POLICY, list_shovels, with_policies
 from pytest_rmqha.backends.protocol import get_upgrade
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.model.queues.queue import Queue, describe
 from pytest_rmqha.procedures.rollout.state import find_temporary, read_state
@@ -24,7 +26,7 @@ from pytest_rmqha.procedures.upgrade.backup import explain_rejected, omit_conseq
 from pytest_rmqha.procedures.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.procedures.upgrade.sources import Sources
-from pytest_rmqha.procedures.upgrade.static_shovels import find_static_shovels, read_running
+from pytest_rmqha.procedures.upgrade.static_shovels import find_static_shovels, find_unreadable_files, read_running
 from pytest_rmqha.stack.features import is_permitted, read_deprecated_in_use
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
@@ -46,6 +48,7 @@ SHOVELS_WITHIN = seconds(60)
 STATIC_SHOVELS_WITHIN = seconds(20)
 NEVER_RAN = "it does not run in the copy even before the upgrade; see the brokers' logs"
 LEADS_OUTSIDE = "one of its ends is not a single vhost of this cluster, so the upgrade does not check that it runs"
+STATIC_SHOVELS_RUN = "static_shovels_still_run"
 START_UP_ALLOWANCE = 120  # seconds for which a queue may have existed before the scenario
 
 
@@ -73,6 +76,7 @@ class Inspector:
         internal_shovels = [shovel for shovel in self._shovels if shovel.is_internal]
         self._running_shovels = list(await_running(stage, internal_shovels, SHOVELS_WITHIN))
         self._static_shovels = find_static_shovels(sources.configuration)
+        self._unreadable_shovel_files = find_unreadable_files(sources.configuration)
         self._running_static_shovels = self._await_static_shovels(set(self._static_shovels))
         self.monitoring = Monitoring(stage, self._control.alert_rules)
         hosts = list_host_names(stage.cluster.nodes, stage.entry_proxies, stage.stack.vip)
@@ -88,6 +92,8 @@ class Inspector:
             yield Note(NOT_TESTED, f"its declaration fails before the upgrade too: {refusal.reply}", (description,))
         for name in sorted(self._static_shovels.keys() - self._running_static_shovels):
             yield Note(NOT_TESTED, NEVER_RAN, (f"static shovel {name}",))
+        for location in self._unreadable_shovel_files:
+            yield Note(NOT_TESTED, _explain_unreadable(location))
         for shovel in self._shovels:
             if shovel not in self._running_shovels:
                 yield Note(NOT_TESTED, NEVER_RAN if shovel.is_internal else LEADS_OUTSIDE, (str(shovel),))
@@ -132,6 +138,8 @@ class Inspector:
         record.findings += self._find_denied_features()
         record.findings += self._find_stopped_shovels()
         record.findings += self._find_stopped_static_shovels()
+        for location in self._unreadable_shovel_files:
+            record.verdicts.append(leave_undecided(STATIC_SHOVELS_RUN, _explain_unreadable(location)))
 
         declared = format_count(self._accepted_count, "object")
         record.coverage = (
@@ -200,6 +208,10 @@ class Inspector:
             # A broker does not start if it cannot deny a feature.
             findings.append(UpgradeFinding(UpgradeImpact.STOPS_UPGRADE, text, location))
         return findings
+
+
+def _explain_unreadable(location: Location) -> str:
+    return f"the static shovels, because rmqha cannot parse {location.position} ({location.why}). {location.fix}"
 
 
 def take_snapshot(stage: Stage) -> ClusterSnapshot:

@@ -38,6 +38,8 @@ from tests.support.file_variants import QUICK, separators
         ("1_000", NUMBER, "1000"),
         ("16#ff", NUMBER, "255"),
         ("$a", NUMBER, "97"),
+        ("fun logger_filters:progress/2", "fun", "fun logger_filters:progress/2"),
+        ("fun 'Elixir.Log' : 'a b' / 0", "fun", "fun 'Elixir.Log':'a b'/0"),
         ("1.0e-3", NUMBER, "1.0e-3"),
     ],
 )
@@ -64,6 +66,7 @@ def test_lists_tuples_and_maps_know_their_lines() -> None:
         ("\nName.", 2, "unexpected character N"),
         ('"""\na\n""".', 1, 'unexpected character "'),
         ("<<a>>.", 1, "expected text or bytes in a binary"),
+        ("fun a:b/c.", 1, "expected an arity before a word"),
         ("2#9.", 1, "invalid number for its base"),
         ("[" * 102, 1, "lists and tuples are nested more than 100 levels deep"),
         (" " * 1_000_001, 0, "more than 1 MB of Erlang terms"),

@@ -3,9 +3,15 @@
 import importlib
 from unittest.mock import MagicMock
 
+import pytest
+
 from pytest_rmqha.model.queues.shovel import read_shovels
-from pytest_rmqha.testing import NOT_TESTED, Note
+from pytest_rmqha.procedures.upgrade.static_shovels import find_static_shovels
+from pytest_rmqha.testing import NOT_TESTED, Note, Outcome
 from tests.mutation.scenarios import SUITES
+from tests.support.upgrades import make_sources
+
+SHOVELS = "{rabbitmq_shovel, [{shovels, [{inbound, [{source, []}]}]}]}"
 
 
 def define_shovel(name, destination="amqp://"):
@@ -31,3 +37,42 @@ def test_dynamic_shovels_that_never_ran_are_named_as_not_tested(monkeypatch):
         Note(NOT_TESTED, inspection.NEVER_RAN, (str(stopped),)),
         Note(NOT_TESTED, inspection.LEADS_OUTSIDE, (str(external),)),
     ]
+
+
+def test_static_shovel_is_found_beside_a_logger_filter(tmp_path):
+    kernel = "{kernel, [{filter, {fun logger_filters:progress/2, stop}}]}"
+    (tmp_path / "advanced.config").write_text(f"[{kernel}, {SHOVELS}].")
+
+    assert list(find_static_shovels(make_sources(tmp_path).configuration)) == ["inbound"]
+
+
+@pytest.mark.parametrize(
+    ("text", "is_undecided"),
+    [
+        (f'[{SHOVELS},\n {{rabbit, [{{motd, ~"a"}}]}}].', True),
+        (f'% {SHOVELS}\n[{{rabbit, [{{motd, ~"a"}}]}}].', False),
+        ("[{rabbitmq_shovel, []}].", False),
+    ],
+)
+def test_step_is_undecided_if_a_file_with_shovels_cannot_be_parsed(monkeypatch, tmp_path, text, is_undecided):
+    monkeypatch.syspath_prepend(str(SUITES))
+    inspection = importlib.import_module("experiments.upgrade.inspection")
+    for name in ("take_snapshot", "Sources", "collect_declarations", "list_host_names", "BrokerErrors", "Monitoring"):
+        monkeypatch.setattr(inspection, name, MagicMock())
+    for name in ("omit_replaced_check", "declare_all", "list_shovels", "await_running", "find_changes"):
+        monkeypatch.setattr(inspection, name, lambda *_: {})
+    monkeypatch.setattr(inspection.Inspector, "find_temporary", lambda _: set())
+    (tmp_path / "advanced.config").write_text(text)
+    inspector = inspection.Inspector(MagicMock(), make_sources(tmp_path))
+    record = MagicMock(verdicts=[])
+
+    notes = list(inspector.list_untested())
+    inspector.inspect(record)
+
+    if is_undecided:
+        [verdict] = record.verdicts
+        assert verdict.outcome is Outcome.UNDECIDED
+        assert "advanced.config:2" in verdict.reason
+        assert [note.kind for note in notes] == [NOT_TESTED]
+    else:
+        assert (record.verdicts, notes) == ([], [])

@@ -15,6 +15,7 @@ from pytest_rmqha.config.keepalived.parser import find_expanded_paths
 from pytest_rmqha.config.loading.haproxy_paths import HaproxyPaths, expand_crt_list, find_haproxy_paths
 from pytest_rmqha.config.loading.tree import Tree
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import DROP_INS, TARGETS, ConfigFile, read_file
 from pytest_rmqha.config.source.patterns import WILDCARD
 from pytest_rmqha.config.source.references import ConfLanguage, detect_language, find_references
@@ -75,9 +76,19 @@ class Collector:
             scripts = []
             for target, origin in self.tree.matching(f"{folder}/*.sh").items():
                 is_collected = any(file.origin == origin for file in self.collected.values())
-                if not is_collected:
+                if not is_collected and self._may_be_used(target, origin):
                     scripts += self._add_files({target: origin})
             self._follow(scripts, haproxy)
+
+    def _may_be_used(self, target: str, origin: Path) -> bool:
+        """Return whether the member may run this script. One of the reference counts only if a file names it."""
+        is_from_reference = origin.is_relative_to(shipped.compose_folder() / "reference")
+        if not is_from_reference or self._is_user_supplied(origin):
+            return True
+        if any(reference.path == target for reference in self.followed):
+            return True
+        scripts = [file for file in self.collected.values() if file.is_script]
+        return any(origin.name in script.text for script in scripts)
 
     def _add_main_files(self) -> list[ConfigFile]:
         standard = {}

@@ -5,6 +5,7 @@ A diagnosis never changes a verdict. Evidence that cannot be read is left out.
 1. The *suspects* are chosen. The other hosts with a suspect's role count as *healthy*; the first is its *partner*.
 2. Each suspect's log and state are quoted, without what its partner shows too.
 3. Configuration lines are ranked: those that a symptom's rule blames, and those that differ from the partner's.
+   A healthy host's line is listed only if it has the same defect as a suspect's.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from pytest_rmqha.config.diagnosis.fallback import locate_files
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
@@ -48,6 +49,7 @@ class _BlamedLines(NamedTuple):
 
     lines: list[Location]
     only_on_suspects: list[Location]  # those of them that no healthy host has too
+    also_on_healthy: list[Location]  # the lines of healthy hosts that have the same defects
 
 
 class _DifferingLines(NamedTuple):
@@ -231,6 +233,7 @@ class _Case:
             *blamed.only_on_suspects,
             *differing.in_suspect_programs,
             *blamed.lines,
+            *blamed.also_on_healthy,
             *differing.lines,
         ]
         return tuple(dict.fromkeys(most_likely_first))  # a line that is in two groups keeps its first place
@@ -246,7 +249,36 @@ class _Case:
         blamed_on_healthy = find_suspects(self.symptoms, healthy_files, stack.series, beside=other_files)
         shared = {(location.text, location.why) for location in blamed_on_healthy}
         only_on_suspects = [location for location in blamed if (location.text, location.why) not in shared]
-        return _BlamedLines(blamed, only_on_suspects)
+        also_on_healthy = self._select_same_defects(blamed, blamed_on_healthy)
+        return _BlamedLines(blamed, only_on_suspects, also_on_healthy)
+
+    def _select_same_defects(self, blamed: Sequence[Location], on_healthy: Sequence[Location]) -> list[Location]:
+        """Return the healthy hosts' lines that are wrong in the same way as a blamed line.
+
+        A rule that compares partners reports both sides of a mismatch. The healthy side is not a defect: the rule
+        would not report it if each suspect had its partner's files.
+        """
+        blamed_rules = {location.rule for location in blamed}
+        candidates = [location for location in on_healthy if location.rule in blamed_rules]
+        if not candidates:
+            return []
+        wrong_by_themselves = self._apply_rules_without_differences()
+        return [location for location in candidates if location in wrong_by_themselves]
+
+    def _apply_rules_without_differences(self) -> list[Location]:
+        """Return the healthy hosts' lines that the rules would blame if each suspect had its partner's files."""
+        files_by_host = self.stack.config_files
+        healthy_files = []
+        other_files: list[Sequence[ConfigFile]] = []
+        for host, files in files_by_host.items():
+            partner = self._find_healthy_partner(host)
+            if host in self.healthy:
+                healthy_files.append(files)
+            elif host in self.suspects and partner:
+                other_files.append(_replace_files(get_member(files), files_by_host[partner]))
+            else:
+                other_files.append(files)
+        return find_suspects(self.symptoms, healthy_files, self.stack.series, beside=other_files)
 
     def _locate_differences(self, by_rule: Sequence[Location]) -> _DifferingLines:
         blamed_positions = {location.position for location in by_rule}
@@ -281,6 +313,13 @@ class _Case:
                 yield from compare(files, host, peers[0])
         if has_no_lead and _SuspectProgram.RABBITMQ in self.programs:
             yield from find_outlier(files)
+
+
+def _replace_files(member: MemberFiles, files: Iterable[ConfigFile]) -> MemberFiles:
+    """Return a member with the same name, address and environment, but with these files."""
+    return MemberFiles(
+        files, host=member.host, address=member.address, environment=member.environment, is_broker=member.is_broker
+    )
 
 
 def _identify_program(path: str) -> _SuspectProgram:

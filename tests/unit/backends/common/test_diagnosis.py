@@ -146,6 +146,17 @@ def test_rules_do_not_point_at_the_healthy_balancer(world, explain):
     assert all(place.startswith("lb2/") for place in places)
 
 
+@pytest.mark.parametrize("on_partner", ["killall -0 haproxy", "pidof haproxy"])
+def test_defect_that_the_partner_has_too_is_listed_for_both(explain, on_partner):
+    check = "/etc/keepalived/check_haproxy.sh"
+    edits = [Replaced("lb1/keepalived.conf", check, on_partner), Replaced(KEEPALIVED, check, "killall -0 haproxy")]
+
+    _, places = explain(edits, ["take-over"], ["lb2"])
+
+    blamed = [place for place in places if "only looks for a process" in place]
+    assert locations(blamed) == ["lb2/keepalived.conf:9", "lb1/keepalived.conf:9"]
+
+
 def test_a_wrong_bind_is_found_when_no_host_is_named(world, explain):
     ports, original = {"lb1": (5672, 15672), "lb2": (5673, 15672)}, world.containers.says
     tables = {host: "".join(f"LISTEN 0 4096 0.0.0.0:{port} 0.0.0.0:*\n" for port in ports[host]) for host in ports}

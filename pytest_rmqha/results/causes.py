@@ -60,6 +60,37 @@ _CHECKS_BY_SEVERITY = {
 }
 """The checks whose severity does not follow from what they measure. The first match counts."""
 
+_CHECKS_AGAINST_LOSS = (
+    "each_queue_has_its_replicas",
+    "each_queue_gets_a_new_leader",
+    "in_sync_after_the_return",
+    "overflow_settings_apply",
+    "length_limits_outlast_a_failover",
+    "confirmed_messages_wait_for_the_longest_outage",
+)
+"""The checks that fail if messages can be lost, even if none was lost in the run."""
+RULES_AGAINST_LOSS = (
+    "definitions.declared-before-clustering",
+    "definitions.drops-messages",
+    "definitions.manual-sync",
+    "definitions.no-automatic-sync",
+    "definitions.no-mirroring-policy",
+    "definitions.not-durable",
+    "definitions.policy-in-another-vhost",
+    "definitions.policy-misses-queue",
+    "definitions.promotes-unsynchronised",
+    "definitions.single-copy",
+    "definitions.small-quorum",
+    "rabbitmq.force-boot",
+    "rabbitmq.lossy-partition-strategy",
+    "rabbitmq.no-partition-recovery",
+    "rabbitmq.no-partition-strategy",
+    "rabbitmq.partition-strategy",
+    "rabbitmq.partitions-ignored",
+    "rabbitmq.reset-at-start",
+)
+"""The diagnosis rules whose fix prevents a loss, whichever failure has led to them."""
+
 
 @dataclass(frozen=True)
 class Cause:
@@ -119,6 +150,7 @@ class _SuggestedFix:
 
     text: str
     position: str | None = None
+    rule: str = ""
 
 
 def list_problems(record: ScenarioRecord) -> list[Check | Error]:
@@ -156,11 +188,14 @@ def _rank_cause(cause: Cause) -> tuple[object, ...]:
 
 
 def list_changes(records: Iterable[ScenarioRecord]) -> list[Change]:
-    """Return each fix once, in the order of the most serious problem that suggests it."""
+    """Return each fix once. Those that prevent a loss come first; otherwise the most serious problem decides."""
     positions_by_fix: dict[str, list[str]] = {}
     ids_by_fix: dict[str, set[str]] = {}
+    urgent_fixes: set[str] = set()
     for cause in rank_causes(records):
         for suggestion in _list_fixes(cause):
+            if _is_urgent(suggestion, cause):
+                urgent_fixes.add(suggestion.text)
             ids_by_fix.setdefault(suggestion.text, set()).update(cause.record.ids)
             positions = positions_by_fix.setdefault(suggestion.text, [])
             if suggestion.position and suggestion.position not in positions:
@@ -170,7 +205,20 @@ def list_changes(records: Iterable[ScenarioRecord]) -> list[Change]:
     for fix, positions in positions_by_fix.items():
         ids = sorted(ids_by_fix[fix], key=place)
         changes.append(Change(fix, tuple(positions), tuple(ids)))
-    return changes
+    urgent_changes = [change for change in changes if change.fix in urgent_fixes]
+    other_changes = [change for change in changes if change.fix not in urgent_fixes]
+    return urgent_changes + other_changes
+
+
+def _is_urgent(suggestion: _SuggestedFix, cause: Cause) -> bool:
+    """Return whether the fix prevents a loss, or is needed for the stack to start at all."""
+    if cause.severity in (Severity.LOSS, Severity.NO_START):
+        return True
+    if cause.severity is Severity.UNDECIDED:
+        return False
+    if suggestion.rule in RULES_AGAINST_LOSS:
+        return True
+    return isinstance(cause.problem, Check) and cause.problem.name in _CHECKS_AGAINST_LOSS
 
 
 def _list_fixes(cause: Cause) -> list[_SuggestedFix]:
@@ -182,7 +230,7 @@ def _list_fixes(cause: Cause) -> list[_SuggestedFix]:
     if isinstance(problem, Check) and problem.fix:
         if not problem.locations:
             return [_SuggestedFix(problem.fix)]
-        return [_SuggestedFix(problem.fix, location.position) for location in problem.locations]
+        return [_SuggestedFix(problem.fix, location.position, location.rule) for location in problem.locations]
     if problem.locations:
         return _list_fixes_of_suspects(problem.locations)
 
@@ -198,4 +246,5 @@ def _list_fixes_of_suspects(suspects: Sequence[Location]) -> list[_SuggestedFix]
     if not fixes:
         return [_SuggestedFix(REVIEW, suspect.position) for suspect in suspects]
     shown_fixes = fixes[:MAX_SHOWN]
-    return [_SuggestedFix(suspect.fix, suspect.position) for suspect in suspects if suspect.fix in shown_fixes]
+    shown_suspects = [suspect for suspect in suspects if suspect.fix in shown_fixes]
+    return [_SuggestedFix(suspect.fix, suspect.position, suspect.rule) for suspect in shown_suspects]

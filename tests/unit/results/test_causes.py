@@ -6,9 +6,18 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.rule import DECLARED
 from pytest_rmqha.report.document import AcceptedFailure, build_document
 from pytest_rmqha.report.html import page
-from pytest_rmqha.results.causes import READ_EVIDENCE, REVIEW, UPGRADE, Change, list_changes, rank_causes
+from pytest_rmqha.results.causes import (
+    READ_EVIDENCE,
+    REVIEW,
+    RULES_AGAINST_LOSS,
+    UPGRADE,
+    Change,
+    list_changes,
+    rank_causes,
+)
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.summaries import make_failed_record, make_record, summarise
@@ -35,6 +44,21 @@ def test_loss_comes_before_outages_risks_and_exposure():
     ranked = rank_causes([OPEN, RISK, SLOW, NEVER, LOST])
 
     assert [cause.record for cause in ranked] == [LOST, NEVER, SLOW, RISK, OPEN]
+
+
+def test_changes_that_prevent_a_loss_come_before_those_for_outages():
+    ticktime = Location("rabbitmq.conf", fix="Lower net_ticktime.", rule="rabbitmq.default-ticktime")
+    strategy = Location("rabbitmq.conf", fix="Use pause_minority.", rule="rabbitmq.no-partition-strategy")
+    split = make_failed_record("P1", fail("stalls", ticktime, strategy, value=5, unit="s"))
+
+    fixes = [change.fix for change in list_changes([OPEN, RISK, SLOW, split, LOST])]
+
+    assert fixes[:3] == ["Pause.", "Use pause_minority.", "Replicate."]
+    assert fixes[3:] == ["Check faster.", "Lower net_ticktime.", "Require a login."]
+
+
+def test_rules_against_loss_exist():
+    assert set(RULES_AGAINST_LOSS) - {rule.id for rule in DECLARED} == set()
 
 
 def test_summary_ends_with_each_fix_once_and_the_most_serious_cause():

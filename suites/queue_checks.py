@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from experiments.baseline.queue_leader_killed import LED_WITHIN, SYNCED_WITHIN, Round
 from experiments.workloads.queue_load import Messages
-from experiments.workloads.queue_loss import IF_INTENDED, RELAX_LIMIT, SHOWN, QueueLoss
+from experiments.workloads.queue_loss import IF_INTENDED, SHOWN, QueueLoss
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
@@ -192,7 +192,7 @@ class QueueChecks:
 
         locations: list[Location] = []
         for queue in too_short[:SHOWN]:
-            locations += self._loss.locate(queue, LENGTH_LIMITS, fix=RELAX_LIMIT)
+            locations += self._loss.locate_drops(queue, LENGTH_LIMITS)
         return check(name, not too_short, f"a failover may take {failover:g} s: {finding}", Diagnosis(tuple(locations)))
 
     def diagnose_replication(self, queues: Sequence[Queue]) -> Diagnosis | None:
@@ -200,9 +200,10 @@ class QueueChecks:
         if not queues:
             return None
         is_unmirrored = queues[0].type == "classic" and "ha-mode" not in queues[0].effective_policy
+        unapplied = self._loss.locate_unapplied_mirroring(queues)
         declarations = self._loss.locate_declarations(queues)
         symptom = Symptom.POLICY if is_unmirrored else Symptom.REPLICAS
-        return Diagnosis((*self.stack.suspects([symptom]), *declarations))
+        return Diagnosis((*unapplied, *self.stack.suspects([symptom]), *declarations))
 
     def _check_loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
         """Check the streams for loss. Without one, a queue that confirmed nothing makes the verdict undecided."""

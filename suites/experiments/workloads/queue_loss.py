@@ -8,7 +8,9 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.config.diagnosis.replication import advise_replication
-from pytest_rmqha.model.queues.overflow import MESSAGE_SIZES
+from pytest_rmqha.config.diagnosis.unapplied_policies import locate_unapplied
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, MESSAGE_SIZES
 from pytest_rmqha.model.queues.plan import LONG_TIMER, Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
@@ -27,6 +29,8 @@ IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --r
 RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."
 USE_REJECT_PUBLISH = "Use reject-publish in both argument and policy: quorum queues do not support reject-publish-dlx."
 SHOWN = 3  # the most queues that a message or a diagnosis names
+DEAD_LETTERING_LIMITS = ("message-ttl", "delivery-limit", *LENGTH_LIMITS)  # a deleted queue dead-letters nothing
+REJECTING = ("reject-publish", "reject-publish-dlx")
 
 
 @dataclass(frozen=True)
@@ -56,20 +60,44 @@ class QueueLoss:
         if locations:
             return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
 
+        unapplied = self.locate_unapplied_mirroring(list(counts))
         suspects = self.stack.suspects([Symptom.LOSS, Symptom.DROPPED])
         declarations = self.locate_declarations(list(counts))
-        return replace(verdict, reason=reason, locations=(*suspects, *declarations))
+        return replace(verdict, reason=reason, locations=(*unapplied, *suspects, *declarations))
 
     def locate_limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
         """Return the lines with limits that can drop messages while consumers are away for ``absence`` seconds."""
         locations = []
         for target in targets[:SHOWN]:
             for queue in (target.queue, *target.dead_letter_queues):
-                locations += self.locate(queue, limits_in_reach(queue, absence), fix=RELAX_LIMIT)
+                locations += self.locate_drops(queue, limits_in_reach(queue, absence))
             if not target.dead_letter_queues:
                 why = f'does not route the key "{target.route.key}" to a durable queue'
                 locations += self.locate(target.queue, ["dead-letter-exchange"], why, fix="Bind a durable queue to it.")
         return tuple(dict.fromkeys(locations))
+
+    def locate_drops(self, queue: Queue, limits: Sequence[str]) -> list[Location]:
+        """Return the line of each limit, or instead the lines that keep a policy from making that limit harmless."""
+        files = self.stack.configuration.definitions
+        locations = []
+        for limit in limits:
+            obstacles: list[Location] = []
+            if limit in DEAD_LETTERING_LIMITS:
+                obstacles = locate_unapplied(files, queue, "dead-letter-exchange")
+            if limit in LENGTH_LIMITS and not obstacles:
+                obstacles = locate_unapplied(files, queue, "overflow", REJECTING)
+            locations += obstacles or self.locate(queue, [limit], fix=RELAX_LIMIT)
+        return list(dict.fromkeys(locations))
+
+    def locate_unapplied_mirroring(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
+        """Return the lines that hide or void a policy that would mirror one of the classic queues."""
+        classic_queues = [queue for queue in queues if queue.type == "classic"]
+        if not classic_queues or not Series(self.stack.series.name).has_mirrors:
+            return ()
+        locations = []
+        for queue in classic_queues[:SHOWN]:
+            locations += locate_unapplied(self.stack.configuration.definitions, queue, "ha-mode")
+        return tuple(locations)
 
     def locate_overflow(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
         """Return the lines with the overflow settings of queues that dropped messages instead of rejecting them."""

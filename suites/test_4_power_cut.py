@@ -9,6 +9,7 @@ import pytest
 from experiments.baseline.declared_resources import inspect_resources, judge_resources
 from experiments.baseline.queue_leader_killed import choose_victim, declare_test_queue
 from experiments.restart.power_cut import SERVED_WITHIN, PowerCut, cut_power_under_load
+from experiments.restart.power_cut_diagnosis import diagnose_recovery, diagnose_stall
 from experiments.restart.power_cut_loss import check_loss, describe_loss
 from experiments.restart.recovery_points import split_by_recovery_point
 from experiments.restart.whole_cluster import CLUSTER_KILL, check_healthy
@@ -25,8 +26,10 @@ from pytest_rmqha.testing import (
     Budgets,
     Diagnoser,
     Note,
+    Outcome,
     Stage,
     Symptom,
+    blame,
     check,
     count_lost,
     experiment,
@@ -161,14 +164,20 @@ def judge_power_cut(stage: Stage, outage: PowerCut, budget: Budgets, diagnose: D
     if outage.problems:
         stage.abandon_stack()
         reason = f"the stack did not become healthy after its boot: {format_list(outage.problems, separator='; ')}"
-        judge(*check_loss(stage, outage), check("whole_again", False, reason, diagnose(Symptom.FORMED), timed=True))
+        diagnosis = diagnose_recovery(stage.stack, outage, diagnose)
+        judge(*check_loss(stage, outage), check("whole_again", False, reason, diagnosis, timed=True))
+
+    healthy = check_healthy(outage.healthy_after, budget, diagnose)
+    if healthy.outcome is Outcome.BROKEN:
+        healthy = blame(healthy, diagnose_recovery(stage.stack, outage, diagnose))
 
     outcome = "served" if outage.is_served else "not served"
     served = f"publishers were {outcome} within {SERVED_WITHIN} of the stack's recovery"
+    stall = None if outage.is_served else diagnose_stall(outage, diagnose)
     judge(
         *check_loss(stage, outage),
-        check_healthy(outage.healthy_after, budget, diagnose),
-        mark_time_limit(check("publishers_are_served_again", outage.is_served, served), SERVED_WITHIN),
+        healthy,
+        mark_time_limit(check("publishers_are_served_again", outage.is_served, served, stall), SERVED_WITHIN),
     )
     require(not outage.has_spent_load, "a publisher had sent its last message, so its recovery was not observed")
     judge_resources(inspect_resources(stage.stack, stage.lossy_queues), diagnose)

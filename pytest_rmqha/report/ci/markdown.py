@@ -6,12 +6,14 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.model.notes import summarise_notes
 from pytest_rmqha.procedures.upgrade.findings import ReleaseNote
 from pytest_rmqha.report.caveats import collect_notes, list_substitutions
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.model import FAILED, PASSED, FileChange, Manifest, RunbookStep, ScenarioRecord
@@ -30,7 +32,7 @@ MAX_FINDINGS = 25
 class _FailureCells(NamedTuple):
     result: str
     what_happened: str
-    where_to_look: str
+    where_to_look: tuple[Location, ...]
 
 
 def format_markdown(doc: Document) -> str:
@@ -146,19 +148,28 @@ def _format_failures(doc: Document) -> str:
 
     heads = [doc.words(key) for key in ("promise", "result", "what_happened", "where_to_look")]
     lines = [_format_row(heads), "|---|---|---|---|"]
+    explained = ExplainedSuspects()
     for cells, ids in ids_by_cells.items():
-        lines.append(_format_row([_format_titles(doc, ids), *cells]))
+        suspects = _format_suspects(doc.words, explained.add(ids, cells.where_to_look))
+        lines.append(_format_row([_format_titles(doc, ids), cells.result, cells.what_happened, suspects]))
     return "\n".join(lines)
 
 
 def _build_cells(doc: Document, record: ScenarioRecord) -> _FailureCells:
     messages = dict.fromkeys(_escape(problem.summary) for problem in record.problems)
-    suspects = "<br>".join(_format_code(str(location)) for location in record.locations)
     return _FailureCells(
         result=doc.words(doc.result(record)),
         what_happened="<br>".join(messages),
-        where_to_look=suspects.replace("|", "\\|"),  # a bar ends the cell even inside a code span
+        where_to_look=record.locations,
     )
+
+
+def _format_suspects(words: Words, suspects: DividedSuspects) -> str:
+    parts = [_escape(repetition.describe(words)) for repetition in suspects.repetitions]
+    for location in suspects.new:
+        code = _format_code(str(location))
+        parts.append(code.replace("|", "\\|"))  # a bar ends the cell even inside a code span
+    return "<br>".join(parts)
 
 
 def _format_titles(doc: Document, ids: Sequence[str]) -> str:

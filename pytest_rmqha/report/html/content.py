@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import PurePath
 
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.results.experiments import Impact, list_ids
 from pytest_rmqha.results.model import (
     PASSED,
@@ -189,6 +190,15 @@ def translate_reason(words: Words, test: Deselected) -> str:
     if test.code not in TRANSLATED_REASONS:
         return test.reason
     return words(f"why_{test.code}", profile=test.profile, shard=test.shard, run=test.run)
+
+
+def pair_with_suspects(
+    failures: Sequence[Sequence[ScenarioRecord]],
+) -> Iterator[tuple[Sequence[ScenarioRecord], DividedSuspects]]:
+    """Yield the tests of each failure with its suspect lines, so that each line is explained once."""
+    explained = ExplainedSuspects()
+    for records in failures:
+        yield records, explained.add(list_ids(records), records[0].locations)
 
 
 def split_checks(record: ScenarioRecord) -> tuple[list[Check], list[Check]]:

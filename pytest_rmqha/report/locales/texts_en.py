@@ -95,6 +95,7 @@ TEXTS: Mapping[str, str] = {
     "why": "Why: {text}",
     "what_to_change": "What to change, most serious first",
     "fix": "Fix: {text}",
+    "same_suspects": "Same suspect lines as above ({ids}): {positions}",
     "no_suspect": "No line of the configuration was identified as the cause.",
     "outage_was": "The outage lasted {outage}. Its longest phase: {phase}, {part}.",
     "harness": "The test harness failed, which says nothing about the stack. Repeat the test.",

@@ -87,6 +87,7 @@ TEXTS: Mapping[str, str] = {
     "why": "原因：{text}",
     "what_to_change": "需要修改的内容（按严重程度排序）",
     "fix": "修复：{text}",
+    "same_suspects": "可疑的配置行同上（{ids}）：{positions}",
     "no_suspect": "没有发现可疑的配置行。",
     "outage_was": "中断持续 {outage}。最长的阶段：{phase}，{part}。",
     "harness": "检验工具自身出错：这不能说明系统的好坏，需要重新运行。",

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.base.location import MAX_SHOWN, Diagnosis, Location
+from pytest_rmqha.base.location import MAX_SHOWN, Diagnosis
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
@@ -18,6 +18,7 @@ from pytest_rmqha.report.caveats import collect_notes
 from pytest_rmqha.report.document import describe_counts
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
 from pytest_rmqha.results.causes import list_changes, list_problems
@@ -191,12 +192,19 @@ def _format_campaign(manifest: Manifest, width: int) -> list[str]:
 
 
 def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[list[str]]:
-    """Yield a block for each problem, with all the tests that have it."""
+    """Yield a block for each problem, with all the tests that have it. Each suspect line is explained once."""
+    explained = ExplainedSuspects()
     tests_per_id = Counter(name for record in manifest.scenarios for name in record.ids)
     for problem, records in _group_by_problem(omit_upgrade_findings(manifest.scenarios)).items():
         lines = wrap_all(_list_headings(records, problem.result, manifest), width, rest="    ")
         lines += wrap_all([problem.message, *problem.diagnosis.findings], width, first="  ")
-        lines += _format_suspects(problem.diagnosis.locations, width, verbose)
+
+        locations = problem.diagnosis.locations
+        first_locations = locations if verbose else locations[:MAX_SHOWN]
+        lines += _format_suspects(explained.add(list_ids(records), first_locations), width, verbose)
+        if hidden := len(locations) - len(first_locations):
+            lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
+
         for record in records:
             # An id that several tests share does not say which of them failed.
             if verbose or any(tests_per_id[name] > 1 for name in record.ids):
@@ -227,20 +235,17 @@ def _list_distinct_problems(record: ScenarioRecord) -> list[_SharedProblem]:
     return list(dict.fromkeys(problems))
 
 
-def _format_suspects(locations: Sequence[Location], width: int, verbose: bool) -> list[str]:
+def _format_suspects(suspects: DividedSuspects, width: int, verbose: bool) -> list[str]:
     indent = "      "
-    first_locations = locations if verbose else locations[:MAX_SHOWN]
     lines = []
-    for location in first_locations:
+    for repetition in suspects.repetitions:
+        lines += wrap(repetition.describe(ENGLISH), width, first="  ", rest=indent)
+    for location in suspects.new:
         lines += wrap(location.text, width, first=sanitise(f"  {location.position}: "), rest=indent)
         if location.why:
             lines += wrap(location.why, width, first="    Why: ", rest=indent)
         if location.fix and verbose:
             lines += wrap(location.fix, width, first="    Fix: ", rest=indent)
-
-    hidden = len(locations) - len(first_locations)
-    if hidden:
-        lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
     return lines
 
 

@@ -10,10 +10,10 @@ import time
 from collections.abc import Callable, Collection, Mapping, Set
 from dataclasses import dataclass, field, fields, is_dataclass
 from numbers import Number
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 from pytest_rmqha.base.clock import now
-from pytest_rmqha.errors import BudgetSpent, UserInputError
+from pytest_rmqha.errors import BudgetSpent, HarnessError, UserInputError
 
 T = TypeVar("T")
 
@@ -24,6 +24,10 @@ MAX_ITEMS = 8
 EXTENSION_STEP = 30.0  # seconds
 MAX_EXTENDED_FACTOR = 3
 """With all of its extensions, a wait lasts at most this many times its budget."""
+
+EARLY_END_INTERVAL = 2.0  # seconds between two searches for a reason to end a wait early
+EARLY_END_CONFIRMATIONS = 3
+"""A wait ends early once this many searches in a row have given the same reason."""
 
 
 class _Process:
@@ -102,6 +106,43 @@ Extender = Callable[[ExtensionRequest], bool]
 
 
 @dataclass(eq=False)
+class EarlyEnd(Generic[T]):
+    """Ends one wait before its deadline, when the stack has shown that it cannot succeed.
+
+    ``explain`` receives an answer that did not match. It returns why no later one can, or an empty string if that is
+    not certain. A failed query in it is no evidence. It is first called after 2 s, so a short wait does not pay for it.
+    """
+
+    explain: Callable[[T], str]
+    reason: str = field(default="", init=False)
+    """Why the wait ended early. It is empty unless it did."""
+    _searched_after: float = field(default=0.0, init=False)
+    _candidate: str = field(default="", init=False)
+    _confirmations: int = field(default=0, init=False)
+
+    def observe(self, answer: T, waited: float) -> None:
+        """Search for a reason if that is due, and set ``reason`` once it is confirmed."""
+        if waited - self._searched_after < seconds(EARLY_END_INTERVAL).seconds:
+            return
+        self._searched_after = waited
+        try:
+            candidate = self.explain(answer)
+        except (HarnessError, KeyError, ValueError):
+            candidate = ""
+
+        if candidate != self._candidate:
+            self._candidate = candidate
+            self._confirmations = 0
+        self._confirmations += 1
+        if self._confirmations >= EARLY_END_CONFIRMATIONS:
+            self.reason = candidate
+
+    def describe(self) -> str:
+        """Return a clause for the failure's message. Call it only if there is a ``reason``."""
+        return f"the wait ended after {self._searched_after:.0f} s, because {self.reason}"
+
+
+@dataclass(eq=False)
 class ActiveWait:
     """A wait in progress."""
 
@@ -138,6 +179,7 @@ def await_match(
     clock: Callable[[], float] = now,
     sleep: Callable[[float], None] = time.sleep,
     extend: Extender | None = None,
+    early_end: EarlyEnd[Any] | None = None,
 ) -> T:
     """Poll ``ask`` until its result satisfies ``matches``, and return that result.
 
@@ -146,7 +188,8 @@ def await_match(
     result or exception. ``what`` completes the message "timed out after 10 s waiting for ...".
 
     ``every`` is the pause between polls, or a function from the seconds waited to that pause. ``extend`` is asked for
-    more time at each deadline, unless ``within`` is a service level.
+    more time at each deadline, unless ``within`` is a service level. ``early_end`` may end the wait before its
+    deadline, which counts as a time-out in every respect.
     """
     began = clock()
     extended_by = 0.0
@@ -167,14 +210,19 @@ def await_match(
             except ignore as caught:
                 cause = caught
 
+            if early_end is not None and cause is None and not is_last_attempt:
+                early_end.observe(value, clock() - began)
+                if early_end.reason:
+                    message = f"gave up waiting for {what} (limit {within}): {early_end.describe()}"
+                    raise _mark_as_timeout(error(message + _format_last_attempt(result, cause)))
+
             if is_last_attempt:
                 more = _compute_next_extension(within, extended_by)
                 is_extended = extend is not None and more > 0 and extend(ExtensionRequest(what, began, more))
                 if not is_extended:
                     waited = f"{within} and an extension of {extended_by:g} s" if extended_by else str(within)
                     timeout = error(f"timed out after {waited} waiting for {what}{_format_last_attempt(result, cause)}")
-                    setattr(timeout, _TIMED_OUT, True)
-                    raise timeout from cause
+                    raise _mark_as_timeout(timeout) from cause
                 extended_by += more
                 wait.deadline += more
             remaining = wait.deadline - clock()
@@ -183,6 +231,11 @@ def await_match(
                 sleep(min(pause, remaining))
     finally:
         _ACTIVE_WAITS.remove(wait)
+
+
+def _mark_as_timeout(error: Exception) -> Exception:
+    setattr(error, _TIMED_OUT, True)
+    return error
 
 
 def _compute_next_extension(budget: Budget, extended_by: float) -> float:

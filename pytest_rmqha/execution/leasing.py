@@ -283,6 +283,7 @@ def _await_steady(stack: ManagedStack, stage: Stage) -> None:
                 error=InvariantNotUpheld,
                 what=f"steady state after {stage.name}",
                 when=f"after {stage.name}",
+                may_end_early=_is_left_alone(stage),
             )
     except InvariantNotUpheld as error:
         explained = explain_unsteady_state(stack, stage, error)
@@ -294,10 +295,16 @@ def _await_steady(stack: ManagedStack, stage: Stage) -> None:
         _await_classic_queues(stack, stage, within)
 
 
+def _is_left_alone(stage: Stage) -> bool:
+    """Return whether no application can drain a queue, and no watchdog of a server can restart a broker."""
+    return stage.is_disposable and not stage.applications
+
+
 def _await_classic_queues(stack: ManagedStack, stage: Stage, within: Budget) -> None:
     """Ask for a rebuild unless classic queues recover. They cannot fail this scenario, but the next one needs them."""
     try:
-        stack.steady.wait(within=within, error=StackNotUp, what="classic queues to recover")
+        what = "classic queues to recover"
+        stack.steady.wait(within=within, error=StackNotUp, what=what, may_end_early=_is_left_alone(stage))
     except StackNotUp as error:
         note = f"classic queues are not judged here; the stack is rebuilt: {error}"
         stack.timeline.add(EventKind.NOTE, stage.name, note)

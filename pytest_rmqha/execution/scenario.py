@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from pytest_rmqha.backends.protocol import ManagedStack
@@ -23,11 +23,17 @@ from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.workload.load import Load
 
+AFTER_REPAIR: list[Callable[[], None]] = []
+"""These are called when a dirty stack has been rebuilt with its usual files. They restart background clients."""
+
 
 def prepare_stack(stack: ManagedStack, variant: str | None = None, *, is_fresh: bool = False) -> None:
     """Rebuild the cluster if it is dirty or a fresh one is required, and switch to the variant."""
     if stack.needs_rebuild or (is_fresh and stack.leases):
         require_disposable(stack.disposable).rebuild(variant)
+        if variant is None and not is_fresh:
+            for restart in AFTER_REPAIR:
+                restart()
     elif stack.disposable is not None or variant is not None:
         require_disposable(stack.disposable).enter_variant(variant)
 
@@ -40,7 +46,8 @@ def open_stage(
     queues = stack.steady.queue_count
     chaos = partial(Chaos, stack.timeline, on_step=allure.step, queue_count=queues)
     if stack.guard:
-        chaos = partial(chaos, permit=stack.guard.before_fault)
+        # A server may have a watchdog that restarts a partitioned broker.
+        chaos = partial(chaos, permit=stack.guard.before_fault, may_end_early=False)
     else:  # on servers, a slow boot is a finding about those servers
         chaos = partial(chaos, extend_recovery=BootExtender(stack.cluster.nodes, stack.timeline))
     leased = lease(stack, name, chaos, allowed_logs)

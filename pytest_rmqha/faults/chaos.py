@@ -15,7 +15,7 @@ from functools import partial
 
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
-from pytest_rmqha.base.waiting import Budget, Extender, await_match
+from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.expectations.problems import blaming
@@ -43,6 +43,7 @@ class Chaos:
     - ``permit(fault, active_faults)`` is called before each injection, and raises a HarnessError to refuse it.
     - ``queue_count`` extends the time for recovery, which takes longer with many queues.
     - ``extend_recovery`` is asked for more time when the wait for a recovery reaches its deadline.
+    - ``may_end_early`` lets a fault's ``explain_no_recovery`` end that wait.
     """
 
     def __init__(
@@ -55,6 +56,7 @@ class Chaos:
         queue_count: int = 0,
         permit: Callable[[Fault, tuple[Fault, ...]], None] = lambda _fault, _active: None,
         extend_recovery: Extender | None = None,
+        may_end_early: bool = True,
     ) -> None:
         self.unhealed: list[Fault] = []
         """The faults whose heal failed. The stack cannot be reused while there are any."""
@@ -63,6 +65,7 @@ class Chaos:
 
         self._permit = permit
         self._extend_recovery = extend_recovery
+        self._may_end_early = may_end_early
         self._timeline = timeline
         self._on_step = on_step
         self._clock = clock
@@ -225,9 +228,16 @@ class Chaos:
         what = f"recovery from the fault “{fault}”"
         within = extend_for_queues(fault.gone_within, self._queue_count)
         every = partial(self._choose_recovery_pause, fault)
+        early_end: EarlyEnd[bool] = EarlyEnd(lambda _is_gone: fault.explain_no_recovery())
         with self._timeline.waiting(f"“{fault}” gone"):
             self._poll(
-                fault.is_gone, what=what, within=within, every=every, error=NotHealed, extend=self._extend_recovery
+                fault.is_gone,
+                what=what,
+                within=within,
+                every=every,
+                error=NotHealed,
+                extend=self._extend_recovery,
+                early_end=early_end if self._may_end_early else None,
             )
 
     def _choose_recovery_pause(self, fault: Fault, waited: float) -> float:
@@ -246,6 +256,7 @@ class Chaos:
         every: float | Callable[[float], float],
         error: type[Exception],
         extend: Extender | None = None,
+        early_end: EarlyEnd[bool] | None = None,
     ) -> None:
         await_match(
             probe,
@@ -258,6 +269,7 @@ class Chaos:
             clock=self._clock,
             sleep=self._sleep,
             extend=extend,
+            early_end=early_end,
         )
 
     def _record(

@@ -55,6 +55,8 @@ class Fault:
     """What the fault strikes on its targets. By default, that may be anything."""
     stops_cluster: bool = False
     """Whether most or all brokers are stopped until the heal. Reports then attribute the outage to that."""
+    explain_no_recovery: Callable[[], str] = lambda: ""
+    """Returns why ``is_gone`` can no longer become true, or an empty string. A reason ends the wait for it early."""
 
     def __str__(self) -> str:
         return self.title

@@ -19,6 +19,7 @@ from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.protocols import Filter
 from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.dead_ends import explain_lasting_split
 from pytest_rmqha.stack.links import STREAMS, Link, Links, apply_in_parallel
 
 EPMD_NAMES_REQUEST = b"\x00\x01n"
@@ -93,6 +94,7 @@ def _cut_silently(
         undone=lambda: all(link.is_clear() and epmd_answers(link) for link in links),
         measures=(Symptom.HEALED,),
         kinds=(FaultKind.LINKS,),
+        explain_no_recovery=lambda: explain_lasting_split(cluster),
     )
 
 

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from pytest_rmqha.base import dialling
-from pytest_rmqha.base.waiting import Budget, Extender, await_match, format_error, format_value
+from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match, format_error, format_value
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.model.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
 from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
@@ -19,6 +19,7 @@ from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queu
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.stack.balancers import UNRESOLVED, Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.dead_ends import explain_lasting_split, explain_unsynchronised_mirrors
 from pytest_rmqha.stack.links import Links
 from pytest_rmqha.stack.vip import Vip
 
@@ -97,12 +98,13 @@ class SteadyState:
         check: Callable[[], None] = lambda: None,
         metadata: bool = True,
         extend: Extender | None = None,
+        may_end_early: bool = False,
     ) -> None:
         """Wait until the stack is healthy, or raise ``error`` with the remaining problems.
 
         ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs
         before each poll and may raise to end the wait. ``metadata`` is passed to ``problems``, and ``extend`` to
-        ``await_match``.
+        ``await_match``. Set ``may_end_early`` only if nobody is about to consume from a queue or to restart a broker.
         """
         problems: list[Problem] = []
         within = extend_for_queues(within, self.queue_count)
@@ -114,14 +116,44 @@ class SteadyState:
             return not problems
 
         interval = slow_down_for_queues(POLL_INTERVAL, self.queue_count)
+        early_end: EarlyEnd[bool] = EarlyEnd(lambda _is_healthy: self._explain_dead_end(problems))
         try:
-            await_match(is_healthy, bool, what=what, within=within, every=interval, extend=extend)
+            await_match(
+                is_healthy,
+                bool,
+                what=what,
+                within=within,
+                every=interval,
+                extend=extend,
+                early_end=early_end if may_end_early else None,
+            )
         except BudgetSpent:
             state = f"did not become healthy within {within}" if within.seconds else "is not healthy"
+            details = _format_problems(problems)
+            if early_end.reason:
+                state = "did not become healthy"
+                details += f"; {early_end.describe()}"
             summary = f"the stack {state} {when}".rstrip()
             symptoms = [problem.symptom for problem in problems]
             with blaming(symptoms, self.find_hosts(problems)):
-                raise error(f"{summary}: {_format_problems(problems)}") from None
+                raise error(f"{summary}: {details}") from None
+
+    def _explain_dead_end(self, problems: Sequence[Problem]) -> str:
+        if any(problem.symptom == Symptom.HEALED for problem in problems):
+            return explain_lasting_split(self.cluster)
+        return self.explain_lasting_problems(problems)
+
+    def explain_lasting_problems(self, problems: Sequence[Problem]) -> str:
+        """Return why none of the problems will end, if all concern mirrors that need a manual synchronisation.
+
+        One such problem is not enough: a queue that is still recovering could not be checked for lost messages.
+        """
+        queues = [problem.queue for problem in problems if problem.queue is not None]
+        has_other_problems = len(queues) < len(problems)
+        may_have_unchecked_queues = len(queues) >= MAX_QUEUE_PROBLEMS
+        if has_other_problems or may_have_unchecked_queues:
+            return ""
+        return explain_unsynchronised_mirrors(self.cluster, queues)
 
     def find_hosts(self, problems: Sequence[Problem]) -> list[str]:
         """Return the services behind these problems, including a broker that every balancer has marked DOWN."""

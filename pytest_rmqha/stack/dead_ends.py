@@ -1,0 +1,183 @@
+"""Evidence from the running stack that a wait cannot succeed, for ``waiting.EarlyEnd``.
+
+Each ``explain_`` function returns the reason, or an empty string if the stack may still do what is awaited. A failed
+query raises, which counts as no evidence. Statistics lag, so they only select what the brokers are then asked directly.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import math
+import re
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+
+from pytest_rmqha.base.waiting import format_value
+from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.cluster import Cluster
+from pytest_rmqha.stack.node import NODE_NAME, Node, read_partition_strategy
+
+IGNORE = "ignore"
+CONNECTED_PEERS_QUERY = "nodes()."
+SPLIT_PEERS_QUERY = "rabbit_node_monitor:partitions() -- mnesia:system_info(running_db_nodes)."
+
+# Prints JSON in base64: the queue's effective policy, the nodes of its unsynchronised mirrors, and the applications.
+MIRRORS_QUERY = (
+    "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{vhost}>>, queue, <<{name}>>)), "
+    "Policy = rabbit_data_coercion:to_map(rabbit_policy:effective_definition(Q)), "
+    "Lagging = [node(Pid) || Pid <- amqqueue:get_slave_pids(Q) -- amqqueue:get_sync_slave_pids(Q)], "
+    "Applications = [Name || {{Name, _, _}} <- application:which_applications()], "
+    "base64:encode(iolist_to_binary(rabbit_json:encode([Policy, Lagging, Applications])))."
+)
+DRAINING_LIMITS = ("message-ttl", "expires", "max-length", "max-length-bytes")
+"""These can remove the messages that a mirror lacks, which synchronises it."""
+CONSUMING_PLUGINS = ("rabbitmq_shovel", "rabbitmq_federation")
+"""Their consumers may return at any time after a fault."""
+
+SHOW_SESSIONS = "echo 'show sess' | socat - UNIX-CONNECT:/run/haproxy/admin.sock"
+# 0x55d0: proto=tcpv4 src=198.18.70.9:40112 fe=amqp be=amqp srv=mq1 ts=00 age=4s ... exp=2h59m rc=0 c_exp=
+SESSION = re.compile(r" fe=(?P<frontend>\S+) be=(?P<backend>\S+) srv=(?P<server>\S+) .* exp=(?P<expiry>\S*)")
+DURATION_PART = re.compile(r"(\d+)([dhms])")  # "2h" and "59m" in "2h59m"
+SECONDS_PER_UNIT = {"d": 86400, "h": 3600, "m": 60, "s": 1}
+OWN_FRONTENDS = ("GLOBAL", "rmqha-statistics")
+"""HAProxy's socket and the harness's statistics page carry no AMQP."""
+
+
+def explain_ignored_partitions(nodes: Iterable[Node]) -> str:
+    """Return why none of these brokers will pause or restart in a partition."""
+    if all(read_partition_strategy(node.evaluate) == IGNORE for node in nodes):
+        return "cluster_partition_handling is ignore"
+    return ""
+
+
+def explain_lasting_split(cluster: Cluster) -> str:
+    """Return why the cluster stays split. With any other strategy on any broker, a restart may still heal it."""
+    reported_peers: list[str] = []
+    for node in cluster.nodes:
+        if node.runs_start_script():
+            return ""
+        for entry in node.view().values():
+            reported_peers += entry.get("partitions") or ()
+    if not reported_peers:
+        return ""
+
+    strategy = explain_ignored_partitions(cluster.nodes)
+    if not strategy:
+        return ""
+    for node in cluster.nodes:
+        if peers := _read_node_names(node, SPLIT_PEERS_QUERY):
+            return f"{node} is partitioned from {format_value(peers)} and {strategy}, so only a restart ends the split"
+    return ""
+
+
+def has_noticed_isolation(cluster: Cluster, isolated: Node) -> bool:
+    """Return whether both sides have given up their connections. The management API would hang until they have."""
+    peers = cluster.others(isolated)
+    connected = _read_node_names(isolated, CONNECTED_PEERS_QUERY)
+    if any(peer.name in connected for peer in peers):
+        return False
+    return all(isolated.name not in _read_node_names(peer, CONNECTED_PEERS_QUERY) for peer in peers)
+
+
+def _read_node_names(node: Node, query: str) -> frozenset[str]:
+    output = node.evaluate(query).strip()
+    if not output.startswith("["):
+        raise ToolFailed(f"{node} did not answer {query} with a list")
+    return frozenset(NODE_NAME.findall(output))
+
+
+def explain_unsynchronised_mirrors(cluster: Cluster, queues: Iterable[tuple[str, str]]) -> str:
+    """Return why each of these queues, given by vhost and name, keeps an unsynchronised mirror.
+
+    The caller must know that no client is about to consume from them.
+    """
+    node = cluster.any_answering()
+    if all(_needs_manual_sync(node, vhost, name) for vhost, name in queues):
+        return "ha-sync-mode is not automatic, and no consumer or limit removes the backlog that a mirror lacks"
+    return ""
+
+
+def _needs_manual_sync(node: Node, vhost: str, name: str) -> bool:
+    entry = node.api.queue(vhost, name)
+    if not _is_manually_mirrored(Queue.from_api(entry)):
+        return False
+
+    output = node.evaluate(MIRRORS_QUERY.format(vhost=_format_bytes(vhost), name=_format_bytes(name)))
+    policy, lagging_nodes, applications = json.loads(base64.b64decode(output.strip().strip('<">'), validate=True))
+    queue = Queue.from_api({**entry, EFFECTIVE_POLICY: policy})
+    if not lagging_nodes or not _is_manually_mirrored(queue):
+        return False
+    if any(math.isfinite(queue.limit(key)) for key in DRAINING_LIMITS):
+        return False
+    if any(plugin in applications for plugin in CONSUMING_PLUGINS):
+        return False
+
+    ready, consumers = node.api.counts(vhost, name)  # a queue that is synchronising does not answer
+    return ready > 0 and consumers == 0
+
+
+def _is_manually_mirrored(queue: Queue) -> bool:
+    policy = queue.effective_policy
+    return queue.type == "classic" and "ha-mode" in policy and policy.get("ha-sync-mode") != "automatic"
+
+
+def _format_bytes(name: str) -> str:
+    """Return a name as the content of an Erlang binary that needs no escaping: ``97,98`` for "ab"."""
+    return ",".join(str(byte) for byte in name.encode())
+
+
+def find_unreplicated(home: Node, queues: Iterable[Queue]) -> frozenset[Queue]:
+    """Return the classic queues that exist only on ``home``. Call it before that broker goes down."""
+    unreplicated = set()
+    for queue in queues:
+        if queue.type != "classic" or len(queue.replicas.members) > 1:
+            continue
+        with suppress(HarnessError, KeyError):
+            entry = home.api.queue(queue.vhost, queue.name)
+            current = Queue.from_api(entry)
+            # Until a queue has statistics, the API shows neither its policy nor its mirrors.
+            is_unmirrored = EFFECTIVE_POLICY in entry and "ha-mode" not in current.effective_policy
+            if is_unmirrored and current.replicas.members == {home.name}:
+                unreplicated.add(queue)
+    return frozenset(unreplicated)
+
+
+def explain_unavailable_queues(awaited: Collection[Queue], unreplicated: Collection[Queue]) -> str:
+    """Return why none of the ``awaited`` queues can serve while the brokers of the ``unreplicated`` ones are down."""
+    if all(queue in unreplicated for queue in awaited):
+        return f"the only replica of {format_value(set(awaited))} is on a broker that is down"
+    return ""
+
+
+def keep_silent_sessions(balancers: Sequence[Balancer], cluster: Cluster, duration: float) -> bool:
+    """Return whether these HAProxy balancers carry AMQP sessions, and time out no session within ``duration``.
+
+    Every session counts, because a client may pass through several frontends.
+    """
+    has_amqp_session = False
+    for balancer in balancers:
+        sessions = list(SESSION.finditer(balancer.run("sh", "-c", SHOW_SESSIONS)))
+        if not sessions:  # an answer lists at least the session that asked
+            return False
+
+        amqp_servers: set[str] = set()
+        for node in cluster.nodes:
+            amqp_servers |= balancer.servers_of(node, node.services.amqp.port)
+        for session in sessions:
+            if session["frontend"] in OWN_FRONTENDS:
+                continue
+            if _parse_expiry(session["expiry"]) <= duration:
+                return False
+            if f"{session['backend']}/{session['server']}" in amqp_servers:
+                has_amqp_session = True
+    return has_amqp_session
+
+
+def _parse_expiry(text: str) -> float:
+    """Return the seconds until a session's next timer, rounded down. An empty text means that it has none."""
+    if not text:
+        return math.inf
+    return sum(int(amount) * SECONDS_PER_UNIT[unit] for amount, unit in DURATION_PART.findall(text))

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from experiments.partitions.cuts import (
+    PAUSED_WITHIN,
     Isolation,
     await_any_pause,
     await_pair_paused,
@@ -21,6 +22,7 @@ from experiments.partitions.cuts import (
     find_injection_time,
     isolate_broker_silently,
     recovery_budget,
+    rule_out_pause,
     watch_paused,
 )
 from experiments.partitions.isolated_backend import (
@@ -134,8 +136,10 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
     workload = rmq_stage.workload_led_by(victim)
 
     with workload.running(), rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim)):
-        paused_after = await_pause(rmq_stage, victim)
-        workload.await_progress(within=seconds(15))
+        no_pause = rule_out_pause(rmq_stage.cluster, victim)
+        paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, no_pause)
+        if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
+            workload.await_progress(within=seconds(15))
         others_answered = all(node.answers() for node in others)
 
     judge_minority_pause(paused_after, others_answered, rmq_budget.of(CLEAN_PARTITION, "noticed"), rmq_diagnose)

@@ -152,6 +152,17 @@ def _report_unnoticed(wait: Wait, now: float, budget: Budget) -> Verdict:
     )
 
 
+def outlasts(heartbeat: int, duration: float) -> bool:
+    """Return whether a broker keeps a silent client for longer than ``duration``. A timeout of 0 never ends."""
+    return heartbeat == 0 or _compute_earliest_timeout(heartbeat) > duration
+
+
+def report_certain_delay(why: str, budget: Budget) -> Verdict:
+    """Fail the check of a silent client that was not waited for. It has no measured value."""
+    reason = f"a client that stops sending heartbeats is not disconnected in time (limit {budget}): {why}"
+    return Verdict(Outcome.BROKEN, SILENT_CHECK, reason, budget=budget.seconds, unit="s")
+
+
 def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budget: Budget) -> Verdict:
     """Check a silent client's limit with clients that asked for a short heartbeat timeout, which takes only seconds.
 
@@ -242,8 +253,11 @@ def _was_closed_by_heartbeat(wait: Wait) -> bool:
     """Return whether the stack closed it after two to three heartbeat timeouts, as a broker does."""
     if not _was_closed_by_stack(wait) or wait.heartbeat <= 0:
         return False
-    earliest = 2 * wait.heartbeat - 1  # with a second of tolerance
-    return earliest <= _measure_lifetime(wait) <= _compute_heartbeat_deadline(wait)
+    return _compute_earliest_timeout(wait.heartbeat) <= _measure_lifetime(wait) <= _compute_heartbeat_deadline(wait)
+
+
+def _compute_earliest_timeout(heartbeat: int) -> float:
+    return 2 * heartbeat - 1  # with a second of tolerance
 
 
 def _is_during_fault(at: float, faults: Sequence[FaultInterval], after: float = MARGIN_AFTER_FAULT) -> bool:

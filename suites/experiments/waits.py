@@ -4,8 +4,10 @@ import math
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.testing import (
     Budget,
+    EventKind,
     InvariantNotUpheld,
     NoVerdict,
     Stage,
@@ -60,6 +62,12 @@ def time_match(stage: Stage, ask: Callable[[], T], matches: Callable[[T], bool],
     with stage.timeline.waiting(what):
         has_matched = matches_in_time(ask, matches, what=what, **options)
     return clock.now() if has_matched else math.inf
+
+
+def note_early_end(stage: Stage, early_end: EarlyEnd[Any], what: str) -> None:
+    """Record on the timeline why the wait for ``what`` ended early, if it did."""
+    if early_end.reason:
+        stage.timeline.add(EventKind.NOTE, stage.name, f"gave up waiting for {what}: {early_end.describe()}")
 
 
 def makes_progress(workload: Workload, within: Budget, **options: Any) -> bool:

@@ -4,7 +4,7 @@ An idle client sends only heartbeats, and must stay connected. A silent one send
 
 Each connection is recorded as a ``Wait``: when it was opened and, if at all, when it was cut. If none has lasted long
 enough for a verdict, a *short run* with a 1 s heartbeat is scaled up to the real timeout. Only a pass is accepted from
-it; otherwise the full time is waited for.
+it; otherwise the full time is waited for, unless the brokers and balancers show that they would keep a silent client.
 """
 
 from __future__ import annotations
@@ -16,16 +16,21 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.checkers.patience import (
     FaultInterval,
     Wait,
     find_fault_intervals,
     idle_client_survives,
+    outlasts,
+    report_certain_delay,
     scale_heartbeat_timeout,
     scale_idle_time,
     silent_client_is_noticed,
 )
+from pytest_rmqha.execution.scenario import AFTER_REPAIR
 from pytest_rmqha.scenarios.stage import LOAD_USER
+from pytest_rmqha.stack.dead_ends import keep_silent_sessions
 from pytest_rmqha.testing import (
     Budget,
     HarnessError,
@@ -58,6 +63,10 @@ SHORT_WAIT = 6
 SHORT_REQUEST_FILE = "/run/rmqha/patience-short.json"
 SHORT_RESULT_FILE = "/run/rmqha/patience-short.jsonl"
 
+# Sample connections, whose timers the brokers and balancers are asked for. A fault may have orphaned the older ones.
+SAMPLE_WAIT = seconds(20)
+SAMPLE_REQUEST_FILE = "/run/rmqha/patience-sample.json"
+
 Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdict]
 
 
@@ -70,13 +79,20 @@ class IdleClients:
         self._give_up = seconds(silent_for.stated + GRACE)
 
     def begin(self) -> None:
-        """Create the clients' vhost, and start them in the background."""
+        """Create the clients' vhost, and start them in the background. They start again after each repair."""
+        if self._restart not in AFTER_REPAIR:
+            AFTER_REPAIR.append(self._restart)
         api = self._stack.cluster.any_answering().api
         api.put_vhost(VHOST)
         for user in ("rmqha-admin", LOAD_USER):
             api.put_permissions(VHOST, user)
         self._write_request(REQUEST_FILE, idle=IDLE_CLIENTS, silent=SILENT_CLIENTS, give_up=self._give_up.seconds)
         self._stack.client.run("sh", "-c", f"{PROGRAM} {REQUEST_FILE} {RESULT_FILE} </dev/null >/dev/null 2>&1 &")
+
+    def _restart(self) -> None:
+        """Start the clients on a rebuilt stack, so that their time passes beside the remaining scenarios."""
+        with suppress(HarnessError, KeyError):  # ``waits`` tries again
+            self.begin()
 
     def _write_request(self, path: str, **clients: float) -> None:
         endpoint = self._stack.services.front
@@ -93,6 +109,8 @@ class IdleClients:
 
     def end(self) -> None:
         """Stop the clients and delete their vhost."""
+        if self._restart in AFTER_REPAIR:
+            AFTER_REPAIR.remove(self._restart)
         self._stack.client.try_run("pkill", "-f", PROCESS)
         self._stack.cluster.any_answering().api.delete_vhost(VHOST)
 
@@ -161,14 +179,56 @@ class IdleClients:
 
     def measure_detection(self, budget: Budget) -> Verdict:
         """Judge how soon a silent client is disconnected. Wait for a full timeout only if nothing else decides it."""
+        early_end = None
         with suppress(HarnessError):
             if self._evaluate(silent_client_is_noticed, budget).outcome is Outcome.UNDECIDED:
-                verdict = scale_heartbeat_timeout(self._run_short("silent"), self.waits(), budget)
+                short = self._run_short("silent")
+                verdict = scale_heartbeat_timeout(short, self.waits(), budget)
                 if verdict.outcome is Outcome.HELD:
                     return verdict
-        return self.await_verdict(silent_client_is_noticed, budget)
+                early_end = self._prepare_early_end(short, budget)
 
-    def await_verdict(self, check: Check, budget: Budget) -> Verdict:
+        verdict = self.await_verdict(silent_client_is_noticed, budget, early_end)
+        if early_end is not None and early_end.reason and verdict.outcome is Outcome.UNDECIDED:
+            return report_certain_delay(early_end.describe(), budget)
+        return verdict
+
+    def _prepare_early_end(self, short: Sequence[Wait], budget: Budget) -> EarlyEnd[Verdict] | None:
+        """Open sample connections if every broker has proposed a heartbeat timeout that is too long."""
+        # Until the client gives up, a disconnection would yield a time that a deviation can accept.
+        duration = max(budget.seconds, self._give_up.seconds)
+        if not short or not all(outlasts(wait.proposed, duration) for wait in short):
+            return None
+        if not self._can_read_proxy_timers():
+            return None
+
+        self._write_request(
+            SAMPLE_REQUEST_FILE, idle=0, silent=len(short), give_up=SAMPLE_WAIT.seconds, heartbeat=short[0].proposed
+        )
+        self._stack.client.run("sh", "-c", f"{PROGRAM} {SAMPLE_REQUEST_FILE} /dev/null </dev/null >/dev/null 2>&1 &")
+        return EarlyEnd(lambda _verdict: self._explain_late_detection(duration))
+
+    def _can_read_proxy_timers(self) -> bool:
+        """Return whether only HAProxy is in the clients' way. Between servers, a firewall may have timers too."""
+        has_only_haproxy = len(self._stack.entry_proxies) == len(self._stack.balancers)
+        return has_only_haproxy and self._stack.disposable is not None
+
+    def _explain_late_detection(self, duration: float) -> str:
+        """Return why neither a broker nor a balancer disconnects a silent client within ``duration`` seconds."""
+        cluster = self._stack.cluster
+        connections = cluster.any_answering().api.get("connections")
+        heartbeats = {int(connection["timeout"]) for connection in connections if connection["vhost"] == VHOST}
+        if not heartbeats or not all(outlasts(heartbeat, duration) for heartbeat in heartbeats):
+            return ""
+
+        reason = f"the negotiated heartbeat timeout is {min(heartbeats)} s"
+        if not self._stack.balancers:
+            return reason
+        if keep_silent_sessions(self._stack.balancers, cluster, duration):
+            return f"{reason}, and HAProxy keeps a silent session for more than {duration:g} s"
+        return ""
+
+    def await_verdict(self, check: Check, budget: Budget, early_end: EarlyEnd[Verdict] | None = None) -> Verdict:
         """Return the verdict of ``check``, waiting if no connection has yet lasted long enough without a fault."""
         return poll_until(
             lambda: self._evaluate(check, budget),
@@ -177,4 +237,5 @@ class IdleClients:
             within=seconds(2 * budget.stated + 45),  # a connection affected by a fault must end first
             every=1.0,
             ignore=(HarnessError,),
+            early_end=early_end,
         )

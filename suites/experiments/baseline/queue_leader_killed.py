@@ -20,7 +20,7 @@ The experiment ``kill_leader_node`` may share one of the kills, and then runs du
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -28,6 +28,7 @@ from experiments.baseline.shovels import ShovelResults, fail_over_shovels, follo
 from experiments.events import find_last_injection
 from experiments.node_failure.leader_killed import LEADER_KILL, get_victim
 from experiments.probes.backup_servers import sole_active_broker
+from experiments.waits import note_early_end
 from experiments.workloads.queue_load import Messages, QueueLoad, to_target
 from experiments.workloads.user_queues import (
     UserQueues,
@@ -37,9 +38,11 @@ from experiments.workloads.user_queues import (
     restore_deleted,
     user_queues,
 )
+from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.model.queues.plan import ABSENCE, Plan, Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.stack.dead_ends import explain_unavailable_queues, explain_unsynchronised_mirrors, find_unreplicated
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Budget,
@@ -264,10 +267,11 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     if not any(limits_in_reach(queue, LONGEST_SHARED_ROUND) for queue in collect_affected_queues(targets)):
         stage.sharing.before_fault(kill)  # a companion can prolong the round, and no timer may run out because of it
     replicas_before = _require_leader(victim, [*lasting, *live])
+    unreplicated = find_unreplicated(victim, replicas_before)
 
     with stage.chaos.inject(kill):
         watched = {*replicas_before, *_collect_replicated_dead_letter_queues(lasting)}
-        led_after = _await_leaders(stage, list(watched), victim)
+        led_after = _await_leaders(stage, list(watched), victim, unreplicated)
         has_leaders = all(led_after[target.queue] is not None for target in live)
 
         _start_crowd(load.workload)  # it connects while the publishers recover
@@ -357,8 +361,13 @@ def _read_replicas(via: Node, queue: Queue) -> Replicas:
     return Replicas.of(via.api.queue(queue.vhost, queue.name))
 
 
-def _await_leaders(stage: Stage, queues: Sequence[Queue], victim: Node) -> Mapping[Queue, float | None]:
-    """Return the seconds from the kill until a surviving node led each queue, or None on a timeout."""
+def _await_leaders(
+    stage: Stage, queues: Sequence[Queue], victim: Node, unreplicated: Collection[Queue]
+) -> Mapping[Queue, float | None]:
+    """Return the seconds from the kill until a surviving node led each queue, or None on a timeout.
+
+    The wait ends early if only ``unreplicated`` queues of the victim remain.
+    """
     injected_at = find_last_injection(stage.events).at
     led_after: dict[Queue, float] = {}
 
@@ -374,21 +383,44 @@ def _await_leaders(stage: Stage, queues: Sequence[Queue], victim: Node) -> Mappi
                     led_after[queue] = clock.now() - injected_at
         return led_after
 
-    with stage.timeline.waiting("new queue leaders"):
+    def explain_leaderless(delays: Mapping[Queue, float]) -> str:
+        leaderless = [queue for queue in queues if queue not in delays]
+        return explain_unavailable_queues(leaderless, unreplicated)
+
+    what = "new queue leaders"
+    early_end = EarlyEnd(explain_leaderless)
+    with stage.timeline.waiting(what):
         matches_in_time(
             record_new_leaders,
             lambda delays: len(delays) == len(queues),
             what=EXPECTED_STATE,
             within=with_grace(LED_WITHIN),
             ignore=UNAVAILABLE,
+            early_end=early_end,
         )
+    note_early_end(stage, early_end, what)
     return {queue: led_after.get(queue) for queue in queues}
 
 
 def _await_replicas(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
     """Wait for the replicas to catch up. Return the queues that still lag, each with the reason."""
+
+    def explain_lag(lagging: Mapping[Queue, str]) -> str:
+        return explain_unsynchronised_mirrors(stage.cluster, [(queue.vhost, queue.name) for queue in lagging])
+
+    early_end = EarlyEnd(explain_lag)
     with stage.timeline.waiting("replicas to catch up"):
-        return _poll(lambda: _find_lagging(stage, before), lambda lagging: not lagging, SYNCED_WITHIN)
+        behind = poll_until(
+            lambda: _find_lagging(stage, before),
+            lambda lagging: not lagging,
+            what=EXPECTED_STATE,
+            within=SYNCED_WITHIN,
+            ignore=UNAVAILABLE,
+            early_end=early_end,
+        )
+    if early_end.reason:
+        return {queue: f"{state} ({early_end.describe()})" for queue, state in behind.items()}
+    return behind
 
 
 def _find_lagging(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:

@@ -5,10 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import cache
 
-from experiments.waits import time_match
+from experiments.waits import note_early_end, time_match
 from pytest_rmqha.base import dialling
+from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.model.objectives import LATEST
+from pytest_rmqha.stack.dead_ends import explain_ignored_partitions, has_noticed_isolation
 from pytest_rmqha.testing import (
     Balancer,
     Budget,
@@ -69,11 +72,13 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
         workload.pin_publisher(victim, pinned_queue)
         with stage.chaos.inject(isolated(stage.cluster, stage.links, victim, silently=True)):
             attempted_before, confirmed_before = workload.count_messages()
-            paused_after = await_pause(stage, victim, detection_budget(tick_time))
+            no_pause = rule_out_pause(stage.cluster, victim)
+            paused_after = await_pause(stage, victim, detection_budget(tick_time), no_pause)
             attempted, confirmed = workload.count_messages()
             if math.isfinite(paused_after):
                 _await_drained(stage, victim)
-            workload.await_progress(within=recovery_budget(tick_time))
+            if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
+                workload.await_progress(within=recovery_budget(tick_time))
             answered = all(node.answers() for node in (keeper, *others))
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
@@ -90,7 +95,13 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
 
 def await_pair_paused(cluster: Cluster) -> frozenset[str]:
     """Return the paused brokers, after waiting up to 15 s for two to pause and then watching for a third."""
-    matches_in_time(cluster.find_paused, lambda nodes: len(nodes) >= 2, what="two brokers to pause", within=seconds(15))
+    matches_in_time(
+        cluster.find_paused,
+        lambda nodes: len(nodes) >= 2,
+        what="two brokers to pause",
+        within=seconds(15),
+        early_end=EarlyEnd(lambda _paused: explain_ignored_partitions(cluster.nodes)),
+    )
     return watch_paused(cluster, WATCH_AFTER_PAUSE)
 
 
@@ -128,14 +139,36 @@ def confirm_timeout(tick_time: float) -> float:
     return LATEST * tick_time + 2
 
 
-def await_pause(stage: Stage, node: Node, within: Budget = PAUSED_WITHIN) -> float:
+def rule_out_pause(cluster: Cluster, node: Node) -> EarlyEnd[bool]:
+    """Return the early end of a wait for an isolated broker to pause.
+
+    It comes only after both sides have noticed the cut. A shorter cut would not split the cluster, and so would hide
+    the messages that a split loses.
+    """
+    explain_strategy = cache(lambda: explain_ignored_partitions(cluster.nodes))  # each query delays the next poll
+
+    def explain(_has_paused: bool) -> str:
+        strategy = explain_strategy()
+        if strategy and has_noticed_isolation(cluster, node):
+            return f"{node} has lost its peers and {strategy}"
+        return ""
+
+    return EarlyEnd(explain)
+
+
+def await_pause(
+    stage: Stage, node: Node, within: Budget = PAUSED_WITHIN, early_end: EarlyEnd[bool] | None = None
+) -> float:
     """Return the seconds from the cut until the node closed its listeners, or infinity if it kept serving."""
     cut_at = find_injection_time(stage.events)
 
     def has_paused() -> bool:
         return dialling.probe(node.address, node.services.amqp.port) != PortState.OPEN
 
-    paused_at = time_match(stage, has_paused, bool, f"{node} to pause", within=with_grace(within), every=0.1)
+    what = f"{node} to pause"
+    paused_at = time_match(stage, has_paused, bool, what, within=with_grace(within), every=0.1, early_end=early_end)
+    if early_end is not None:
+        note_early_end(stage, early_end, what)
     return paused_at - cut_at
 
 

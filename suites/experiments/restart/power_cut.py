@@ -6,12 +6,13 @@ No consumer runs before the cut, because a message that was delivered at once wo
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from experiments.events import find_last_injection
 from experiments.restart.recovery_points import MIN_LOAD_TIME, await_exposure
 from experiments.restart.whole_cluster import seconds_since_heal
+from experiments.waits import note_early_end
 from experiments.workloads.counter_samples import (
     CounterSample,
     PublishedSoFar,
@@ -22,9 +23,12 @@ from experiments.workloads.counter_samples import (
 )
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import collect_affected_queues, load_access
+from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.model.expectations.problems import Problem
 from pytest_rmqha.model.queues.plan import MAX_BACKLOG, Target
+from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.size import extend_for_queues
+from pytest_rmqha.stack.dead_ends import explain_unavailable_queues, find_unreplicated
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
     Budget,
@@ -56,7 +60,7 @@ class PowerCut:
     published_at_cut: Mapping[str, int]  # messages by stream
     idle: Sequence[str] = ()  # the queues that confirmed nothing just before the cut
     has_spent_load: bool = False  # whether a publisher ran out of messages, so that its recovery cannot be seen
-    problems: Sequence[str] = ()  # why the stack did not become healthy
+    problems: Sequence[Problem] = ()  # why the stack did not become healthy
     healthy_after: float  # seconds from the heal until the stack was healthy
     is_served: bool  # whether every publisher then got a confirm
 
@@ -69,6 +73,7 @@ def cut_power_under_load(
     with stage.sharing.offer(), load_access(stage, collect_affected_queues(targets)):
         stage.sharing.before_fault(fault)
         _flush_declarations_to_disk(stage, targets)
+        unreplicated = _find_unreplicated_victims(stage, fault, targets)
         load = QueueLoad(stage, targets)
         began = clock.now()
         targets_by_stream = load.publish_steadily(MAX_MESSAGES)
@@ -77,7 +82,7 @@ def cut_power_under_load(
             cut_at = find_last_injection(stage.events).at
             stage.sharing.during_fault()
             if has_survivors:
-                _await_confirms(load)  # new leaders confirm messages that the returning broker must catch up with
+                _await_new_leaders(stage, load, targets_by_stream, unreplicated)
 
         problems = _await_healthy(stage, healthy_within)
         healthy_after = seconds_since_heal(stage.events)
@@ -114,6 +119,29 @@ def _cut_power(stage: Stage, load: QueueLoad, fault: Fault, targets: Sequence[Ta
         yield samples
 
 
+def _find_unreplicated_victims(stage: Stage, fault: Fault, targets: Sequence[Target]) -> set[Queue]:
+    """Return the queues whose only replica is on a broker that the fault strikes."""
+    queues = [target.queue for target in targets]
+    unreplicated: set[Queue] = set()
+    for node in stage.cluster.nodes:
+        if node.service in fault.targets:
+            unreplicated |= find_unreplicated(node, queues)
+    return unreplicated
+
+
+def _await_new_leaders(
+    stage: Stage, load: QueueLoad, targets_by_stream: Mapping[str, Target], unreplicated: Collection[Queue]
+) -> None:
+    """Wait until new leaders confirm messages, which the returning broker must catch up with."""
+
+    def explain_stall(streams: Sequence[str]) -> str:
+        return explain_unavailable_queues([targets_by_stream[name].queue for name in streams], unreplicated)
+
+    early_end = EarlyEnd(explain_stall)
+    _await_confirms(load, early_end)
+    note_early_end(stage, early_end, "confirms during the power cut")
+
+
 def _await_healthy(stage: Stage, limit: Budget) -> Sequence[Problem]:
     """Wait for the stack to become healthy, and return the problems that remain."""
 
@@ -123,7 +151,15 @@ def _await_healthy(stage: Stage, limit: Budget) -> Sequence[Problem]:
     steady = replace(stage.stack.steady, covers_vhost=is_judged_here)
     what = "a healthy stack after its boot"
     within = extend_for_queues(with_grace(limit), steady.queue_count)
-    return poll_until(steady.problems, lambda problems: not problems, what=what, within=within)
+    early_end = EarlyEnd(steady.explain_lasting_problems)
+    remaining = poll_until(
+        steady.problems, lambda problems: not problems, what=what, within=within, early_end=early_end
+    )
+    if remaining and early_end.reason:
+        first, *others = remaining  # a message may show only the first few
+        explained = Problem(f"{first} ({early_end.describe()})", first.symptom, first.hosts, queue=first.queue)
+        return [explained, *others]
+    return remaining
 
 
 def _read_back(load: QueueLoad, problems: Sequence[Problem]) -> History:
@@ -158,16 +194,24 @@ def _flush_declarations_to_disk(stage: Stage, targets: Sequence[Target]) -> None
     stage.cluster.nodes[0].get_disks().sync()
 
 
-def _await_confirms(load: QueueLoad) -> bool:
+def _await_confirms(load: QueueLoad, early_end: EarlyEnd[Sequence[str]] | None = None) -> bool:
     """Return whether every publisher that still has messages to send gets a new confirm in time."""
     before = load.workload.progress()
 
-    def has_advanced() -> bool:
+    def list_stalled() -> list[str]:
+        stalled = []
         for name, counters in load.workload.status()["streams"].items():
             confirmed_before, _ = before[name]
             is_stalled = counters["confirmed"] <= confirmed_before
             if is_stalled and counters["attempted"] < MAX_MESSAGES:
-                return False
-        return True
+                stalled.append(name)
+        return stalled
 
-    return matches_in_time(has_advanced, bool, what="a confirm for every publisher", within=SERVED_WITHIN, every=0.1)
+    return matches_in_time(
+        list_stalled,
+        lambda stalled: not stalled,
+        what="a confirm for every publisher",
+        within=SERVED_WITHIN,
+        every=0.1,
+        early_end=early_end,
+    )

@@ -33,6 +33,7 @@ def test_background_clients_that_start_late_keep_the_brokers_heartbeat(monkeypat
     """With the heartbeat of the short run, they would pass G2 on brokers that have heartbeats turned off."""
     monkeypatch.syspath_prepend(SUITES)
     module = importlib.import_module("experiments.baseline.idle_connections")
+    monkeypatch.setattr(module, "AFTER_REPAIR", [])
     stack = MagicMock(front="198.18.40.46", load_password="secret")
     stack.services.front = SimpleNamespace(port=5672, tls=False)
     clients = module.IdleClients(stack, silent_for=seconds(185))

@@ -1,0 +1,233 @@
+"""The gate's experiments do not wait for what the stack has ruled out, and do wait without that evidence."""
+
+import importlib
+import math
+from types import SimpleNamespace
+from unittest.mock import MagicMock, Mock
+
+import pytest
+
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.checkers.patience import SILENT_CHECK, Wait
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.execution import scenario
+from pytest_rmqha.execution.overload import is_timed
+from pytest_rmqha.model.queues.queue import Queue
+from tests.mutation.scenarios import SUITES
+from tests.support.fake_evidence import A, B, Evidence
+from tests.support.fakes import FakeClock, FakeStack, World
+
+
+@pytest.fixture
+def world():
+    return World()
+
+
+@pytest.fixture
+def evidence(world):
+    return Evidence(world)
+
+
+@pytest.fixture
+def waited(monkeypatch):
+    """Put every wait on a fake clock, and return a function that tells how long they have taken."""
+    clock = FakeClock(stride=1)
+    clock.hold(monkeypatch, "base.waiting")
+    began = clock.now()
+    return lambda: clock.now() - began
+
+
+@pytest.fixture
+def experiments(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return lambda name: importlib.import_module(f"experiments.{name}")
+
+
+@pytest.fixture
+def stage(world, monkeypatch):
+    monkeypatch.setattr(dialling, "probe", lambda *_: PortState.OPEN)
+    injection = world.timeline.add(EventKind.FAULT_INJECTED, "fault")
+    return SimpleNamespace(
+        name="test", cluster=world.cluster, stack=FakeStack(world), timeline=world.timeline, events=[injection]
+    )
+
+
+@pytest.mark.parametrize(
+    ("strategy", "peers_of_victim", "peers_of_keeper", "expected"),
+    [
+        ("ignore", "[]", "[rabbit@host3]", 6),
+        ("ignore", f"[{A}]", "[rabbit@host3]", 30),
+        ("ignore", "[]", f"[{B},rabbit@host3]", 30),
+        ("autoheal", "[]", "[rabbit@host3]", 30),
+        ("pause_minority", "[]", "[rabbit@host3]", 30),
+    ],
+)
+def test_cut_is_held_until_both_sides_have_noticed_and_ignored_it(
+    experiments, stage, evidence, waited, strategy, peers_of_victim, peers_of_keeper, expected
+):
+    cuts = experiments("partitions.cuts")
+    victim = stage.cluster.nodes[1]
+    evidence.strategies["rmq2"] = strategy
+    evidence.connected_peers |= {"rmq1": peers_of_keeper, "rmq2": peers_of_victim}
+
+    paused_after = cuts.await_pause(stage, victim, seconds(30), cuts.rule_out_pause(stage.cluster, victim))
+
+    assert (paused_after, waited()) == (math.inf, expected)
+
+
+@pytest.mark.parametrize(("strategy", "expected"), [("ignore", 6), ("pause_minority", 15)])
+def test_pair_that_ignores_partitions_is_not_expected_to_pause(
+    experiments, stage, evidence, waited, monkeypatch, strategy, expected
+):
+    cuts = experiments("partitions.cuts")
+    monkeypatch.setattr(cuts, "watch_paused", lambda *_: frozenset())
+    evidence.strategies["rmq2"] = strategy
+
+    cuts.await_pair_paused(stage.cluster)
+
+    assert waited() == expected
+
+
+@pytest.mark.parametrize(("unreplicated", "expected"), [(2, 6), (1, 15)])
+def test_new_leader_is_awaited_while_one_queue_may_get_it(experiments, world, stage, waited, unreplicated, expected):
+    queues = [Queue.from_api(world.has_queue(name, node=A, state="down")) for name in ("one", "two")]
+
+    led_after = experiments("baseline.queue_leader_killed")._await_leaders(
+        stage, queues, world.nodes[0], queues[:unreplicated]
+    )
+
+    assert (led_after, waited()) == (dict.fromkeys(queues), expected)
+
+
+@pytest.mark.parametrize(("consumers", "expected"), [(0, 6), (1, 30)])
+def test_returning_mirror_is_awaited_while_it_may_catch_up(experiments, stage, evidence, waited, consumers, expected):
+    queue = Queue.from_api(evidence.add_lagging_queue(consumers=consumers))
+
+    behind = experiments("baseline.queue_leader_killed")._await_replicas(stage, {queue: queue.replicas})
+
+    assert waited() == expected
+    assert behind[queue].startswith(f"was not synchronised on {B}")
+    assert ("because ha-sync-mode" in behind[queue]) == (consumers == 0)
+
+
+@pytest.mark.parametrize(("holders", "expected"), [(["lb1"], 6), ([], 120)])
+def test_boot_after_a_power_cut_is_awaited_while_anything_may_recover(
+    experiments, world, stage, evidence, waited, holders, expected
+):
+    evidence.add_lagging_queue()
+    world.holders = holders
+
+    problems = experiments("restart.power_cut")._await_healthy(stage, seconds(120))
+
+    assert waited() == expected
+    assert problems[0].queue == ("/", "q")
+    assert ("because ha-sync-mode" in problems[0]) == bool(holders)
+
+
+@pytest.mark.parametrize(("victim", "expected"), [("rmq1", 6), ("rmq2", 30)])
+def test_confirms_of_a_queue_whose_only_broker_is_down_are_not_awaited(
+    experiments, world, stage, waited, victim, expected
+):
+    power_cut = experiments("restart.power_cut")
+    target = Mock(queue=Queue.from_api(world.has_queue("plain", node=A)))
+    load = Mock()
+    load.workload.progress.return_value = {"live.0": (5, 0)}
+    load.workload.status.return_value = {"streams": {"live.0": {"confirmed": 5, "attempted": 9}}}
+    unreplicated = power_cut._find_unreplicated_victims(stage, Mock(targets=(victim,)), [target])
+
+    power_cut._await_new_leaders(stage, load, {"live.0": target}, unreplicated)
+
+    assert waited() == expected
+
+
+def format_session(frontend, backend, server, expiry):
+    return (
+        f"0x55d0: proto=tcpv4 src=192.0.2.7:40112 fe={frontend} be={backend} srv={server} ts=00 epoch=0 age=4s calls=2 "
+        f"rq[f=848000h,i=0,an=00h,rx=,wx=,ax=] scf=[8,0h,fd=29] scb=[8,1h,fd=30] exp={expiry} rc=0 c_exp=\n"
+    )
+
+
+SOCKET = format_session("GLOBAL", "<NONE>", "<none>", "10s")
+LONG_SESSION = format_session("amqp", "amqp", "rmq1", "2h59m")
+
+
+@pytest.fixture
+def detect(experiments, world, evidence, monkeypatch):
+    """Return a function that runs G2's check with a limit of 185 s, on a stack whose clients are never disconnected."""
+    module = experiments("baseline.idle_connections")
+
+    def run(*, proposed=(580, 580, 580), negotiated=(580,), sessions=SOCKET + LONG_SESSION, **changes):
+        stack = MagicMock(cluster=world.cluster, balancers=world.balancers, entry_proxies=world.balancers)
+        stack.configure_mock(timeline=world.timeline, **changes)
+        world.apis[0].connected = [{"vhost": module.VHOST, "timeout": timeout} for timeout in negotiated]
+        evidence.sessions = {"lb1": sessions, "lb2": SOCKET}
+        short = [Wait("silent", "short", 0, 3, heartbeat=1, proposed=timeout) for timeout in proposed]
+
+        clients = module.IdleClients(stack, silent_for=seconds(185))
+        monkeypatch.setattr(clients, "waits", lambda: ())
+        monkeypatch.setattr(clients, "_run_short", lambda _kind: short)
+        monkeypatch.setattr(clients, "_write_request", Mock())
+        return clients.measure_detection(seconds(185))
+
+    return run
+
+
+@pytest.mark.parametrize(
+    "stack",
+    [
+        {},
+        {"proposed": (0, 0, 0), "negotiated": (0,)},
+        {"sessions": SOCKET + format_session("amqp", "amqp", "rmq1", "")},
+        {"balancers": (), "entry_proxies": ()},
+    ],
+)
+def test_long_heartbeat_fails_without_a_measured_time(detect, waited, stack):
+    verdict = detect(**stack)
+
+    assert waited() == 6
+    assert (verdict.outcome, verdict.checker) == (Outcome.BROKEN, SILENT_CHECK)
+    assert (verdict.measured, verdict.measure) == (None, "")
+    assert "(limit 185 s)" in verdict.reason and "negotiated heartbeat timeout" in verdict.reason
+    assert is_timed(verdict)
+
+
+@pytest.mark.parametrize(
+    "stack",
+    [
+        pytest.param({"sessions": SOCKET + format_session("amqp", "amqp", "rmq1", "2m56s")}, id="proxy times out"),
+        pytest.param({"sessions": SOCKET + format_session("amqp", "amqp", "rmq1", "3m15s")}, id="deviation by proxy"),
+        pytest.param({"sessions": LONG_SESSION + format_session("tls", "loop", "self", "58s")}, id="first frontend"),
+        pytest.param({"sessions": SOCKET + format_session("amqp", "amqp", "rmq1", "?")}, id="unknown timer"),
+        pytest.param({"sessions": SOCKET}, id="no session"),
+        pytest.param({"sessions": "Permission denied\n"}, id="no answer"),
+        pytest.param({"balancers": ()}, id="another proxy"),
+        pytest.param({"disposable": None}, id="servers"),
+        pytest.param({"proposed": (100, 100, 100), "negotiated": (100,)}, id="deviation by broker"),
+        pytest.param({"proposed": (580, 60, 580)}, id="one sound broker"),
+        pytest.param({"proposed": ()}, id="no short run"),
+        pytest.param({"negotiated": ()}, id="no connection"),
+        pytest.param({"negotiated": (580, 60)}, id="one sound connection"),
+    ],
+)
+def test_silent_client_is_waited_for_if_it_may_be_disconnected(detect, waited, stack):
+    assert detect(**stack).outcome is Outcome.UNDECIDED
+    assert waited() > 185
+
+
+def test_idle_clients_start_again_as_soon_as_the_stack_is_repaired(experiments):
+    stack = MagicMock(front="192.0.2.100", load_password="secret", needs_rebuild=True)
+    stack.services.front = SimpleNamespace(port=5672, tls=False)
+    clients = experiments("baseline.idle_connections").IdleClients(stack, silent_for=seconds(185))
+
+    clients.begin()
+    scenario.prepare_stack(stack)
+    starts_after_repair = stack.client.run.call_count
+    scenario.prepare_stack(stack, "autoheal")
+    scenario.prepare_stack(stack, is_fresh=True)
+    clients.end()
+    scenario.prepare_stack(stack)
+
+    assert starts_after_repair == stack.client.run.call_count == 2

@@ -46,6 +46,40 @@ REMOVE_WITHOUT_PROCESSES = """rm -f /dev/shm/ledger /etc/rc.local
 systemctl stop intake.socket unlock.service
 ip route del blackhole 198.19.207.0/24
 """
+PUBLISH_TRANSIENT_MESSAGE = """rabbitmqctl eval '
+Queue = rabbit_misc:r(<<"orders">>, queue, <<"invoices">>),
+{new, _} = rabbit_amqqueue:declare(Queue, true, false, [], none, <<"ops">>),
+rabbit_basic:publish(rabbit_misc:r(<<"orders">>, exchange, <<>>), <<"invoices">>, [{delivery_mode, 1}], <<"1">>).'
+"""
+ENABLE_PLUGIN = """cp -p /etc/rabbitmq/enabled_plugins /root/enabled_plugins
+rabbitmq-plugins enable --offline rabbitmq_shovel
+"""
+RESTORE_PLUGINS = "cat /root/enabled_plugins >/etc/rabbitmq/enabled_plugins"
+SET_LIMIT = """rabbitmqctl -q eval 'rabbit_disk_monitor:get_disk_free_limit().' >/root/limit
+rabbitmqctl set_disk_free_limit 123456789
+"""
+RESTORE_LIMIT = 'rabbitmqctl set_disk_free_limit "$(cat /root/limit)"'
+START_WITHOUT_PROGRAM = r"""cp /bin/sleep /opt/ledger-sync
+cd /etc/systemd/system
+printf '[Service]\nType=exec\nExecStart=/opt/ledger-sync 900\n' >ledger-sync.service
+printf '[Install]\nWantedBy=multi-user.target\n' >>ledger-sync.service
+systemctl enable --now ledger-sync
+rm /opt/ledger-sync
+"""
+REMOVE_WITHOUT_PROGRAM = """systemctl disable --now ledger-sync
+rm /etc/systemd/system/ledger-sync.service
+systemctl daemon-reload
+"""
+ADD_FAILURE_HANDLER = r"""cd /etc/systemd/system
+printf '[Service]\nType=oneshot\nExecStart=/bin/true\n' >page-oncall.service
+mkdir -p haproxy.service.d
+printf '[Unit]\nOnFailure=page-oncall.service\n' >haproxy.service.d/page-oncall.conf
+systemctl daemon-reload
+"""
+REMOVE_FAILURE_HANDLER = """cd /etc/systemd/system
+rm -f page-oncall.service haproxy.service.d/page-oncall.conf
+systemctl daemon-reload
+"""
 
 
 @contextlib.contextmanager
@@ -156,6 +190,25 @@ systemd-run --unit=drain -p Requires=rabbitmq-server.service sleep 900"""
 
     assert CONSENT.search(output)[1] == "cron:/etc/cron.d/replay,service:drain"
     assert re.search(r"service:drain on mq3 .*CANNOT BE STARTED AGAIN", output)
+
+
+def test_dry_run_names_five_things_that_only_a_restart_would_reveal(servers, collect, rmqha):
+    with (
+        planted(servers, ["mq1"], SET_LIMIT, RESTORE_LIMIT),
+        planted(servers, ["mq2"], PUBLISH_TRANSIENT_MESSAGE, "rabbitmqctl delete_queue -p orders invoices"),
+        planted(servers, ["mq3"], ENABLE_PLUGIN, RESTORE_PLUGINS),
+        planted(servers, ["edge1"], START_WITHOUT_PROGRAM, REMOVE_WITHOUT_PROGRAM),
+        planted(servers, ["edge2"], ADD_FAILURE_HANDLER, REMOVE_FAILURE_HANDLER),
+    ):
+        output = dry_run(rmqha, collect("revealed-by-a-restart"))
+
+    assert CONSENT.search(output)[1].split(",") == [
+        "plugin:rabbitmq_shovel",
+        "service:ledger-sync",
+        "service:page-oncall",
+        "setting:disk_free_limit",
+    ]
+    assert re.search(r"could harm other queues: .*invoices.* has transient messages", output)
 
 
 def test_dry_run_names_everything_that_was_planted(servers, rmqha, collect):

@@ -63,6 +63,7 @@ class FakeHost:
     frontends: dict = field(default_factory=dict)
     servers: dict = field(default_factory=dict)
     facts: dict = field(default_factory=dict)
+    restart_facts: dict = field(default_factory=lambda: {"enabled_plugins": [], "running_plugins": [], "limits": []})
     answers: dict = field(default_factory=dict)
     ruleset: str = ""
     iptables: str = ""
@@ -208,6 +209,7 @@ class FakeSite:
             "rabbit_amqqueue:list()": lambda *_: format_facts(self.queues),
             "exometer_slide": self.format_counters,
             "load_definitions": lambda *_: format_facts(self.boot),
+            "rabbit_plugins:active()": lambda *_: format_facts(host.restart_facts),
             "rabbitmqctl eval": lambda *_: format_facts(host.facts),
         }
         connection = FakeConnection(name, answers | host.answers)

@@ -14,7 +14,7 @@ from pytest_rmqha.backends.servers.boot_definitions import BootFile, has_passwor
 from pytest_rmqha.backends.servers.definitions import Entry, Key, index_definitions
 from pytest_rmqha.backends.servers.foreign_queues import is_temporary
 from pytest_rmqha.backends.servers.foreign_state import Firewall, ForeignState, HostState
-from pytest_rmqha.backends.servers.processes import SESSION_UNITS, Unit
+from pytest_rmqha.backends.servers.processes import SESSION_UNITS
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.replicas import Replicas
@@ -50,7 +50,7 @@ def compare(before: ForeignState, after: ForeignState, expected: Expectations) -
         later = after.hosts[host]
         differences += _compare_versions(host, earlier, later)
         differences += _compare_haproxy(host, earlier, later)
-        differences += _compare_units(host, earlier.units, later.units)
+        differences += _compare_units(host, earlier, later)
         differences += _compare_firewall(host, earlier.firewall, later.firewall)
     return sorted(differences, key=lambda difference: difference.is_expected)
 
@@ -237,19 +237,19 @@ def _compare_haproxy(host: str, before: HostState, after: HostState) -> Iterator
             yield ServerDifference(text, f"set “{was}” again over HAProxy's socket")
 
 
-def _compare_units(host: str, before: Mapping[str, Unit], after: Mapping[str, Unit]) -> Iterator[ServerDifference]:
-    for name in sorted(before.keys() ^ after.keys()):
+def _compare_units(host: str, before: HostState, after: HostState) -> Iterator[ServerDifference]:
+    for name in sorted(before.units.keys() ^ after.units.keys()):
         if name.startswith(SESSION_UNITS):
             continue
-        if name in before:
-            unit = before[name]
+        if name in before.units:
+            state = before
             text = f"on {host}, {name} no longer runs"
             command = "start"
         else:
-            unit = after[name]
+            state = after
             text = f"on {host}, {name} has started"
             command = "stop"
-        if unit.starts_on_demand:
+        if name in state.on_demand:
             yield _make_expected(f"{text}; it runs on demand")
         else:
             yield ServerDifference(text, f"run there: systemctl {command} {shlex.quote(name)}")

@@ -84,6 +84,7 @@ def inspect_servers(
         _require_no_connections(policy, traffic)
 
     policy.read_hosts(hosts)
+    policy.read_brokers()
     policy.read_cluster(first_broker.evaluate)
     _require_known_names(policy)
     state = read_foreign_state(hosts)

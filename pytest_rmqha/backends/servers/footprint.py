@@ -27,6 +27,7 @@ from pytest_rmqha.backends.servers.processes import (
     Socket,
     list_ancestors,
     list_dependents,
+    list_handlers,
     list_requirements,
     read_connections,
     read_listeners,
@@ -64,8 +65,9 @@ _ESCAPED_ADDRESS = r"""$(echo "$address" | sed 's/\./[.]/g')"""  # 192[.]0[.]2[.
 # Matches "address 192.0.2.9/24", but neither 192.0.2.90 nor a comment.
 _LINE_WITH_ADDRESS = rf"^[^#]*(^|[^0-9.]){_ESCAPED_ADDRESS}([^0-9]|\$)"
 ADDRESSES_SCRIPT = f"""
-ip -4 -o addr show | {_SELECT_FURTHER_ADDRESSES} |
-while read -r address; do
+addresses=$(ip -4 -o addr show) || exit 1
+further=$(echo "$addresses" | {_SELECT_FURTHER_ADDRESSES}) || exit 1
+for address in $further; do
   grep -RqsE "{_LINE_WITH_ADDRESS}" {NETWORK_SETTINGS} || echo "$address"
 done
 """
@@ -229,12 +231,23 @@ class FootprintReader:
             if dependent.is_transient:
                 description += " and CANNOT BE STARTED AGAIN, because systemd discards a transient unit"
             yield name_unit(dependent.name, description)
-        # The heal starts the dependents too, and with them all that they require.
-        for requirement in reboot.list_stopped(list_requirements(self.server.ssh, [unit, *dependents])):
-            is_boot_task = requirement.has_finished and requirement.is_from_package
-            if requirement.name not in own_units and not is_boot_task:
-                yield name_unit(requirement.name, f"is stopped, and starts with {unit}")
+        yield from self._list_started_units(unit, dependents)
         yield from list_program_update(self.server.survey, program, processes)
+
+    def _list_started_units(self, unit: str, dependents: Sequence[str]) -> Iterator[Affected]:
+        """Yield the stopped units that the end of this unit and its dependents would start, and those of their heal."""
+        own_units = self._list_own_units()
+        handlers = list_handlers(self.server.ssh, [unit, *dependents])
+        for name in handlers:
+            if name not in own_units:
+                yield name_unit(name, f"starts when {unit} fails or stops")
+
+        # The heal starts the dependents too. Each unit starts with all that it requires.
+        requirements = list_requirements(self.server.ssh, [unit, *dependents, *handlers])
+        for requirement in reboot.list_stopped(requirements):
+            is_boot_task = requirement.has_finished and requirement.is_from_package
+            if requirement.name not in {*own_units, *handlers} and not is_boot_task:
+                yield name_unit(requirement.name, f"is stopped, and starts with {unit}")
 
     def _list_foreign_listeners(self, processes: Processes, listeners: Sequence[Socket]) -> Iterator[Affected]:
         """Yield the owners of these sockets, except the stack's programs and those of the system."""

@@ -11,9 +11,12 @@ from pytest_rmqha.backends.servers.foreign_queues import Entry, read_foreign_que
 from pytest_rmqha.backends.servers.haproxy_socket import AdministrativeState
 from pytest_rmqha.backends.servers.processes import Unit, read_units
 from pytest_rmqha.backends.servers.server import TIMER, Server
+from pytest_rmqha.backends.servers.startability import find_started_on_demand
 from pytest_rmqha.backends.servers.survey import HAPROXY, on_each, survey_host
 
-ADDRESSES = "ip -o addr show scope global | awk '!/ (dynamic|temporary) / {sub(/\\/.*/, \"\", $4); print $4}'"
+ADDRESSES = r"""addresses=$(ip -o addr show scope global) || exit 1
+echo "$addresses" | awk '!/ (dynamic|temporary) / {sub(/\/.*/, "", $4); print $4}'
+"""
 """Prints the host's permanent global addresses, without their prefix lengths."""
 RUNNING_UNITS = "systemctl list-units --plain --no-legend --type=service --state=running"
 NFTABLES = "nft --stateless list ruleset"
@@ -47,6 +50,8 @@ class HostState:
     firewall: Firewall
     haproxy: Mapping[str, AdministrativeState]
     versions: Mapping[str, str] = field(default_factory=dict)
+    on_demand: frozenset[str] = frozenset()
+    """The units that run only while they are needed, so that they come and go."""
 
 
 @dataclass(frozen=True)
@@ -70,11 +75,14 @@ def _read_host(server: Server) -> HostState:
     ssh = server.ssh
     running = [line.split()[0] for line in ssh.must(RUNNING_UNITS).splitlines()]
     units = read_units(ssh, [name for name in running if not name.startswith(TIMER)])
+    not_enabled = [unit for unit in units if unit.file_state != "enabled"]
+    tasks = {unit.name for unit in not_enabled if unit.is_oneshot}
     host = survey_host(ssh)
     return HostState(
         versions={"the system": host.system, **host.versions},
         addresses=frozenset(ssh.must(ADDRESSES).split()),
         units={unit.name: unit for unit in units},
+        on_demand=frozenset(tasks | find_started_on_demand(ssh, not_enabled)),
         firewall=parse_nftables(ssh.must(NFTABLES)) | parse_iptables(ssh.must(IPTABLES)),
         haproxy=server.haproxy.read_administrative_states() if HAPROXY in server.survey.programs else {},
     )

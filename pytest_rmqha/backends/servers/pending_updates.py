@@ -11,18 +11,37 @@ from pytest_rmqha.backends.servers.survey import Survey
 from pytest_rmqha.errors import ToolFailed
 
 KERNELS_SCRIPT = r"""
-uname -r
-ls /boot 2>/dev/null | sed -n 's/^vmlinu[xz]-\([0-9]\+\.\)/\1/p' | sort -V | tail -n 1
+uname -r || exit 1
+[ -d /boot ] || exit 0
+files=$(ls /boot) || exit 1
+echo "$files" | sed -n 's/^vmlinu[xz]-\([0-9]\+\.\)/\1/p' | sort -V | tail -n 1
 """
 """Prints the release of the running kernel, and that of the newest in /boot if there is any."""
 REPLACED_SCRIPT = r"""for pid; do readlink /proc/$pid/exe; done; true"""
 """Prints the binaries of these processes. One that was replaced or removed after its start ends in "(deleted)"."""
-PACKAGE_SCRIPT = r"""
-dpkg-query -W -f '${db:Status-Status} ${Version}\n' rabbitmq-server 2>/dev/null | sed -n 's/^installed //p'
-rpm -q --qf '%{VERSION}\n' rabbitmq-server 2>/dev/null | grep '^[0-9]'
-true
+PACKAGE_SCRIPT = r"""package=rabbitmq-server # its state in the package database
+if command -v dpkg-query >/dev/null; then
+  dpkg-query -W -f '${db:Status-Status} ${Version}\n' $package && exit
+  [ $? = 1 ] || exit 1
+fi
+if command -v rpm >/dev/null; then
+  answer=$(LC_ALL=C rpm -q --qf 'installed %{VERSION}\n' $package 2>&1)
+  case $answer in
+    *error:*) ;;
+    *"is not installed"*) exit 0 ;;
+    *) echo "$answer" | grep '^installed ' && exit ;;
+  esac
+  echo "$answer" >&2
+  exit 1
+fi
 """
-"""Prints the version of RabbitMQ's package, such as ``3.10.8-1.1``. An upgrade need not touch Erlang's binary."""
+"""Prints the state and the version of RabbitMQ's package, such as ``installed 3.10.8-1.1``, if there is one.
+
+It fails if the database cannot be read. For an unknown package dpkg-query exits with 1, but rpm does so for any error.
+An upgrade of the package need not touch Erlang's binary.
+"""
+ABSENT_STATES = ("not-installed", "config-files")
+COMPLETE_STATES = ("installed", "triggers-awaited", "triggers-pending")
 
 
 def list_kernel_update(host: Survey) -> Iterator[Affected]:
@@ -44,9 +63,16 @@ def list_program_update(host: Survey, program: str, processes: Processes) -> Ite
     if any(binary.endswith(" (deleted)") for binary in binaries):
         yield make_affected("update", program, f"its binary was replaced after {running} had started")
     if program == RABBITMQ:
-        for installed in host.ssh.must(PACKAGE_SCRIPT).split():
-            if _get_release(installed) != _get_release(running):
-                yield make_affected("update", program, f"{installed} is installed, and {running} is running")
+        yield from _list_package_update(host, running)
+
+
+def _list_package_update(host: Survey, running: str) -> Iterator[Affected]:
+    for line in host.ssh.must(PACKAGE_SCRIPT).splitlines():
+        state, _, version = line.partition(" ")
+        if state in ABSENT_STATES:
+            continue
+        if state not in COMPLETE_STATES or _get_release(version) != _get_release(running):
+            yield make_affected("update", RABBITMQ, f"{version} is {state}, and {running} is running")
 
 
 def _get_release(version: str) -> str:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.backends.servers.affected import Affected
 from pytest_rmqha.backends.servers.balancing import BrokerEndpoints
+from pytest_rmqha.backends.servers.broker_restart import read_restart_changes
 from pytest_rmqha.backends.servers.footprint import Footprint, FootprintReader
 from pytest_rmqha.backends.servers.foreign_queues import Entry, explain_danger, read_foreign_queues
 from pytest_rmqha.backends.servers.server import Server
@@ -33,6 +34,7 @@ RESTARTS_HAPROXY = WHOLE_HOST | {FaultKind.HAPROXY}
 NODE_NAME = re.compile(r"[\w.-]+@[\w.-]+")
 """Matches the nodes that ``pause_if_all_down`` lists, such as ``rabbit@mq1``."""
 MAX_QUEUES_SHOWN = 10
+READ_REMEDY = "correct this; a fault is injected only if everything that it reaches is known"
 
 
 @dataclass(frozen=True)
@@ -79,6 +81,9 @@ class FaultPolicy:
         self._couplings: dict[Server, Mapping[FaultKind, Collection[FaultKind]]] = {}
         self.runtime_states: dict[Server, list[str]] = {}  # the settings that a restart of HAProxy would lose
 
+        # Filled by read_brokers
+        self._restart_changes: dict[Server, list[Affected]] = {}
+
         # Filled by read_cluster
         self.queues: Sequence[Entry] = ()  # those that are not the run's
         self.transient_exchanges: Sequence[tuple[str, str]] = ()  # the virtual host and the name of each
@@ -103,15 +108,19 @@ class FaultPolicy:
     def read_hosts(self, hosts: Collection[Server]) -> None:
         """Read the footprints on these hosts. Raise UserInputError if one cannot be read."""
         readers = [self.readers[host] for host in hosts]
-        remedy = "correct this; a fault is injected only if everything that it reaches is known"
-        footprints = on_each(readers, FootprintReader.read, remedy)
+        footprints = on_each(readers, FootprintReader.read, READ_REMEDY)
         self.footprints.update(zip(hosts, footprints, strict=True))
-        couplings = on_each(readers, FootprintReader.read_couplings, remedy)
+        couplings = on_each(readers, FootprintReader.read_couplings, READ_REMEDY)
         self._couplings.update(zip(hosts, couplings, strict=True))
 
         balancers = [host for host in hosts if host in self.balancers]
-        runtime_states = on_each(balancers, _list_runtime_states, remedy)
+        runtime_states = on_each(balancers, _list_runtime_states, READ_REMEDY)
         self.runtime_states.update(zip(balancers, runtime_states, strict=True))
+
+    def read_brokers(self) -> None:
+        """Read what a restart would change in each broker. All must be running, so this precedes the first fault."""
+        changes = on_each([broker.survey for broker in self.brokers], read_restart_changes, READ_REMEDY)
+        self._restart_changes = dict(zip(self.brokers, changes, strict=True))
 
     def read_cluster(self, evaluate: Evaluate) -> None:
         """Read the foreign queues and exchanges, and the brokers to which each balancer sends clients."""
@@ -166,13 +175,13 @@ class FaultPolicy:
 
     def list_affected(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[Affected]:
         """Return everything outside the stack that these faults would reach."""
-        affected = set(self._list_lost_objects(self._add_coupled(kinds, hosts), hosts))
+        affected = set(self._list_broker_changes(self._add_coupled(kinds, hosts), hosts))
         for kind, host in self._list_effects(kinds, hosts):
             affected |= self.footprints[host].get(kind, frozenset())
         return sorted(affected)
 
-    def _list_lost_objects(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> Iterator[Affected]:
-        """Yield the queues and exchanges that are not durable, and would not outlast these faults."""
+    def _list_broker_changes(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> Iterator[Affected]:
+        """Yield the queues and exchanges that these faults destroy, and the plugins and limits that they change."""
         stopped = self._list_stopped_brokers(kinds, hosts)
         if not stopped:
             return
@@ -182,6 +191,8 @@ class FaultPolicy:
             for vhost, name in self.transient_exchanges:
                 yield name_exchange(vhost, name)
         yield from list_transient_queues(self.queues, [broker.survey.node for broker in stopped])
+        for broker in stopped:
+            yield from self._restart_changes.get(broker, ())
 
     def list_unagreed(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[str]:
         """Return the names of what these faults would reach without the operator's consent."""

@@ -35,6 +35,8 @@ STOPPED_WITH = ("RequiredBy", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units which systemd stops together with a unit."""
 STARTED_WITH = ("Requires", "Wants", "BindsTo", "Upholds")
 """The properties that list the units which systemd starts together with a unit."""
+STARTED_AFTER = ("OnFailure", "OnSuccess")
+"""The properties that list the units which systemd starts when a unit has ended."""
 SESSION_UNITS = ("user@", "getty@", "serial-getty@", "console-getty", "ssh@", "sshd@")
 """The prefixes of the units that come and go with logins."""
 EXITED = "1"  # the ExecMainCode of a process that was not ended by a signal
@@ -62,6 +64,7 @@ UNIT_PROPERTIES = (
     "ExecMainExitTimestampMonotonic",
     *STOPPED_WITH,
     *STARTED_WITH,
+    *STARTED_AFTER,
 )
 
 
@@ -92,16 +95,20 @@ class Unit:
     main_pid: int
     is_active: bool
     is_under_pacemaker: bool
-    starts_on_demand: bool
     dependents: tuple[str, ...]
     requirements: tuple[str, ...] = ()
     """The units that systemd starts together with it."""
+    handlers: tuple[str, ...] = ()
+    """The units that systemd starts when it has failed or stopped."""
+    triggers: tuple[str, ...] = ()
+    """The timers, sockets and paths that start it, provided that they are active themselves."""
     file_state: str = ""
     is_loaded: bool = True
     active_since: int = 0  # microseconds after the boot
     mount_point: str = ""
-    is_triggered: bool = False
-    """Whether a timer, a socket, a path, a device or the message bus starts it when it is needed."""
+    is_oneshot: bool = False
+    has_bus_name: bool = False
+    is_wanted_by_device: bool = False
     is_from_package: bool = False
     is_part_of_system: bool = False
     """Whether it comes from a package, and is not meant to be enabled or disabled."""
@@ -237,8 +244,7 @@ def _parse_unit(block: str) -> Unit:
     dependents = " ".join(values.get(key, "") for key in STOPPED_WITH)
     file_state = values.get("UnitFileState", "")
     requirements = " ".join(values.get(key, "") for key in STARTED_WITH)
-    is_triggered = bool(values.get("BusName") or values.get("TriggeredBy"))
-    has_trigger = is_triggered or values.get("Type") == "oneshot"
+    handlers = " ".join(values.get(key, "") for key in STARTED_AFTER)
     is_from_package = values.get("FragmentPath", "").startswith(("/lib/", "/usr/lib/"))
     was_condition_checked = values.get("ConditionTimestampMonotonic", "0") != "0"
     is_wanted_by_device = any(name.endswith(".device") for name in values.get("WantedBy", "").split())
@@ -247,14 +253,17 @@ def _parse_unit(block: str) -> Unit:
         main_pid=int(values.get("MainPID") or 0),
         is_active=values.get("ActiveState") not in ("inactive", "failed"),
         is_under_pacemaker="pacemaker" in values.get("DropInPaths", ""),  # it adds 50-pacemaker.conf
-        starts_on_demand=has_trigger and file_state != "enabled",
         dependents=_split_names(dependents),
         requirements=_split_names(requirements),
+        handlers=_split_names(handlers),
+        triggers=_split_names(values.get("TriggeredBy", "")),
         file_state=file_state,
         is_loaded=values.get("LoadState") not in ("masked", "not-found"),
         active_since=int(values.get("ActiveEnterTimestampMonotonic") or 0),
         mount_point=values.get("Where", ""),
-        is_triggered=is_triggered or is_wanted_by_device,
+        is_oneshot=values.get("Type") == "oneshot",
+        has_bus_name=bool(values.get("BusName")),
+        is_wanted_by_device=is_wanted_by_device,
         is_from_package=is_from_package,
         is_part_of_system=is_from_package and file_state in ("static", "enabled-runtime"),
         has_unmet_condition=was_condition_checked and values.get("ConditionResult") == "no",
@@ -280,6 +289,13 @@ def list_dependents(ssh: SshConnection, name: str) -> list[str]:
     """Return the active units that stop when this one does, directly or through others."""
     units = _follow(ssh, [name], lambda unit: unit.dependents if unit.is_active else ())
     return [unit.name for unit in units[1:] if unit.is_active]
+
+
+def list_handlers(ssh: SshConnection, names: Iterable[str]) -> list[str]:
+    """Return the stopped units that systemd starts when these fail or stop, directly or when one of those has ended."""
+    ended = set(names)
+    units = _follow(ssh, ended, lambda unit: unit.handlers if unit.is_loaded else ())
+    return [unit.name for unit in units if unit.name not in ended and unit.is_loaded and not unit.is_active]
 
 
 def list_requirements(ssh: SshConnection, names: Iterable[str]) -> list[Unit]:

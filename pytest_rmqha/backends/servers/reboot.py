@@ -22,6 +22,7 @@ from pytest_rmqha.backends.servers.processes import (
 )
 from pytest_rmqha.backends.servers.server import TIMER
 from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.backends.servers.startability import find_missing_files, find_started_on_demand
 from pytest_rmqha.errors import ToolFailed
 
 SYSTEM_PROGRAMS = frozenset(
@@ -57,8 +58,10 @@ ACTIVE_UNITS = "systemctl list-units --plain --no-legend --type=service,timer,so
 SYSTEM_MOUNTS = ("/run/", "/sys/", "/proc/", "/dev/", "/var/lib/docker/", "/var/lib/containers/", "/var/lib/kubelet/")
 """The system and container engines mount file systems below these folders as they need them."""
 BOOT_UNITS = """echo default.target
-for target in default multi-user timers sockets paths; do ls /etc/systemd/system/$target.target.wants; done 2>/dev/null
-true
+for target in default multi-user timers sockets paths; do
+  folder=/etc/systemd/system/$target.target.wants
+  [ ! -d $folder ] || ls $folder || exit 1
+done
 """
 """Prints the units with which a boot begins. systemd does not know a link that was made after its last reload."""
 
@@ -90,7 +93,9 @@ def list_effects(
     for unit in boot_units.values():
         if unit.file_state == "masked-runtime" and not unit.is_active and unit.name not in own_units:
             yield name_unit(unit.name, "is masked only until the next boot, which starts it")
-    yield from _list_ended_units(units, boot_units, busy_units)
+    on_demand = find_started_on_demand(ssh, units, boot_units)
+    yield from _list_ended_units([unit for unit in units if unit.name not in on_demand], boot_units, busy_units)
+    yield from _list_broken_services(ssh, units, busy_units)
 
     services = {unit.name for unit in units if not _holds_jobs(unit, processes)}
     jobs = {pid: process for pid, process in foreign.items() if process.unit not in services}
@@ -116,7 +121,7 @@ def _list_ended_units(
     """Yield the active units that the next boot would not start again."""
     booted_at = boot_units["sysinit.target"].active_since if "sysinit.target" in boot_units else 0
     for unit in units:
-        if not unit.is_active or unit.is_triggered or unit.name.startswith(SESSION_UNITS):
+        if not unit.is_active or unit.name.startswith(SESSION_UNITS):
             continue
         is_temporary = unit.file_state in ("transient", "enabled-runtime") and not unit.is_part_of_system
         if unit.name in boot_units and not is_temporary:
@@ -128,6 +133,21 @@ def _list_ended_units(
         # The system leaves many finished units active, such as the checks of its file systems.
         elif unit.name in busy_units or not unit.is_part_of_system:
             yield name_unit(unit.name, "does not start at boot")
+
+
+def _list_broken_services(ssh: SshConnection, units: Iterable[Unit], busy_units: Collection[str]) -> Iterator[Affected]:
+    """Yield the running services whose next start would fail, even if they are enabled."""
+    loaded = []
+    for unit in units:
+        is_running = unit.is_active and (unit.main_pid != 0 or unit.name in busy_units)
+        if not is_running or unit.name.startswith(SESSION_UNITS):
+            continue
+        if unit.is_loaded:
+            loaded.append(unit.name)
+        else:
+            yield name_unit(unit.name, "CANNOT BE STARTED AGAIN, because its unit is masked or was removed")
+    for name, path in find_missing_files(ssh, loaded).items():
+        yield name_unit(name, f"CANNOT BE STARTED AGAIN, because {path} does not exist")
 
 
 def _needs_no_consent(process: Process, processes: Processes, own_connections: set[Process]) -> bool:

@@ -53,7 +53,7 @@ def _is_read_once(program: str, path: str, content: bytes) -> bool:
     """Return whether a change to the file takes effect only when the program starts or reloads.
 
     A script is read whenever it runs, keepalived watches its track files, and Erlang reloads certificates and keys.
-    ``rabbitmq-plugins`` applies the list that it writes.
+    ``rabbitmq-plugins`` applies the list that it writes, and ``broker_restart`` notices if it has not.
     """
     if program == KEEPALIVED:
         return path.endswith(".conf")

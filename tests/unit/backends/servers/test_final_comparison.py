@@ -134,7 +134,7 @@ EXPECTED = {
         slave_nodes=NODES[2:], synchronised_slave_nodes=NODES[2:]
     ),
     "fwupd.service has started; it runs on demand": lambda site: site.hosts["mq1"].units.update(
-        {"fwupd.service": {"UnitFileState": "static", "BusName": "org.freedesktop.fwupd"}}
+        {"fwupd.service": {"UnitFileState": "static", "BusName": "org.freedesktop.fwupd", "FragmentPath": "/lib/x"}}
     ),
 }
 

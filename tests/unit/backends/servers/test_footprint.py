@@ -174,6 +174,7 @@ def test_reboot_reaches_a_service_that_would_not_start_again(site):
     host.start(902, "qemu-system-x86", "machine-qemu-1.scope")
     host.units["worker.service"]["UnitFileState"] = "disabled"
     host.units["triggered.service"] |= {"UnitFileState": "disabled", "TriggeredBy": "triggered.socket"}
+    host.units["triggered.socket"] = {}
     host.units["rabbitmq-server.service"]["UnitFileState"] = "disabled"
 
     assert read_footprint(site, "mq1") == {"service:worker": "reboot", "container:qemu-system-x86": "reboot"}

@@ -2,12 +2,22 @@
 
 import mmap
 import os
+import re
 import subprocess
 from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.backends.servers import pending_updates, processes, reboot, survey, unmanaged
+from pytest_rmqha.backends.servers import (
+    footprint,
+    foreign_state,
+    pending_updates,
+    processes,
+    reboot,
+    startability,
+    survey,
+    unmanaged,
+)
 from pytest_rmqha.backends.servers.comparison import compare
 from pytest_rmqha.backends.servers.foreign_state import read_foreign_state
 from pytest_rmqha.backends.servers.proposal import propose
@@ -45,6 +55,7 @@ def test_system_run_and_idle_logins_need_no_consent(site):
     host.start(700, "node_exporter", "exporter.service")
     host.start(800, "logrotate", "logrotate.service")
     host.units["logrotate.service"] |= {"UnitFileState": "static", "TriggeredBy": "logrotate.timer"}
+    host.units["logrotate.timer"] = {}
     del host.units[""]
 
     assert list_unagreed(site) == []
@@ -158,8 +169,11 @@ def test_haproxy_that_stops_with_keepalived_widens_its_footprint(site):
         (pending_updates.KERNELS_SCRIPT, "6.1.0-9\n", "reboot", []),
         (pending_updates.REPLACED_SCRIPT, "/usr/bin/beam.smp (deleted)\n", "broker", ["update:rabbitmq"]),
         (pending_updates.REPLACED_SCRIPT, "", "broker", ["update:rabbitmq"]),
-        (pending_updates.PACKAGE_SCRIPT, "3.10.25-1\n", "broker", ["update:rabbitmq"]),
-        (pending_updates.PACKAGE_SCRIPT, "1:3.10.8-1.1+deb12u1\n", "broker", []),
+        (pending_updates.PACKAGE_SCRIPT, "installed 3.10.25-1\n", "broker", ["update:rabbitmq"]),
+        (pending_updates.PACKAGE_SCRIPT, "unpacked 4.0.5-1\n", "broker", ["update:rabbitmq"]),
+        (pending_updates.PACKAGE_SCRIPT, "half-configured 3.10.8-1\n", "broker", ["update:rabbitmq"]),
+        (pending_updates.PACKAGE_SCRIPT, "config-files 3.8.9-3\n", "broker", []),
+        (pending_updates.PACKAGE_SCRIPT, "installed 1:3.10.8-1.1+deb12u1\n", "broker", []),
     ],
 )
 def test_update_that_a_restart_would_deploy_is_named(site, script, answer, kind, names):
@@ -371,3 +385,160 @@ def test_every_process_counts_if_the_list_of_living_ones_is_missing(site):
     for process in site.hosts["mq1"].processes.values():
         process.traits = ()
     assert list_unagreed(site) == ["process:loader"]
+
+
+FROM_PACKAGE = {"FragmentPath": "/lib/systemd/system/daemon.service"}
+
+
+@pytest.mark.parametrize(
+    ("properties", "is_named"),
+    [
+        ({"BusName": "org.example.Daemon"}, True),
+        ({"BusName": "org.example.Daemon", "UnitFileState": "static"}, True),
+        ({"BusName": "org.example.Daemon", "UnitFileState": "static"} | FROM_PACKAGE, False),
+        ({"TriggeredBy": "stopped.timer"}, True),
+        ({"TriggeredBy": "stopped.timer active.socket"}, False),
+    ],
+)
+def test_service_counts_as_on_demand_only_if_something_would_start_it(site, properties, is_named):
+    host = site.hosts["mq1"]
+    host.start(900, "daemon", "daemon.service")
+    host.units["daemon.service"] |= {"UnitFileState": "disabled"} | properties
+    host.units["active.socket"] = {}
+    assert list_unagreed(site) == (["service:daemon"] if is_named else [])
+
+    inspection = site.inspect()
+    del host.units["daemon.service"]
+    [difference] = compare(inspection.state, read_foreign_state(inspection.hosts), inspection.expectations)
+    assert difference.is_expected != is_named
+
+
+def test_disabled_service_that_the_bus_starts_needs_no_consent(site):
+    host = site.hosts["mq1"]
+    host.start(900, "upowerd", "upower.service")
+    host.units["upower.service"] |= {"UnitFileState": "disabled", "BusName": "org.freedesktop.UPower"}
+    host.answers[startability.BUS_SERVICES_SCRIPT] = "upower.service\n"
+    assert list_unagreed(site) == []
+
+
+def test_bus_script_prints_the_unit_of_each_file(tmp_path):
+    (tmp_path / "org.example.service").write_text("[D-BUS Service]\nName=org.example\nSystemdService=example.service\n")
+    assert run_script(startability.BUS_SERVICES_SCRIPT, tmp_path, tmp_path / "absent") == ["example.service"]
+
+
+def test_enabled_service_without_its_program_is_named(site):
+    host = site.hosts["mq1"]
+    host.start(900, "sync", "sync.service")
+    host.answers[startability.MISSING_FILES_SCRIPT] = "sync.service /opt/sync\n"
+
+    assert list_unagreed(site) == ["service:sync"]
+    assert list_unagreed(site, "broker") == []
+    assert "because /opt/sync does not exist" in propose(site.inspect()).summary
+
+
+@pytest.mark.parametrize("state", ["masked", "not-found"])
+def test_running_service_without_its_unit_is_named(site, state):
+    site.hosts["mq1"].start(900, "sync", "sync.service")
+    site.hosts["mq1"].units["sync.service"]["LoadState"] = state
+    assert list_unagreed(site) == ["service:sync"]
+
+
+@pytest.mark.parametrize(
+    ("line", "missing"),
+    [
+        ("ExecStart={ path=/absent/my app ; argv[]=app secret ; ignore_errors=no ; pid=7 }", "/absent/my app"),
+        ("ExecStartPre={ path=/absent/check ; argv[]=check ; ignore_errors=no ; pid=7 }", "/absent/check"),
+        ("ExecStartPre={ path=/absent/check ; argv[]=check ; ignore_errors=yes ; pid=7 }", None),
+        ("ExecStart={ path=/bin/sh ; argv[]=/bin/sh /absent ; ignore_errors=no ; pid=7 }", None),
+        ("ExecStart={ path=udevadm ; argv[]=udevadm ; ignore_errors=no ; pid=7 }", None),
+        ("WorkingDirectory=/absent", "/absent"),
+        ("WorkingDirectory=!/absent", None),
+    ],
+)
+def test_files_script_prints_only_the_paths_that_a_start_needs(replace_tool, line, missing):
+    replace_tool("systemctl", f"echo MainPID=0; echo '{line}'")
+    expected = [f"app.service {missing}"] if missing else []
+    assert run_script(startability.MISSING_FILES_SCRIPT, "app.service") == expected
+
+
+@pytest.mark.parametrize("setting", ["OnFailure", "OnSuccess"])
+def test_unit_that_starts_when_a_program_ends_is_named(site, setting):
+    units = site.hosts["edge1"].units
+    units["haproxy.service"][setting] = "page.service masked.service keepalived.service"
+    units["page.service"] = STOPPED | FROM_PACKAGE | {"UnitFileState": "static", "Wants": "modem.service"}
+    units["masked.service"] = STOPPED | {"UnitFileState": "masked", "LoadState": "masked"}
+
+    assert list_unagreed(site, "haproxy", ["edge1"]) == ["service:modem", "service:page"]
+    assert list_unagreed(site, "keepalived", ["edge1"]) == []
+
+
+def test_unit_that_starts_when_a_dependent_ends_is_named(site):
+    units = site.hosts["mq1"].units
+    units["rabbitmq-server.service"]["RequiredBy"] = "worker.service"
+    units["worker.service"] = {"OnFailure": "page.service"}
+    units["page.service"] = STOPPED | {"UnitFileState": "static", "OnSuccess": "failover.service"}
+    assert list_unagreed(site, "broker") == ["service:failover", "service:page", "service:worker"]
+
+
+@pytest.mark.parametrize(
+    ("script", "tool"),
+    [
+        (footprint.ADDRESSES_SCRIPT, "ip"),
+        (footprint.ADDRESSES_SCRIPT, "awk"),
+        (foreign_state.ADDRESSES, "ip"),
+        (pending_updates.KERNELS_SCRIPT, "uname"),
+        (pending_updates.PACKAGE_SCRIPT, "dpkg-query"),
+        (startability.MISSING_FILES_SCRIPT, "systemctl"),
+    ],
+    ids=["addresses", "selection", "audit", "kernel", "package", "files"],
+)
+def test_failure_of_a_tool_is_not_an_empty_inventory(replace_tool, script, tool):
+    replace_tool("ip", "true")
+    replace_tool(tool, "exit 2")
+    with pytest.raises(subprocess.CalledProcessError):
+        run_script(script, "app.service")
+
+
+def test_package_script_tells_an_absent_package_from_a_corrupt_database(replace_tool):
+    replace_tool("dpkg-query", "exit 1")
+    replace_tool("rpm", "echo installed 4.0.5")
+    assert run_script(pending_updates.PACKAGE_SCRIPT) == ["installed 4.0.5"]
+
+    not_installed = "echo package rabbitmq-server is not installed; exit 1"
+    replace_tool("rpm", not_installed)
+    assert run_script(pending_updates.PACKAGE_SCRIPT) == []
+
+    replace_tool("rpm", f"echo error: cannot open Packages database >&2; {not_installed}")
+    with pytest.raises(subprocess.CalledProcessError):
+        run_script(pending_updates.PACKAGE_SCRIPT)
+
+
+def test_plugins_that_a_restart_would_start_or_end_are_named(site):
+    facts = site.hosts["mq1"].restart_facts
+    facts["enabled_plugins"] = ["rabbitmq_management", "rabbitmq_shovel"]
+    facts["running_plugins"] = ["rabbitmq_management", "rabbitmq_mqtt"]
+    names = ["plugin:rabbitmq_mqtt", "plugin:rabbitmq_shovel"]
+
+    assert list_unagreed(site, "broker") == list_unagreed(site, "links", ["mq2"]) == names
+    assert list_unagreed(site, "broker", ["mq2"]) == list_unagreed(site, also_affect=",".join(names)) == []
+
+
+@pytest.mark.parametrize(
+    ("in_force", "configured", "follows_memory", "is_named"),
+    [
+        (1000, 1000, False, False),
+        (1001, 1000, False, True),
+        (1001, 1000, True, False),
+        (2000, 1000, True, True),
+        (1000, None, False, False),
+    ],
+)
+def test_limit_that_a_restart_would_reset_is_named(site, in_force, configured, follows_memory, is_named):
+    limit = {"in_force": in_force, "configured": configured, "follows_memory": follows_memory}
+    site.hosts["mq1"].restart_facts["limits"] = [{"name": "disk_free_limit"} | limit]
+    assert list_unagreed(site, "broker") == (["setting:disk_free_limit"] if is_named else [])
+
+
+def test_dry_run_names_a_durable_queue_with_transient_messages(site):
+    site.queues = [make_queue(name="invoices", messages=25)]
+    assert re.search(r"could harm other queues: .*invoices.* has transient messages", propose(site.inspect()).summary)

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.location import Diagnosis, Location
-from pytest_rmqha.config.lint.consistency import check_stack
+from pytest_rmqha.config.diagnosis.stack_check import check_stack
 from pytest_rmqha.config.source.findings import CORRECT, UNCHECKED, Finding
 from pytest_rmqha.errors import (
     BudgetSpent,

@@ -26,9 +26,9 @@ from pytest_rmqha.backends.containers.preflight_scripts import (
     MARK,
 )
 from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.config.diagnosis.stack_check import check_stack
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
-from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.lint.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, build_drop_in_options, find_file

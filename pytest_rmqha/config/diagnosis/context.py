@@ -1,4 +1,4 @@
-"""Provides what a rule's predicate can consult besides its line: the member's other files, and those of the stack."""
+"""Provides what a rule can consult: the member's parsed files, and those of the stack."""
 
 from __future__ import annotations
 
@@ -24,9 +24,10 @@ from pytest_rmqha.config.haproxy.parser import (
     split_words,
 )
 from pytest_rmqha.config.keepalived.parser import LoadedFiles, ReadLine, Statement, parse_statements, read
-from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance
+from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, normalise_address
 from pytest_rmqha.config.loading.endpoints import find_unrelated_servers
-from pytest_rmqha.config.loading.origin import Files
+from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
+from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.source.config_file import (
     ConfigFile,
@@ -40,10 +41,11 @@ _NUMBER = re.compile(r"\d+(\.\d*)?")
 
 
 class Partner(NamedTuple):
-    """The counterpart of a VRRP instance on another balancer, and the address of that balancer."""
+    """The counterpart of a VRRP instance on another balancer, and the address and name of that balancer."""
 
     instance: VrrpInstance
     address: str
+    name: str
 
 
 class DetectionTime(NamedTuple):
@@ -68,6 +70,12 @@ class Context:
     @cached_property
     def settings(self) -> BrokerSettings:
         return read_settings(self.files)
+
+    @cached_property
+    def definition_files(self) -> list[ConfigFile]:
+        """The member's definitions that reach the cluster, at boot or once it has formed."""
+        topologies = [file for file in self.files if file.name == TOPOLOGY_FILE]
+        return [*find_imported_definitions(self.files), *topologies]
 
     @cached_property
     def haproxy(self) -> ConfigFile | None:
@@ -145,7 +153,7 @@ class Context:
         return frozenset(bind.port for bind in own_binds if bind.host.strip("[]") in hosts)
 
     @cached_property
-    def _vrrp(self) -> Vrrp | None:
+    def vrrp(self) -> Vrrp | None:
         for balancer in self.stack.balancers:
             if balancer.files is self.files:
                 return balancer.vrrp
@@ -154,7 +162,7 @@ class Context:
     @cached_property
     def instances(self) -> tuple[VrrpInstance, ...]:
         """The member's own VRRP instances."""
-        return self._vrrp.instances if self._vrrp else ()
+        return self.vrrp.instances if self.vrrp else ()
 
     @cached_property
     def keepalived(self) -> LoadedFiles:
@@ -163,7 +171,7 @@ class Context:
     @cached_property
     def keepalived_lines(self) -> list[ReadLine]:
         """The lines that keepalived reads, except those of untracked checks."""
-        unused = self._vrrp.unused if self._vrrp else frozenset()
+        unused = self.vrrp.unused if self.vrrp else frozenset()
         return [line for line in self.keepalived.lines if line not in unused]
 
     @cached_property
@@ -177,8 +185,11 @@ class Context:
         for balancer in self.stack.balancers:
             if balancer.files is self.files:
                 continue
-            address = get_member(balancer.files).address
-            partners += [Partner(other, address) for other in balancer.vrrp.instances if _is_partner(instance, other)]
+            address = normalise_address(get_member(balancer.files).address)
+            name = self.stack.get_balancer_name(balancer.files)
+            for other in balancer.vrrp.instances:
+                if _is_partner(instance, other):
+                    partners.append(Partner(other, address, name))
         return partners
 
 

@@ -1,11 +1,15 @@
-"""A diagnosis rule: which lines of a configuration file can explain a symptom, why, and how to fix them.
+"""A diagnosis rule: a defect in the configuration, how to find it, the symptoms that it explains, and its fix.
 
 The modules in ``rules/`` declare them. This one reports each ``retries`` line for which its predicate is true::
 
-    @rule(id="haproxy.few-retries", pattern="retries ", symptoms=[...], message="...", fix="...")
+    @rule(id="haproxy.few-retries", pattern="retries ", symptoms=[...], message="...", fix="...", example=...)
     def retries_too_little(line: str, context: Context) -> bool: ...
 
-A plain call of ``rule(...)`` declares a rule without a predicate, which reports every matching line.
+A plain call of ``rule(...)`` declares a rule without a predicate, which reports every matching line. A rule that needs
+the parsed files rather than a line has a *finder* instead::
+
+    @finder_rule(id="keepalived.unknown-check", ...)
+    def find_unknown_checks(context: Context) -> Iterator[Place]: ...
 """
 
 from __future__ import annotations
@@ -16,10 +20,16 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple, ParamSpec
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.examples import Example
+from pytest_rmqha.config.keepalived.parser import ReadLine
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting
 from pytest_rmqha.config.rabbitmq.definitions import Entry
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
 
+WHOLE_FILE = 0
+"""The line number that refers to a file as a whole."""
 PORTS = "AMQP_PORTS"
 """A placeholder in a rule's ``pattern``, ``required`` and ``setting`` for the brokers' AMQP ports."""
 
@@ -51,14 +61,66 @@ class EntryFilter(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Place:
+    """A place that a finder yields. ``Match`` explains the fields."""
+
+    file: ConfigFile
+    number: int
+    text: str
+    detail: str = ""
+    is_certain: bool = True
+    is_duplicate: bool = False
+    related_line: int = WHOLE_FILE
+
+    @classmethod
+    def at_line(cls, line: ReadLine, detail: str = "", *, is_certain: bool = True, is_duplicate: bool = False) -> Place:
+        """Return the place of one of keepalived's lines."""
+        return cls(
+            file=line.file,
+            number=line.number,
+            text=line.text,
+            detail=detail,
+            is_certain=is_certain,
+            is_duplicate=is_duplicate,
+        )
+
+    @classmethod
+    def at_setting(
+        cls, setting: BrokerSetting, detail: str = "", *, is_certain: bool = True, is_duplicate: bool = False
+    ) -> Place:
+        """Return the place of one of a broker's settings."""
+        return cls(
+            file=setting.file,
+            number=setting.line,
+            text=f"{setting.key} = {setting.value}",
+            detail=detail,
+            is_certain=is_certain,
+            is_duplicate=is_duplicate,
+        )
+
+
+Finder = Callable[[Context], Iterable[Place]]
+"""Yields the places of a defect in one member's files. It is called for every member, whatever its role."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class Rule:
-    """Reports each line that matches ``pattern``, and a file in which no line matches ``required``."""
+    """Reports each line that matches ``pattern``, and a file in which no line matches ``required``.
+
+    A rule with a ``finder`` reports what that yields instead. Of the fields that control the search, only ``needs``
+    then applies. Its ``pattern`` still says which lines concern it, so that a changed line selects the tests to run.
+    """
 
     id: str  # "program.name"
-    symptoms: Sequence[Symptom]
+    symptoms: Sequence[Symptom] = ()  # may be empty only if the rule warns
     message: str  # how the line causes the symptoms
     fix: str  # one imperative sentence
+    example: Example
     rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
+
+    # To report the defect before anything has failed.
+    warns: bool = False  # the files alone prove the defect, so ``rmqha config check`` and the preflight report it
+    source: str = ""  # the manual or source file that the warning cites
 
     # Where to search.
     file: str = ""  # default: the main file of the program
@@ -75,6 +137,9 @@ class Rule:
     setting: str = ""  # its name in the message "... is not set"
     default: str = ""  # the program's default, such as "heartbeat = 60", which the predicate tests instead
 
+    # To report what the parsed files show.
+    finder: Finder | None = None
+
     # When the rule applies.
     only_if: str = ""  # some line must match this regular expression
     unless: str = ""  # no line may match this one
@@ -83,6 +148,10 @@ class Rule:
     @property
     def program(self) -> str:
         return self.id.partition(".")[0]
+
+    @property
+    def searched_files(self) -> tuple[str, ...]:
+        return (self.file, self.also_in) if self.also_in else (self.file,)
 
     def with_ports(self, ports: Iterable[int]) -> Rule:
         """Return the rule with these ports in place of ``PORTS``."""
@@ -107,20 +176,39 @@ class Rule:
         return series.facts[self.needs].value is True
 
 
+@dataclass(frozen=True)
+class Match:
+    """A place at which a rule has found its defect."""
+
+    rule: Rule
+    context: Context
+    file: ConfigFile | None  # as searched, so it may be JoinedFiles; None if the broker has no settings file
+    number: int  # WHOLE_FILE for a missing setting
+    text: str  # the quote, in which secrets are not yet masked
+    detail: str = ""  # a sentence specific to this place, if the rule has one
+    is_certain: bool = False  # the rule warns, and the files prove the defect here; otherwise it is only a suspect
+    is_duplicate: bool = False  # the warning for another match, such as the other side of a difference, covers this one
+    related_line: int = WHOLE_FILE  # for a missing setting: the line of ``file`` that makes it necessary, if any
+
+
 DECLARED: list[Rule] = []
 """Every rule, in the order of declaration. Importing the ``rules`` package fills it."""
+
+
+def _register(declared: Rule) -> int:
+    """Add a rule to ``DECLARED``, and return its index."""
+    if not declared.file:
+        declared = replace(declared, file=MAIN_FILES[declared.program])
+    DECLARED.append(declared)
+    return len(DECLARED) - 1
 
 
 def _make_rule_decorator(create: Callable[_Fields, Rule]) -> Callable[_Fields, Callable[[Predicate], Predicate]]:
     """Build the ``rule`` function. Wrapping the constructor lets mypy check each declaration against its fields."""
 
-    def register(*args: _Fields.args, **fields: _Fields.kwargs) -> Callable[[Predicate], Predicate]:
-        declared = create(*args, **fields)
-        if not declared.file:
-            declared = replace(declared, file=MAIN_FILES[declared.program])
+    def declare(*args: _Fields.args, **fields: _Fields.kwargs) -> Callable[[Predicate], Predicate]:
         # The rule is registered at once, because a predicate may never follow.
-        index = len(DECLARED)
-        DECLARED.append(declared)
+        index = _register(create(*args, **fields))
 
         def attach_predicate(predicate: Predicate) -> Predicate:
             DECLARED[index] = replace(DECLARED[index], predicate=predicate)
@@ -128,8 +216,23 @@ def _make_rule_decorator(create: Callable[_Fields, Rule]) -> Callable[_Fields, C
 
         return attach_predicate
 
-    return register
+    return declare
+
+
+def _make_finder_decorator(create: Callable[_Fields, Rule]) -> Callable[_Fields, Callable[[Finder], Finder]]:
+    """Build the ``finder_rule`` function in the same way."""
+
+    def declare(*args: _Fields.args, **fields: _Fields.kwargs) -> Callable[[Finder], Finder]:
+        def attach_finder(finder: Finder) -> Finder:
+            _register(replace(create(*args, **fields), finder=finder))
+            return finder
+
+        return attach_finder
+
+    return declare
 
 
 rule = _make_rule_decorator(Rule)
 """Declare a rule with the fields of ``Rule``: as a decorator on its predicate, or as a plain call if it has none."""
+finder_rule = _make_finder_decorator(Rule)
+"""Declare a rule with the fields of ``Rule``, as a decorator on its finder."""

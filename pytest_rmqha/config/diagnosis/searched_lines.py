@@ -15,6 +15,7 @@ from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, ST
 from pytest_rmqha.config.diagnosis.stack_context import StackContext
 from pytest_rmqha.config.haproxy.parser import Lines
 from pytest_rmqha.config.keepalived.parser import ReadLine
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance
 from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
 from pytest_rmqha.config.source.config_file import (
@@ -102,6 +103,19 @@ def _list_keepalived_lines(file: ConfigFile, context: Context) -> Lines:
         if "}" in line.text:
             is_in_block = False
     return lines
+
+
+def find_address_block(instance: VrrpInstance, keyword: str, context: Context) -> ReadLine:
+    """Return the heading of an instance's address block with the addresses appended, or else the instance's heading."""
+    lines = context.keepalived.lines
+    for index in range(lines.index(instance.line) + 1, len(lines)):
+        line = lines[index]
+        if line.text.startswith("vrrp_instance"):
+            break
+        block = _ADDRESS_BLOCK.match(line.text)
+        if block and block[0] == keyword:
+            return ReadLine(line.file, line.number, _join_up_to_closing_brace(lines[index:]))
+    return instance.line
 
 
 def _join_up_to_closing_brace(lines: Iterable[ReadLine]) -> str:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
@@ -16,11 +15,12 @@ from pytest_rmqha.config.haproxy.parser import (
     read_sections,
 )
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
-from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, read_vrrp
+from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, normalise_address, read_vrrp
+from pytest_rmqha.config.lint.peers import find_node_name
 from pytest_rmqha.config.loading.endpoints import find_services
 from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.rabbitmq.broker_environment import get_variable, resolve_node_name
+from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.definitions import Definitions, read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
@@ -31,7 +31,9 @@ from pytest_rmqha.config.source.config_file import (
     join_haproxy_configs,
 )
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.objectives import HEARTBEAT
+from pytest_rmqha.model.topology import BY_SCRIPT, Topology
 
 GUEST = "guest"
 
@@ -44,28 +46,55 @@ class BalancerVrrp(NamedTuple):
 
 
 @dataclass(frozen=True)
+class TopologyFacts:
+    """What the topology says about a stack, and its members' files do not."""
+
+    balancer_addresses: Mapping[str, str]  # by service
+    vip: str = ""  # the VIP under test, if any
+    is_joined_by_hand: bool = False  # commands or a script join the brokers, instead of peer discovery
+
+    @classmethod
+    def of_topology(cls, topology: Topology) -> TopologyFacts:
+        return cls(
+            balancer_addresses={balancer.service: balancer.address for balancer in topology.balancers},
+            vip=topology.vip or "",
+            is_joined_by_hand=topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT,
+        )
+
+
+@dataclass(frozen=True)
 class StackContext:
-    """Facts derived from the files of all members, each computed once."""
+    """Facts derived from the files of all members, each computed once. ``series`` and ``facts`` may be unknown."""
 
     members: Sequence[Files]
+    series: Series | None = None
+    facts: TopologyFacts | None = None
 
     @cached_property
     def _broker_files(self) -> list[MemberFiles]:
-        return [get_member(files) for files in self.members if read_settings(files).files]
+        members = [get_member(files) for files in self.members]
+        return [member for member in members if member.is_broker or read_settings(member).files]
 
     @cached_property
     def brokers(self) -> list[BrokerSettings]:
         return [read_settings(files) for files in self._broker_files]
 
     @cached_property
-    def heartbeat(self) -> float:
-        """The longest heartbeat of any broker that has heartbeats enabled, in seconds."""
+    def heartbeats(self) -> list[float]:
+        """The heartbeat of each broker that is known to have heartbeats enabled, in seconds."""
         intervals = []
         for broker in self.brokers:
             value = broker.get_value("heartbeat")
-            if value and value.isdecimal() and int(value) > 0:
+            if value is None:
+                intervals.append(HEARTBEAT)
+            elif value.isdecimal() and int(value) > 0:
                 intervals.append(float(value))
-        return max(intervals, default=HEARTBEAT)
+        return intervals
+
+    @cached_property
+    def heartbeat(self) -> float:
+        """The longest of ``heartbeats``, or else RabbitMQ's default."""
+        return max(self.heartbeats, default=HEARTBEAT)
 
     @cached_property
     def amqp_ports(self) -> tuple[int, ...]:
@@ -168,15 +197,32 @@ class StackContext:
         return instances
 
     @cached_property
-    def node_names(self) -> frozenset[str]:
-        """The brokers' Erlang node names, except those that only a shell could evaluate."""
-        names = set()
-        for files in self._broker_files:
-            if files.host:
-                hostname = files.environment.get("HOSTNAME", files.host)
-                with contextlib.suppress(UserInputError):
-                    names.add(resolve_node_name(files, hostname, files.environment))
-        return frozenset(names)
+    def balancer_names(self) -> Mapping[str, str]:
+        """The name of each balancer whose address is known, by that address: its service, or else its host."""
+        names = {}
+        for balancer in self.balancers:
+            member = get_member(balancer.files)
+            if member.address:
+                names[normalise_address(member.address)] = member.host or member.address
+        if self.facts:
+            for service, address in self.facts.balancer_addresses.items():
+                names[normalise_address(address)] = service
+        return names
+
+    def get_balancer_name(self, files: Files) -> str:
+        """Return the name by which a message refers to a balancer."""
+        member = get_member(files)
+        return self.balancer_names.get(normalise_address(member.address)) or member.host or "a balancer"
+
+    @cached_property
+    def node_names(self) -> list[str]:
+        """The brokers' Erlang node names in the order of ``brokers``, except those that are unknown."""
+        names = [find_node_name(files) for files in self._broker_files]
+        return [name for name in names if name]
+
+    @property
+    def knows_all_node_names(self) -> bool:
+        return len(self.node_names) == len(self.brokers)
 
     @cached_property
     def has_guest(self) -> bool:

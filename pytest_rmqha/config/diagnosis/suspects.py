@@ -8,15 +8,17 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
 from pytest_rmqha.base.location import MAX_SHOWN, Location, format_locations
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.rule import Rule
+from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE as WHOLE_FILE
+from pytest_rmqha.config.diagnosis.rule import Match, Place, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.searched_lines import select_lines
-from pytest_rmqha.config.diagnosis.stack_context import StackContext
+from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.comments import strip_comment
@@ -27,8 +29,6 @@ from pytest_rmqha.config.source.config_file import (
 )
 from pytest_rmqha.model.expectations.series import Series
 
-WHOLE_FILE = 0
-"""The line number with which ``locate`` refers to a file as a whole."""
 MAX_QUOTE = 160
 """A longer line of Erlang terms is quoted as the setting that it makes, and a longer block by its heading."""
 _STANDARD_NAMES = frozenset((*BROKER_TARGETS, *BALANCER_TARGETS))
@@ -51,26 +51,52 @@ def suspects(
 
 
 def find_suspects(
-    symptoms: Iterable[str], members: Iterable[Files], series: Series | None = None, beside: Iterable[Files] = ()
+    symptoms: Iterable[str],
+    members: Iterable[Files],
+    series: Series | None = None,
+    beside: Iterable[Files] = (),
+    facts: TopologyFacts | None = None,
 ) -> list[Location]:
     """Return each suspect line in the files of ``members`` once, in the order of ``symptoms``. Secrets are masked.
 
-    ``series`` is the brokers' release series, if known; settings without effect in it are ignored. ``beside`` has the
-    files of healthy members, for comparison only. Raise KeyError for an unknown symptom.
+    ``find_matches`` explains the other arguments. Raise KeyError for an unknown symptom.
     """
-    searched = list(members)
-    stack = StackContext([*searched, *beside])
-    contexts = [Context(stack, files) for files in searched]
     rules = []
     for symptom in symptoms:
-        rules += [rule.with_ports(stack.amqp_ports) for rule in RULES[symptom] if rule.applies_to(series)]
+        rules += RULES[symptom]
 
     distinct: dict[tuple[str, str], Location] = {}
-    for rule in rules:
-        for context in contexts:
-            for location in _apply_rule(rule, context):
-                distinct.setdefault((location.position, location.text), location)
+    for match in find_matches(rules, members, series, beside, facts):
+        location = locate_match(match)
+        distinct.setdefault((location.position, location.text), location)
     return list(distinct.values())
+
+
+def find_matches(
+    rules: Iterable[Rule],
+    members: Iterable[Files],
+    series: Series | None = None,
+    beside: Iterable[Files] = (),
+    facts: TopologyFacts | None = None,
+) -> list[Match]:
+    """Return the matches of each rule in each member's files. A file that members share is matched for each of them.
+
+    ``series`` is the brokers' release series, if known; settings without effect in it are ignored. ``beside`` has the
+    files of healthy members, for comparison only. Without ``facts``, a defect that depends on them is not reported.
+    """
+    searched = list(members)
+    stack = StackContext([*searched, *beside], series, facts)
+    contexts = [Context(stack, files) for files in searched]
+
+    matches: list[Match] = []
+    for rule in rules:
+        if not rule.applies_to(series):
+            continue
+        for kind in rule.searched_files:
+            prepared = replace(rule, file=kind).with_ports(stack.amqp_ports)
+            for context in contexts:
+                matches += _apply_rule(prepared, context)
+    return matches
 
 
 def _any_matches(pattern: str, lines: Lines) -> bool:
@@ -89,8 +115,42 @@ def locate(file: ConfigFile, number: int, text: str, why: str, fix: str, rule: s
     return Location(file=source.short_origin, line=number_in_source or None, text=text, why=why, fix=fix, rule=rule)
 
 
-def _apply_rule(rule: Rule, context: Context) -> Iterator[Location]:
-    """Yield the rule's suspects in one member's files."""
+def locate_match(match: Match) -> Location:
+    """Return a match as a failure lists it, with secrets masked."""
+    rule = match.rule
+    if match.file is None:
+        return Location(rule.file, text=match.text, why=rule.message, fix=rule.fix, rule=rule.id)
+    return locate(match.file, match.number, match.text, why=rule.message, fix=rule.fix, rule=rule.id)
+
+
+def _apply_rule(rule: Rule, context: Context) -> Iterator[Match]:
+    """Yield the rule's matches in one member's files."""
+    if rule.finder is None:
+        yield from _search_lines(rule, context)
+        return
+    for place in rule.finder(context):
+        yield _match_place(rule, context, place)
+
+
+def _match_place(rule: Rule, context: Context, place: Place) -> Match:
+    quote = place.text
+    if place.number != WHOLE_FILE:
+        quote = _quote_line(rule, place.file, place.number, place.text)
+    return Match(
+        rule=rule,
+        context=context,
+        file=place.file,
+        number=place.number,
+        text=quote,
+        detail=place.detail,
+        is_certain=rule.warns and place.is_certain,
+        is_duplicate=place.is_duplicate,
+        related_line=place.related_line,
+    )
+
+
+def _search_lines(rule: Rule, context: Context) -> Iterator[Match]:
+    """Yield the matches of the rule's ``required`` and ``pattern``."""
     lines_by_file = select_lines(rule.file, context, entries=rule.entries, all_sections=rule.all_sections)
     may_run_on_defaults = rule.file == "rabbitmq.conf" and context.member.is_broker
     if not lines_by_file and not may_run_on_defaults:
@@ -100,12 +160,12 @@ def _apply_rule(rule: Rule, context: Context) -> Iterator[Location]:
         return
 
     if _lacks_required_setting(rule, all_lines, context):
-        yield _locate_missing_setting(rule, list(lines_by_file))
+        yield _match_missing_setting(rule, context, list(lines_by_file))
     if rule.pattern:
         for file, lines in lines_by_file.items():
             for number, text in lines:
                 for quote in _quote_matches(rule, file, number, text, context):
-                    yield locate(file, number, quote, why=rule.message, fix=rule.fix, rule=rule.id)
+                    yield Match(rule=rule, context=context, file=file, number=number, text=quote, is_certain=rule.warns)
 
 
 def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
@@ -130,11 +190,15 @@ def _lacks_required_setting(rule: Rule, lines: Lines, context: Context) -> bool:
     return True
 
 
-def _locate_missing_setting(rule: Rule, files: Sequence[ConfigFile]) -> Location:
-    text = f"{rule.setting} is not set"
-    if not files:
-        return Location(rule.file, text=text, why=rule.message, fix=rule.fix, rule=rule.id)
-    return locate(files[0], WHOLE_FILE, text, why=rule.message, fix=rule.fix, rule=rule.id)
+def _match_missing_setting(rule: Rule, context: Context, files: Sequence[ConfigFile]) -> Match:
+    return Match(
+        rule=rule,
+        context=context,
+        file=files[0] if files else None,
+        number=WHOLE_FILE,
+        text=f"{rule.setting} is not set",
+        is_certain=rule.warns,
+    )
 
 
 def _is_suspect(rule: Rule, text: str, context: Context) -> bool:
@@ -181,12 +245,16 @@ def find_symptoms(name: str, written: str) -> frozenset[str]:
 
 
 def _searches_file(rule: Rule, name: str) -> bool:
-    """Return whether the rule searches a file of this name. Definitions and drop-ins can have any name."""
-    if rule.file == "definitions.json":
+    return any(_is_of_kind(name, kind) for kind in rule.searched_files)
+
+
+def _is_of_kind(name: str, kind: str) -> bool:
+    """Return whether a file of this name can be of this kind. Definitions and drop-ins can have any name."""
+    if kind == "definitions.json":
         return name.endswith(".json")
-    if rule.file in _DROP_INS and name not in _STANDARD_NAMES:
-        return fnmatchcase(name, _DROP_INS[rule.file])
-    return fnmatchcase(name, rule.file)
+    if kind in _DROP_INS and name not in _STANDARD_NAMES:
+        return fnmatchcase(name, _DROP_INS[kind])
+    return fnmatchcase(name, kind)
 
 
 def _line_matches(rule: Rule, text: str) -> bool:

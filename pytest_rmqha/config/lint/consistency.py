@@ -1,30 +1,28 @@
-"""Checks that the members' files are consistent with each other, which no single program does.
+"""Checks the members' files for what no single program reports, and no diagnosis rule describes.
 
-``check_stack`` is the entry point. It also runs the other checks of this package.
+``lint_members`` also runs the other checks of this package. ``diagnosis.stack_check`` adds the warnings of the rules.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.config.haproxy.parser import has_unexpanded_variable, read_sections
-from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.lint.characters import check_characters, check_quotes
-from pytest_rmqha.config.lint.definitions import check_definitions, check_policies, check_replicas, check_transient
+from pytest_rmqha.config.lint.definitions import check_definitions, check_policies
 from pytest_rmqha.config.lint.health_checks import check_httpchk_credentials, check_httpchk_port
-from pytest_rmqha.config.lint.peers import check_peers, check_preferred_nodes
+from pytest_rmqha.config.lint.peers import check_discovery_backend
 from pytest_rmqha.config.lint.vrrp import check_vrrp
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.rabbitmq.broker_environment import find_unevaluated
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports
-from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file, find_haproxy_config, get_member
+from pytest_rmqha.config.source.config_file import ConfigFile, find_file, find_haproxy_config, get_member
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding, make_finding
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import KHEPRI, Series
-from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY, Topology
 
 _PORT_IN_ENVIRONMENT = re.compile(r"(?:\binet_dist_listen_(?:min|max)\W+|DIST_PORT\s*=\s*[\"']?)(\d+)")
 """Matches ``inet_dist_listen_min 25673`` and ``DIST_PORT=25673``."""
@@ -45,105 +43,37 @@ _NONSTANDARD_SETTINGS_PATH = re.compile(
 """Matches ``CONFIG_FILE=/opt/mq/main.conf``, but not ``CONFIG_FILE=/etc/rabbitmq/rabbitmq.conf``."""
 _DISTRIBUTION_PORT_KEYS = ("distribution.listener.port_range.min", "distribution.listener.port_range.max")
 
-DEFAULT_HEARTBEAT = "60"
-_HEARTBEATS_MANUAL = "rabbitmq.com/docs/heartbeats"
 
-
-def check_stack(
-    topology: Topology, files: Mapping[str, Files], series: str, imported: ConfigFile | None
-) -> list[Finding]:
-    """Run the static checks on a whole stack. They need no container, so the plan can show their findings.
-
-    ``files`` is keyed by service, and ``series`` is the RabbitMQ release series, such as "4.3".
-    """
-    haproxies = [balancer for balancer in topology.balancers if balancer.program == HAPROXY]
-    return check_members(
-        brokers={broker.service: files[broker.service] for broker in topology.brokers},
-        balancers={balancer.service: files[balancer.service] for balancer in haproxies},
-        addresses={balancer.service: balancer.address for balancer in topology.balancers},
-        series=series,
-        hosts={balancer.service: balancer.hostname for balancer in topology.balancers},
-        vip=topology.vip or "",
-        imported=imported,
-        by_hand=topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT,
-    )
-
-
-def check_members(
+def lint_members(
     brokers: Mapping[str, Files],
     balancers: Mapping[str, Files],
-    addresses: Mapping[str, str],
     series: str,
-    hosts: Mapping[str, str] | None = None,
-    vip: str = "",
-    imported: ConfigFile | None = None,
-    by_hand: bool = False,
+    *,
+    vip: str,
+    imported: ConfigFile | None,
+    by_hand: bool,
 ) -> list[Finding]:
-    """Run all static checks and return the distinct findings.
-
-    The mappings are keyed by service. ``addresses`` and ``hosts`` are those of the balancers. ``imported`` holds the
-    definitions imported after clustering. ``by_hand`` means that commands join the brokers, instead of peer discovery.
-    """
+    """Run the checks of this package that need no container. ``check_members`` explains the arguments."""
     findings: list[Finding] = []
     for files in (*brokers.values(), *balancers.values()):
         findings += check_characters(files)
-    findings += _check_brokers(brokers.values(), balancers.values(), series, imported)
+
+    for files in brokers.values():
+        findings += check_quotes(files, series)
+        findings += check_definitions(files, series)
+        findings += check_policies(files, imported)
+        findings += check_node_type(files, series)
+        findings += check_settings(files)
     if not by_hand:
-        findings += check_peers(brokers, series)
-    findings += check_preferred_nodes(brokers, series)
+        findings += check_discovery_backend(brokers, series)
 
     for files in balancers.values():
         if haproxy := find_haproxy_config(files):
             findings += check_httpchk_credentials(haproxy, management_ports(brokers.values()))
             findings += check_httpchk_port(haproxy, amqp_ports(brokers.values()))
             findings += check_ignored_text(haproxy)
-    findings += check_vrrp(balancers, addresses, hosts or {}, vip)
-    return list(dict.fromkeys(findings))
-
-
-def _check_brokers(
-    brokers: Collection[Files], balancers: Collection[Files], series: str, imported: ConfigFile | None
-) -> Iterator[Finding]:
-    for broker in brokers:
-        yield from check_quotes(broker, series)
-        yield from check_definitions(broker, series)
-        yield from check_policies(broker, series, imported)
-        yield from check_replicas(broker, len(brokers))
-        yield from check_transient(broker)
-
-    if not balancers:
-        balancers = [MemberFiles()]  # the brokers' side is checked all the same
-    for broker in brokers:
-        for balancer in balancers:
-            yield from check_heartbeats(broker, balancer)
-            yield from check_node_type(broker, series)
-
-    for broker in brokers:
-        yield from check_settings(broker)
-
-
-def check_heartbeats(broker: Files, balancer: Files) -> Iterator[Finding]:
-    """Report disabled heartbeats, and idle timeouts of HAProxy that are too short for the heartbeat."""
-    setting = read_settings(broker).values.get("heartbeat")
-    value = setting.value if setting else DEFAULT_HEARTBEAT
-    if not value.isdecimal():
-        return
-    heartbeat = int(value)
-    if setting and heartbeat == 0:
-        text = "heartbeat is 0, so dead connections are not detected"
-        yield make_finding(setting.file, setting.line, text, _HEARTBEATS_MANUAL)
-        return
-
-    haproxy = find_haproxy_config(balancer)
-    if haproxy is None:
-        return
-    for timeout in find_idle_timeouts(haproxy, amqp_ports([broker]), get_member(balancer).environment):
-        if timeout.seconds < 2 * heartbeat:
-            text = (
-                f"timeout {timeout.name} of {timeout.seconds:g} s is shorter than two heartbeats of {heartbeat} s, "
-                "so a late heartbeat disconnects an idle client"
-            )
-            yield make_finding(haproxy, timeout.line, text, _HEARTBEATS_MANUAL)
+        findings += check_vrrp(files, vip)
+    return findings
 
 
 def check_node_type(broker: Files, series: str) -> Iterator[Finding]:
@@ -192,7 +122,7 @@ def _report_unchecked(file: ConfigFile, line: int, text: str) -> Finding:
 
 
 def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
-    """Report text that HAProxy silently ignores, and conditional blocks, which are not evaluated here."""
+    """Report variables that HAProxy does not expand, and conditional blocks, which are not evaluated here."""
     for section in read_sections(haproxy):
         for line in section.lines:
             if line.starts_with(".if"):
@@ -201,10 +131,6 @@ def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
             if has_unexpanded_variable(line.text):
                 text = "a variable outside double quotes is not expanded; put the word in double quotes"
                 yield make_finding(haproxy, line.number, text, "HAProxy manual, 2.3")
-            match line.words:
-                case ["stats", "uri", uri, *ignored] if ignored:
-                    text = f"the stats URI is {uri}, and HAProxy ignores {' '.join(ignored)}; remove the space"
-                    yield make_finding(haproxy, line.number, text, "cfgparse-listen.c")
 
 
 def require_distribution_port(files: Files, port: int) -> None:

@@ -8,13 +8,12 @@ from functools import lru_cache
 from typing import Any
 
 from pytest_rmqha.config.loading.origin import Files, find_boot_definitions, find_imported_definitions
-from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.definitions import (
     Definitions,
     Entry,
     check_json,
     find_entry_line,
-    get_queue_type,
     parse_definitions,
     read_definitions,
 )
@@ -22,8 +21,6 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding, select_errors
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.model import releases
-from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.model.notes import format_list
 
 SOURCE = "rabbit_definitions.erl"
 REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {
@@ -40,10 +37,6 @@ OPTIONAL_FLAGS = {"queues": releases.OPTIONAL_QUEUE_FLAGS, "exchanges": releases
 VHOST_SECTIONS = ("queues", "exchanges", "bindings")
 STRICT_SECTIONS = ("permissions", "policies")
 """Sections in which a missing key aborts the import, and with it the boot."""
-
-SIZE_HINT = "cluster_formation.target_cluster_size_hint"
-REPLICATED_QUEUE_TYPES = ("quorum", "stream")
-MAX_SHOWN = 4
 
 
 def check_definitions(files: Files, series: str = "") -> list[Finding]:
@@ -159,45 +152,8 @@ def _check_references(
             yield make_finding(file, find_entry_line(file, section, entry, key), text, SOURCE, ERROR)
 
 
-def declares_before_clustering(settings: BrokerSettings, brokers: int) -> bool:
-    """Return whether queues are declared at boot before the last broker has joined (``apply_defs``)."""
-    hint = settings.get_value(SIZE_HINT)
-    awaited_brokers = int(hint) if hint and hint.isdecimal() else 1
-    return awaited_brokers < brokers
-
-
-def check_replicas(files: Files, brokers: int) -> Iterator[Finding]:
-    """Report quorum queues and streams that are declared before the other brokers join, and so get one replica."""
-    if not declares_before_clustering(read_settings(files), brokers):
-        return
-    for file in find_boot_definitions(files):
-        queues = [
-            queue
-            for queue in read_definitions(file).get("queues", [])
-            if get_queue_type(queue) in REPLICATED_QUEUE_TYPES
-        ]
-        if queues:
-            names = format_list([queue.get("name") for queue in queues], MAX_SHOWN)
-            text = (
-                f"{names}: declared by the first broker before the others join, and so left with a single replica; "
-                f"set {SIZE_HINT} = {brokers} to wait for all brokers"
-            )
-            number = find_entry_line(file, "queues", queues[0], "x-queue-type")
-            yield make_finding(file, number, text, SOURCE)
-
-
-def check_transient(files: Files) -> Iterator[Finding]:
-    """Report queues that are neither durable nor auto-delete."""
-    for file in find_imported_definitions(files):
-        for queue in read_definitions(file).get("queues", []):
-            if queue.get("durable") is False and queue.get("auto_delete") is not True:
-                number = find_entry_line(file, "queues", queue, "durable")
-                text = f"queue {queue.get('name')} is not durable, so its messages are lost when its broker stops"
-                yield make_finding(file, number, text, "rabbitmq.com/docs/queues")
-
-
-def check_policies(files: Files, series: str, imported: ConfigFile | None = None) -> list[Finding]:
-    """Report policies that match no defined queue, and mirroring keys that RabbitMQ 4.0 removed.
+def check_policies(files: Files, imported: ConfigFile | None = None) -> list[Finding]:
+    """Report policies that match no defined queue.
 
     ``imported`` holds the definitions imported after clustering. A policy in a vhost without queues may be meant for
     queues that clients declare, so it is reported only if a queue elsewhere has no policy.
@@ -216,7 +172,6 @@ def check_policies(files: Files, series: str, imported: ConfigFile | None = None
     findings: list[Finding] = []
     for file, body in bodies.items():
         for policy in body.get("policies", []):
-            findings += _check_mirroring_keys(file, policy, series)
             if matches.some_queue_lacks_policy or str(policy.get("vhost", "")) in vhosts_with_queues:
                 findings += _check_policy_pattern(file, policy, matches)
     return findings
@@ -244,21 +199,6 @@ def _match_policies(policies: tuple[tuple[str, str], ...], queues: tuple[tuple[s
         vhosts_by_pattern[text] = list(dict.fromkeys(vhost for vhost, _ in matching))
         without_policy -= {(vhost, name) for vhost, name in matching if vhost in vhosts}
     return _PolicyMatches(vhosts_by_pattern, some_queue_lacks_policy=bool(without_policy))
-
-
-def _check_mirroring_keys(file: ConfigFile, policy: Entry, series: str) -> Iterator[Finding]:
-    definition = policy.get("definition")
-    if not isinstance(definition, dict):
-        return
-    keys = sorted(key for key in definition if key.startswith("ha-"))
-    if keys and not Series(series).has_mirrors:
-        name = policy.get("name", "")
-        text = (
-            f"policy {name} sets {', '.join(keys)}, but mirroring was removed in 4.0: "
-            "queues are not replicated, and 4.3 does not boot"
-        )
-        number = find_entry_line(file, "policies", policy, keys[0])
-        yield make_finding(file, number, text, "RabbitMQ 4.0 release notes")
 
 
 def _check_policy_pattern(file: ConfigFile, policy: Entry, matches: _PolicyMatches) -> Iterator[Finding]:

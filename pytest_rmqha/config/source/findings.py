@@ -7,7 +7,7 @@ stack. A finding is an error only if the program refuses to start with the file.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.known import clean
@@ -33,6 +33,8 @@ class Finding:
     severity: str
     text: str
     source: str = ""
+    rule: str = field(default="", compare=False)
+    """The id of the diagnosis rule, if one found it."""
 
     @property
     def place(self) -> str:

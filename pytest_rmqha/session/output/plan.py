@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.text_layout import get_width, wrap
-from pytest_rmqha.config.lint.consistency import check_stack
+from pytest_rmqha.config.diagnosis.stack_check import check_stack
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import Finding, format_findings, select_errors

@@ -149,7 +149,7 @@ def test_most_policies_and_queues_are_matched_quickly_for_many_brokers():
     began = time.process_time()
 
     for _broker in range(7):
-        [finding] = check_policies([], "4.2", file)
+        [finding] = check_policies([], file)
 
     assert "^q2000$ matches no queue" in str(finding)
     assert time.process_time() - began < 5

@@ -1,25 +1,34 @@
-"""Collects the diagnosis rules. There is one module per program, and importing it declares its rules."""
-
-from dataclasses import replace
+"""Collects the diagnosis rules. There is one module per topic, and importing it declares its rules."""
 
 from pytest_rmqha.config.diagnosis.rule import DECLARED, MAIN_FILES, Rule
-from pytest_rmqha.config.diagnosis.rules import definitions, haproxy, keepalived, rabbitmq  # noqa: F401
+from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
+    definitions,
+    haproxy_checks,
+    haproxy_stats,
+    haproxy_traffic,
+    keepalived_takeover,
+    keepalived_vrrp,
+    rabbitmq,
+    rabbitmq_peers,
+)
 from pytest_rmqha.model.expectations.problems import Symptom
 
 
-def _group_by_symptom() -> dict[str, list[Rule]]:
+def _sort_rules() -> list[Rule]:
     programs = list(MAIN_FILES)
-    ordered = []
-    for declared in sorted(DECLARED, key=lambda rule: (rule.rank, programs.index(rule.program))):
-        ordered.append(declared)
-        if declared.also_in:
-            ordered.append(replace(declared, file=declared.also_in))
+    return sorted(DECLARED, key=lambda rule: (rule.rank, programs.index(rule.program)))
 
+
+def _group_by_symptom() -> dict[str, list[Rule]]:
     by_symptom = {}
     for symptom in Symptom:
-        by_symptom[symptom.value] = [rule for rule in ordered if symptom in rule.symptoms]
+        by_symptom[symptom.value] = [rule for rule in ALL_RULES if symptom in rule.symptoms]
     return by_symptom
 
 
+ALL_RULES = _sort_rules()
+"""Every rule, in the order in which suspects are reported."""
 RULES = _group_by_symptom()
-"""The rules for each symptom, in the order in which their suspects are reported."""
+"""The rules for each symptom, in the same order."""
+WARNING_RULES = [rule for rule in ALL_RULES if rule.warns]
+"""The rules whose defects the files alone can prove."""

@@ -2,22 +2,42 @@
 
 from __future__ import annotations
 
+import json
 import re
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.rule import EntryFilter, rule
+from pytest_rmqha.config.diagnosis.examples import (
+    LOAD_DEFINITIONS,
+    Example,
+    definitions_json,
+    policy_json,
+    queue_json,
+    rabbitmq_conf,
+)
+from pytest_rmqha.config.diagnosis.rule import (
+    EntryFilter,
+    Place,
+    finder_rule,
+    rule,
+)
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
-from pytest_rmqha.config.lint.definitions import REPLICATED_QUEUE_TYPES, declares_before_clustering
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.definitions import (
     CLASSIC_QUEUE_TARGETS,
     Entry,
+    find_entry_line,
+    get_queue_type,
     is_mirroring_policy,
     matches_queue,
     parse_lenient_json,
+    read_definitions,
 )
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.objectives import Objectives
 
 # What a queue must keep while its consumers reconnect.
@@ -28,6 +48,10 @@ MIN_LENGTH_BYTES = MIN_LENGTH * 1024
 
 MIN_QUORUM_MEMBERS = 3
 MIN_MIRRORED_COPIES = 2
+
+SIZE_HINT = "cluster_formation.target_cluster_size_hint"
+REPLICATED_QUEUE_TYPES = ("quorum", "stream")
+MAX_SHOWN = 4
 
 # These two expressions are applied to the text of a policy's pattern, which is itself a regular expression.
 _PRIVATE_QUEUES = (
@@ -51,6 +75,10 @@ rule(
     symptoms=[Symptom.LOSS],
     message="a mirror that lacks messages can become the leader",
     fix='Set it to "when-synced".',
+    example=Example(
+        before=policy_json({"ha-promote-on-failure": "always"}),
+        after=policy_json({"ha-promote-on-failure": "when-synced"}),
+    ),
 )
 rule(
     id="definitions.no-promotable-mirror",
@@ -61,6 +89,10 @@ rule(
     symptoms=[Symptom.STALL],
     message="without a synchronised mirror, the queue has no leader",
     fix='Add "ha-sync-mode": "automatic" to the policy.',
+    example=Example(
+        before=policy_json({"ha-promote-on-failure": "when-synced"}),
+        after=policy_json({"ha-promote-on-failure": "when-synced", "ha-sync-mode": "automatic"}),
+    ),
 )
 rule(
     id="definitions.manual-sync",
@@ -69,6 +101,7 @@ rule(
     symptoms=[Symptom.SYNCHRONISED],
     message="mirrors are only synchronised by hand",
     fix='Set it to "automatic".',
+    example=Example(before=policy_json({"ha-sync-mode": "manual"}), after=policy_json({"ha-sync-mode": "automatic"})),
 )
 rule(
     id="definitions.no-automatic-sync",
@@ -78,6 +111,10 @@ rule(
     symptoms=[Symptom.SYNCHRONISED],
     message="by default mirrors are only synchronised by hand",
     fix='Add "ha-sync-mode": "automatic" to the policy.',
+    example=Example(
+        before=policy_json({"ha-mode": "all"}),
+        after=policy_json({"ha-mode": "all", "ha-sync-mode": "automatic"}),
+    ),
 )
 
 
@@ -89,24 +126,85 @@ rule(
     symptoms=[Symptom.REPLICAS],
     message="a quorum queue needs three members to survive the loss of one",
     fix="Set it to at least 3, or remove it.",
+    example=Example(
+        before=queue_json({"x-quorum-initial-group-size": 1}),
+        after=queue_json({"x-quorum-initial-group-size": 3}),
+    ),
 )
 def has_few_members(text: str, _: Context) -> bool:
     value = _parse_key_and_value(text).value
     return not isinstance(value, int) or value < MIN_QUORUM_MEMBERS
 
 
-@rule(
+@finder_rule(
     id="definitions.declared-before-clustering",
     pattern=r'.*"x-queue-type"',
     symptoms=[Symptom.REPLICAS],
+    warns=True,
+    source="rabbit_definitions.erl",
     message="the first broker declares this queue before the others have joined",
     fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
+    example=Example(
+        before=queue_json({"x-queue-type": "quorum"}),
+        after=queue_json({"x-queue-type": "quorum"}) | rabbitmq_conf(LOAD_DEFINITIONS, f"{SIZE_HINT} = 3"),
+    ),
 )
-def is_declared_alone(text: str, context: Context) -> bool:
-    if not find_boot_definitions(context.files) or _parse_key_and_value(text).value not in REPLICATED_QUEUE_TYPES:
-        return False
-    brokers = context.stack.brokers
-    return any(declares_before_clustering(broker, len(brokers)) for broker in brokers)
+def find_queues_declared_alone(context: Context) -> Iterator[Place]:
+    """Yield the quorum queues and streams that are declared before the other brokers join, and so get one replica."""
+    broker_count = len(context.stack.brokers)
+    hint = context.settings.get_value(SIZE_HINT)
+    awaited_brokers = int(hint) if hint and hint.isdecimal() else 1  # apply_defs in rabbit_definitions.erl
+    if awaited_brokers >= broker_count:
+        return
+
+    for file in find_boot_definitions(context.files):
+        queues = read_definitions(file).get("queues", [])
+        replicated = [queue for queue in queues if get_queue_type(queue) in REPLICATED_QUEUE_TYPES]
+        names = format_list([queue.get("name") for queue in replicated], MAX_SHOWN)
+        detail = (
+            f"{names}: declared by the first broker before the others join, and so left with a single replica; "
+            f"set {SIZE_HINT} = {broker_count} to wait for all brokers"
+        )
+        for index, queue in enumerate(replicated):
+            yield Place(
+                file=file,
+                number=find_entry_line(file, "queues", queue, "x-queue-type"),
+                text=_quote("x-queue-type", get_queue_type(queue)),
+                detail=detail,
+                is_duplicate=index > 0,
+            )
+
+
+@finder_rule(
+    id="definitions.mirroring-removed",
+    warns=True,
+    source="RabbitMQ 4.0 release notes",
+    message="mirroring was removed in 4.0",
+    fix="Remove the ha-* keys from the policy, and use quorum queues.",
+    example=Example(
+        before=policy_json({"ha-mode": "all", "max-length": 5000}),
+        after=policy_json({"max-length": 5000}),
+        series="4.0",
+    ),
+)
+def find_mirroring_keys(context: Context) -> Iterator[Place]:
+    """Yield the first mirroring key of each policy, on a release series without mirroring."""
+    series = context.stack.series
+    if series is None or not releases.MIRRORS_REMOVED.is_in(series.name):
+        return
+    for file, policy in _list_entries("policies", context):
+        definition = policy.get("definition")
+        if not isinstance(definition, dict):
+            continue
+        keys = sorted(key for key in definition if key.startswith("ha-"))
+        if not keys:
+            continue
+        detail = (
+            f"policy {policy.get('name', '')} sets {', '.join(keys)}, but mirroring was removed in 4.0: "
+            "queues are not replicated, and 4.3 does not boot"
+        )
+        number = find_entry_line(file, "policies", policy, keys[0])
+        yield Place(file=file, number=number, text=_quote(keys[0], definition[keys[0]]), detail=detail)
 
 
 @rule(
@@ -117,6 +215,10 @@ def is_declared_alone(text: str, context: Context) -> bool:
     symptoms=[Symptom.LOSS, Symptom.REPLICAS],
     message="can leave a queue without a mirror",
     fix='Use "ha-mode": "all", or "exactly" with at least 2 replicas.',
+    example=Example(
+        before=policy_json({"ha-mode": "exactly", "ha-params": 1}),
+        after=policy_json({"ha-mode": "exactly", "ha-params": 2}),
+    ),
 )
 def keeps_one_copy(text: str, _: Context) -> bool:
     key, value = _parse_key_and_value(text)
@@ -133,6 +235,7 @@ rule(
     symptoms=[Symptom.POLICY],
     message="without a mirroring policy, a classic queue has one copy",
     fix='Add a policy with "ha-mode", or use quorum queues.',
+    example=Example(before=queue_json({}), after=policy_json({"ha-mode": "all"})),
 )
 
 
@@ -158,6 +261,7 @@ rule(
     symptoms=[Symptom.POLICY],
     message="a policy applies only to its own vhost, and the queue is in another",
     fix="Define the policy in the queue's vhost.",
+    example=Example(before=policy_json({"ha-mode": "all"}, vhost="other"), after=policy_json({"ha-mode": "all"})),
 )
 
 
@@ -169,6 +273,10 @@ rule(
     symptoms=[Symptom.REPLICAS, Symptom.POLICY],
     message="leaves a queue without a mirroring policy",
     fix='Make sure that the highest-priority policy for each durable classic queue has "ha-mode".',
+    example=Example(
+        before=policy_json({"ha-mode": "all"}, pattern="^ha-"),
+        after=policy_json({"ha-mode": "all"}, pattern="^orders"),
+    ),
 )
 def misses_a_queue(text: str, context: Context) -> bool:
     """Return whether a mirroring policy misses a queue, or another policy takes precedence over it."""
@@ -204,6 +312,7 @@ def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Ent
     symptoms=[Symptom.DROPPED],
     message="drops messages before a consumer can reconnect",
     fix="Raise or remove the limit, or dead-letter to a durable queue.",
+    example=Example(before=queue_json({"x-max-length": 10}), after=queue_json({"x-max-length": 100000})),
 )
 def drops_early(text: str, _: Context) -> bool:
     key, value = _parse_key_and_value(text)
@@ -212,20 +321,41 @@ def drops_early(text: str, _: Context) -> bool:
     return not isinstance(value, int) or value < minimum
 
 
-rule(
+@finder_rule(
     id="definitions.not-durable",
-    also_in="topology.json",
     pattern=r'.*"durable"\s*:\s*false',
     symptoms=[Symptom.DECLARED_THINGS],
+    warns=True,
+    source="rabbitmq.com/docs/queues",
     message="is deleted when its broker stops",
     fix="Declare it as durable.",
+    example=Example(before=queue_json({}, durable=False), after=queue_json({})),
 )
+def find_transient_entries(context: Context) -> Iterator[Place]:
+    """Yield the transient queues and exchanges. Only a queue that is meant to outlive its consumers gets a warning."""
+    for section in ("queues", "exchanges"):
+        for file, entry in _list_entries(section, context):
+            if entry.get("durable") is not False:
+                continue
+            number = find_entry_line(file, section, entry, "durable")
+            quote = '"durable": false'
+            if section == "queues" and entry.get("auto_delete") is not True:
+                detail = f"queue {entry.get('name')} is not durable, so its messages are lost when its broker stops"
+                yield Place(file=file, number=number, text=quote, detail=detail)
+            else:
+                yield Place(file=file, number=number, text=quote, is_certain=False)
+
+
 rule(
     id="definitions.guest-user",
     pattern=r'.*"name":\s*"guest"',
     symptoms=[Symptom.OPEN_ENDPOINTS],
     message="defines the well-known default user",
     fix="Replace guest with a user of your own.",
+    example=Example(
+        before=definitions_json(users=[{"name": "guest"}]),
+        after=definitions_json(users=[{"name": "app"}]),
+    ),
 )
 
 
@@ -237,9 +367,21 @@ rule(
     symptoms=[Symptom.LOGINS],
     message="none of your users has permissions, and a broker that loads definitions creates no default user",
     fix="Grant your application's user permissions on its vhost.",
+    example=Example(before=definitions_json(permissions=[]), after=definitions_json(permissions=[{"user": "app"}])),
 )
 def permits_only_guest(_: str, context: Context) -> bool:
     return all(permission.get("user") == GUEST for permission in context.stack.definitions.list_entries("permissions"))
+
+
+def _list_entries(section: str, context: Context) -> Iterator[tuple[ConfigFile, Entry]]:
+    """Yield the entries of this section in the member's definitions, each with its file."""
+    for file in context.definition_files:
+        for entry in read_definitions(file).get(section, []):
+            yield file, entry
+
+
+def _quote(key: str, value: object) -> str:
+    return f'"{key}": {json.dumps(value, ensure_ascii=False)}'
 
 
 class _JsonMember(NamedTuple):

@@ -1,18 +1,35 @@
-"""Diagnosis rules for the brokers' settings.
+"""Diagnosis rules for the brokers' settings, except for peer discovery.
 
-A rule that decorates a function reports a matching line only if the function returns True. A value that cannot be
-parsed is usually reported, because it cannot be ruled out.
+A predicate usually reports a value that cannot be parsed, because it cannot be ruled out.
 """
 
 from __future__ import annotations
 
 import math
 import re
+from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.rule import START_SCRIPTS, rule
+from pytest_rmqha.config.diagnosis.examples import (
+    BASE_STACK,
+    SERVER_LINE,
+    Example,
+    changed_setting,
+    haproxy_cfg,
+    rabbitmq_conf,
+    text_file,
+)
+from pytest_rmqha.config.diagnosis.rule import (
+    START_SCRIPTS,
+    Place,
+    finder_rule,
+    rule,
+)
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
-from pytest_rmqha.config.lint.peers import CLASSIC
+from pytest_rmqha.config.lint.peers import (
+    PAUSE_NODES_PREFIX,
+    STRATEGY_KEY,
+)
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.objectives import SHORT_TICK
@@ -36,13 +53,21 @@ _DECIMAL = re.compile(r"\d*\.?\d+")  # 0.4
 _SIZE = re.compile(r"(\d+)\s*(?:([kmgtp])(i?b)?)?")  # 512, 1g, 1gb, 1gib
 _SIZE_EXPONENTS = {"k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
 
-rule(
+
+@finder_rule(
     id="rabbitmq.heartbeat-off",
     pattern=rf"{_HEARTBEAT}\s*0+\s*$",
     symptoms=[Symptom.IDLE_CLIENT],
+    warns=True,
+    source="rabbitmq.com/docs/heartbeats",
     message="without heartbeats, any idle timeout disconnects an idle client",
     fix="Set heartbeat to between 5 and 20 seconds.",
+    example=changed_setting("heartbeat", before=0, after=20),
 )
+def find_disabled_heartbeat(context: Context) -> Iterator[Place]:
+    setting = context.settings.values.get("heartbeat")
+    if setting and _to_integer(setting.value) == 0:
+        yield Place.at_setting(setting, "heartbeat is 0, so dead connections are not detected")
 
 
 @rule(
@@ -55,6 +80,7 @@ rule(
     symptoms=[Symptom.IDLE_CLIENT],
     message="the heartbeat must be at least 5 s, and at most half of HAProxy's idle timeout",
     fix="Set heartbeat to between 5 and 20 seconds.",
+    example=changed_setting("heartbeat", before=1, after=20),
 )
 def disconnects_idle_clients(line: str, context: Context) -> bool:
     interval = _parse_number(line)
@@ -72,6 +98,7 @@ def disconnects_idle_clients(line: str, context: Context) -> bool:
     symptoms=[Symptom.SILENT_CLIENT],
     message="a dead client is noticed after two to three heartbeats, and never with 0",
     fix="Set heartbeat to between 5 and 20 seconds.",
+    example=changed_setting("heartbeat", before=60, after=20),
 )
 def notices_dead_clients_late(line: str, _: Context) -> bool:
     interval = _parse_number(line)
@@ -84,6 +111,7 @@ rule(
     symptoms=[Symptom.LISTENING],
     message="disables AMQP without TLS",
     fix="Use the same listeners on every broker.",
+    example=Example(before=rabbitmq_conf("listeners.tcp = none"), after=rabbitmq_conf("listeners.tcp.default = 5672")),
 )
 
 
@@ -93,6 +121,7 @@ rule(
     symptoms=[Symptom.LISTENING],
     message="the broker does not listen on its own address",
     fix="Listen on all addresses, or on the broker's own.",
+    example=changed_setting("listeners.tcp.default", before="127.0.0.1:5672", after="0.0.0.0:5672"),
 )
 def listens_elsewhere(line: str, context: Context) -> bool:
     if _is_extra_loopback_listener(line, context):
@@ -110,6 +139,10 @@ def listens_elsewhere(line: str, context: Context) -> bool:
     symptoms=[Symptom.LISTENING],
     message="the other brokers listen on a different port",
     fix="Use the same port on every broker.",
+    example=Example(
+        before=text_file("rmq1/rabbitmq.conf", "listeners.tcp.default = 5673"),
+        after=text_file("rmq1/rabbitmq.conf", "listeners.tcp.default = 5672"),
+    ),
 )
 def uses_another_port(line: str, context: Context) -> bool:
     if _is_extra_loopback_listener(line, context):
@@ -149,6 +182,10 @@ def _has_public_listener(context: Context, include_tls: bool) -> bool:
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UP],
     message="the broker expects the PROXY protocol, but not every balancer sends it",
     fix="Add send-proxy to HAProxy's AMQP servers, or remove this line.",
+    example=Example(
+        before=rabbitmq_conf("proxy_protocol = true"),
+        after=rabbitmq_conf("proxy_protocol = true") | haproxy_cfg(server=f"{SERVER_LINE} send-proxy"),
+    ),
 )
 def lacks_proxy_header(_: str, context: Context) -> bool:
     return not context.stack.sends_proxy
@@ -163,6 +200,7 @@ def lacks_proxy_header(_: str, context: Context) -> bool:
     symptoms=[Symptom.PARTITION],
     message="only pause_minority with three or more brokers keeps just the majority serving",
     fix="Use pause_minority with at least three brokers.",
+    example=changed_setting(STRATEGY_KEY, before="autoheal", after="pause_minority"),
 )
 def mishandles_partitions(line: str, context: Context) -> bool:
     return _parse_value(line) != "pause_minority" or len(context.stack.brokers) == 2  # of two brokers, both pause
@@ -174,6 +212,7 @@ def mishandles_partitions(line: str, context: Context) -> bool:
     symptoms=[Symptom.PARTITION],
     message="a silent partition is detected after up to 1.25 times this many seconds",
     fix="Lower net_ticktime to about 10 on every broker.",
+    example=changed_setting("net_ticktime", before=120, after=10),
 )
 def detects_partitions_late(line: str, _: Context) -> bool:
     seconds = _parse_number(line)
@@ -187,6 +226,7 @@ rule(
     symptoms=[Symptom.PARTITION],
     message="by default a silent partition is detected after 45 to 75 s",
     fix="Set net_ticktime to about 10 on every broker.",
+    example=Example(before=BASE_STACK, after=rabbitmq_conf("net_ticktime = 10")),
 )
 
 
@@ -197,6 +237,7 @@ rule(
     symptoms=[Symptom.PARTITION],
     message="a pausing broker waits this long for a mirrored queue that is stuck synchronising",
     fix="Lower classic_queue_shutdown_timeout to a few seconds.",
+    example=changed_setting("classic_queue_shutdown_timeout", before=600000, after=5000),
 )
 def pauses_slowly(line: str, _: Context) -> bool:
     milliseconds = _parse_number(line)
@@ -209,6 +250,7 @@ def pauses_slowly(line: str, _: Context) -> bool:
     symptoms=[Symptom.FORMED],
     message="shortens the time that a booting broker waits for its peers",
     fix="Let the retry limit times the retry timeout be at least 300 seconds.",
+    example=changed_setting("mnesia_table_loading_retry_limit", before=1, after=10),
 )
 def gives_up_early(line: str, context: Context) -> bool:
     """Return whether the line lowers its setting, and the other setting does not make up for it."""
@@ -243,6 +285,7 @@ rule(
     symptoms=[Symptom.LOSS],
     message="the messages on one side of a partition are discarded",
     fix="Use pause_minority with at least three brokers.",
+    example=changed_setting(STRATEGY_KEY, before="autoheal", after="pause_minority"),
 )
 rule(
     id="rabbitmq.force-boot",
@@ -252,6 +295,10 @@ rule(
     symptoms=[Symptom.FORMED, Symptom.LOSS],
     message="the broker boots without its peers, so their newer data is lost",
     fix="Force a boot only by hand, when the peers are permanently lost.",
+    example=Example(
+        before=text_file("rabbitmq-env.conf", "USE_LONGNAME=false", "rabbitmqctl force_boot"),
+        after=text_file("rabbitmq-env.conf", "USE_LONGNAME=false"),
+    ),
 )
 rule(
     id="rabbitmq.reset-at-start",
@@ -260,35 +307,39 @@ rule(
     symptoms=[Symptom.FORMED, Symptom.LOSS, Symptom.REPLICAS, Symptom.SYNCHRONISED, Symptom.DECLARED_THINGS],
     message="a reset at each start deletes the broker's messages and its replicas of quorum queues",
     fix="Form the cluster with peer discovery, or reset only a broker that has never joined.",
+    example=Example(
+        before=text_file("start.sh", "for step in stop_app reset start_app; do rabbitmqctl $step; done"),
+        after=text_file("start.sh", "rabbitmqctl join_cluster rabbit@rmq1", "# rabbitmqctl reset"),
+    ),
 )
 
 
-@rule(
-    id="rabbitmq.peer-discovery",
-    pattern=r"\s*cluster_formation\.",
-    rank=1,
-    symptoms=[Symptom.FORMED],
-    message="a new broker may not find or join its peers with this setting",
-    fix="Use classic_config discovery with disc nodes, and list the brokers' exact node names.",
-)
-@rule(
+@finder_rule(
     id="rabbitmq.unknown-pause-node",
     pattern=rf"{_STRATEGY}\.pause_if_all_down\.nodes\.",
     needs="has_partition_strategies",
     symptoms=[Symptom.HEALED],
+    warns=True,
+    source="rabbitmq.com/docs/partitions",
     message="no broker has this node name",
     fix="List the brokers' exact node names.",
+    example=changed_setting(f"{PAUSE_NODES_PREFIX}1", before="rabbit@rqm1", after="rabbit@rmq1"),
 )
-def misses_peers(line: str, context: Context) -> bool:
-    key = _parse_key(line)
-    value = _parse_value(line)
-    if ".nodes." in key:
-        return value not in context.stack.node_names
-    if key.endswith(".peer_discovery_backend"):
-        return value not in (*CLASSIC, "rabbit_peer_discovery_classic_config")
-    if key.endswith(".node_type"):
-        return value not in ("disc", "disk")
-    return False
+def find_unknown_pause_nodes(context: Context) -> Iterator[Place]:
+    """Yield the listed nodes that are no brokers.
+
+    RabbitMQ ignores them, and never pauses if none remain (``in_preferred_partition`` in rabbit_node_monitor.erl).
+    """
+    stack = context.stack
+    listed = context.settings.with_prefix(PAUSE_NODES_PREFIX)
+    unknown = [setting for setting in listed if setting.value not in stack.node_names]
+    effect = " and no node ever pauses" if len(unknown) == len(listed) else ""
+    for setting in unknown:
+        detail = (
+            f"{setting.value} is not a broker of this stack, so pause_if_all_down ignores it{effect}; "
+            f"the brokers are {', '.join(stack.node_names)}"
+        )
+        yield Place.at_setting(setting, detail, is_certain=stack.knows_all_node_names)
 
 
 rule(
@@ -298,6 +349,7 @@ rule(
     symptoms=[Symptom.HEALED],
     message="the cluster stays split after a partition",
     fix="Use pause_minority with at least three brokers.",
+    example=changed_setting(STRATEGY_KEY, before="ignore", after="pause_minority"),
 )
 rule(
     id="rabbitmq.no-partition-recovery",
@@ -306,6 +358,7 @@ rule(
     symptoms=[Symptom.HEALED],
     message="brokers that did not pause stay split after a partition",
     fix="Set recover to autoheal, or use pause_minority.",
+    example=changed_setting(f"{STRATEGY_KEY}.pause_if_all_down.recover", before="ignore", after="autoheal"),
 )
 rule(
     id="rabbitmq.no-partition-strategy",
@@ -315,6 +368,7 @@ rule(
     symptoms=[Symptom.HEALED],
     message="by default the cluster stays split after a partition",
     fix="Use pause_minority with at least three brokers.",
+    example=Example(before=BASE_STACK, after=rabbitmq_conf("cluster_partition_handling = pause_minority")),
 )
 
 
@@ -324,6 +378,7 @@ rule(
     symptoms=[Symptom.OPEN_ENDPOINTS],
     message="allows remote login as the default user",
     fix="Restrict guest to loopback, or replace it with a user of your own.",
+    example=changed_setting("loopback_users.guest", before="false", after="true"),
 )
 def allows_remote_guest(line: str, context: Context) -> bool:
     unsafe = ("none", "false") if _parse_key(line).startswith("loopback_users") else (GUEST,)
@@ -336,6 +391,7 @@ def allows_remote_guest(line: str, context: Context) -> bool:
     symptoms=[Symptom.MEMORY],
     message="a broker needs more memory than this, so it blocks publishers",
     fix="Raise the watermark to at least 256MiB.",
+    example=changed_setting("vm_memory_high_watermark.absolute", before="256MB", after="256MiB"),
 )
 def allows_little_memory(line: str, _: Context) -> bool:
     value = _parse_value(line)
@@ -351,6 +407,7 @@ def allows_little_memory(line: str, _: Context) -> bool:
     symptoms=[Symptom.DISK],
     message="the broker blocks publishers while less disk space than this is free",
     fix="Lower the limit, or test on a machine with more free disk space.",
+    example=changed_setting("disk_free_limit.absolute", before="9TB", after="500MB"),
 )
 def requires_much_disk(line: str, _: Context) -> bool:
     size = _parse_size(_parse_value(line))

@@ -339,11 +339,17 @@ def test_amqp_section_overrides_defaults(tmp_path: Path) -> None:
     )
 
     assert "haproxy.cfg:7: mode http" in describe_suspects("connections served", tmp_path)
-    assert describe_suspects("idle client", tmp_path) == (
-        f"; see {tmp_path.name}/haproxy.cfg:8: timeout client 9s (must be longer than two heartbeats)"
-    )
     assert "haproxy.cfg:9: no option redispatch (a failed connect" in describe_suspects("sessions", tmp_path)
     assert "option redispatch is not set" not in describe_suspects("sessions", tmp_path)
+
+
+def test_amqp_section_overrides_a_default_timeout(tmp_path: Path) -> None:
+    own = "listen amqp\n    bind :5672\n    timeout client 9s\n"
+    (tmp_path / "haproxy.cfg").write_text(f"defaults\n    timeout client 5s\n{own}")
+
+    assert describe_suspects("idle client", tmp_path) == (
+        f"; see {tmp_path.name}/haproxy.cfg:5: timeout client 9s (must be longer than two heartbeats)"
+    )
 
 
 def test_frontend_and_backend_each_override_their_own_settings(tmp_path: Path) -> None:
@@ -358,9 +364,9 @@ def test_frontend_and_backend_each_override_their_own_settings(tmp_path: Path) -
 
 
 def test_suspects_are_bounded(tmp_path: Path) -> None:
-    (tmp_path / "haproxy.cfg").write_text("timeout client 1s\n" * 9)
+    (tmp_path / "haproxy.cfg").write_text("balance source\n" * 9)
 
-    assert describe_suspects("idle client", tmp_path).endswith("and 5 more")
+    assert describe_suspects("connections spread", tmp_path).endswith("and 5 more")
 
 
 def test_unknown_symptom_is_a_programming_error() -> None:
@@ -389,12 +395,6 @@ def test_only_the_matching_part_of_a_json_file_is_quoted(tmp_path: Path) -> None
     ("measure", "name", "line", "shown"),
     [
         (
-            "one holder",
-            "keepalived.conf",
-            "    auth_pass hunter2x",
-            ":1: auth_pass *** (is inconsistent with the other balancer",
-        ),
-        (
             "open doors",
             "rabbitmq.conf",
             "default_pass = guest",
@@ -407,6 +407,16 @@ def test_a_password_is_not_shown(measure: str, name: str, line: str, shown: str,
     (tmp_path / name).write_text(line + "\n")
 
     assert shown in describe_suspects(measure, tmp_path)
+
+
+def test_differing_vrrp_passwords_are_not_shown() -> None:
+    text = "vrrp_instance a {{\nauthentication {{\nauth_type PASS\nauth_pass {}\n}}\n}}\n"
+    balancers = [[file("keepalived.conf", text.format(password))] for password in ("hunter2x", "hunter3x")]
+
+    message = suspects("one holder", balancers)
+
+    assert ":4: auth_pass *** (is inconsistent with the other balancer" in message
+    assert "hunter" not in message
 
 
 def test_the_check_of_another_service_is_not_suspect(tmp_path: Path) -> None:

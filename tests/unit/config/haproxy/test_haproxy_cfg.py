@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.haproxy.binds import listens, read_binds
 from pytest_rmqha.config.haproxy.parser import find_backup_servers, split_words
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
-from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.lint.health_checks import check_httpchk_credentials, check_httpchk_port
 from pytest_rmqha.config.source.findings import UNCHECKED
 from tests.support.rewritten import file, generate_variants

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, find_other_vips, read_vrrp
-from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
@@ -132,7 +132,7 @@ def test_a_second_vip_is_watched_if_it_is_of_ipv4(
     [
         ("virtual_router_id 051", "virtual_router_id 51", ""),
         ("advert_int 1.0", "priority 9", ""),
-        ("advert_int 1", "advert_int 3", "advert_int 1 here, 3 on lb2"),
+        ("advert_int 1", "advert_int 3", "advert_int 3 here, 1 on lb1"),
         ("version 3\nadvert_int 1", "version 3\nadvert_int 3", ""),
         ("version 3\nauthentication { auth_pass one }", "version 3", ""),
         ("version 3", "version 2", "version 3 here, 2 on lb2"),

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, read_vrrp
-from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.support.rewritten import file
 

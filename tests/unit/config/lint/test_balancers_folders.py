@@ -15,12 +15,12 @@ from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight import read, script
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
 from pytest_rmqha.config.haproxy.parser import find_backup_servers
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.keepalived.vrrp import read_vrrp
-from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING

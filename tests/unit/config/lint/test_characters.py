@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import check_members
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from tests.support.rewritten import file
 
 

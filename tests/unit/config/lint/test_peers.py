@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.lint.peers import check_peers, check_preferred_nodes
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.deployment.discovery import find_peers
 
@@ -37,9 +37,7 @@ def list_findings(*texts: str, line: str = "4.2", domain: str = "") -> list[tupl
     shared = texts * 3 if len(texts) == 1 else texts
     places = ["/mine"] * 3 if len(texts) == 1 else [f"/mine/mq{n}" for n in range(1, len(texts) + 1)]
     members = {f"b{n}": broker(n, text, at, domain) for n, (text, at) in enumerate(zip(shared, places, strict=True), 1)}
-    return [
-        (f.line, f.text) for f in dict.fromkeys([*check_peers(members, line), *check_preferred_nodes(members, line)])
-    ]
+    return [(finding.line, finding.text) for finding in check_members(members, {}, {}, line)]
 
 
 @pytest.mark.parametrize(

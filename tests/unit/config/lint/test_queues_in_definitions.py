@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 LOADS = "load_definitions = /etc/rabbitmq/definitions.json\n"

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import check_members, require_distribution_port
+from pytest_rmqha.config.diagnosis.stack_check import check_members
+from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 

@@ -10,8 +10,8 @@ import yaml
 from pytest_rmqha.backends.containers.addresses import allocate, list_names
 from pytest_rmqha.backends.containers.backend import validate_files
 from pytest_rmqha.backends.containers.project import find_broker_variables
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.compose_file.reader import from_compose

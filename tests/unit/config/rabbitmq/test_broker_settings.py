@@ -9,8 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.lint.consistency import check_members, require_distribution_port
+from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.loading.folder import load_members
 from pytest_rmqha.config.loading.origin import find_imported_definitions, loaded_definitions
 from pytest_rmqha.config.loading.passwords import extract_secrets

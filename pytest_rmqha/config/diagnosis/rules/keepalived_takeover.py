@@ -1,25 +1,41 @@
-"""Diagnosis rules for keepalived, and for its check and notify scripts.
+"""Diagnosis rules for the takeover of the VIP: keepalived's checks, their weights, and its scripts.
 
-A rule that decorates a function reports a matching line only if the function returns True. The *partners* of a VRRP
-instance are its counterparts on the other balancers.
+The *partners* of a VRRP instance are its counterparts on the other balancers.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
-from typing import NamedTuple
+from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, rule
-from pytest_rmqha.config.keepalived.vrrp import PASSWORD_LENGTH, VrrpInstance, normalise_address
+from pytest_rmqha.config.diagnosis.examples import (
+    CHECK_COMMAND,
+    SCRIPT_PATH,
+    VIP,
+    Example,
+    block,
+    check_script,
+    keepalived_conf,
+    notify_script,
+    on_both_balancers,
+)
+from pytest_rmqha.config.diagnosis.rule import (
+    CHECK_SCRIPTS,
+    NOTIFY_SCRIPTS,
+    WHOLE_FILE,
+    Place,
+    finder_rule,
+    rule,
+)
+from pytest_rmqha.config.diagnosis.searched_lines import find_address_block
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance
+from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
 from pytest_rmqha.model.expectations.problems import Symptom
 
 MAX_DETECTION_TIME = 10.0
 """Seconds: the default ``failover`` objective for a balancer."""
 DEFAULT_PRIORITY = 100
-DEFAULT_ADVERT_INTERVAL = "1"
-MAX_ROUTER_ID_DIGITS = 3
 
 _FINDS_A_PROCESS = (
     r"\b(?:(?:kill|killall|pkill)\s(?:.*\s)?(?:-0|-s\s*0|--signal[\s=]0)\b"  # killall -0 haproxy
@@ -65,22 +81,26 @@ _TRACKED_NAME = (
 """Matches ``chk_haproxy`` on a line of its own, and ``track_script { chk_haproxy weight 2 }``."""
 _WEIGHT = r"(\s*|.*\s)weight\s+[+-]?0*[1-9]"  # weight -20, but not weight 0
 _WEIGHT_VALUE = re.compile(r"weight\s+([+-]?\d+)")  # captures -20
-_SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"  # advert_int above 1
+SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"  # advert_int above 1
 _UNQUOTED_WORD = re.compile(r"""[^\s"']+""")  # each of the three words in: script "/bin/sh check.sh"
-_KEYWORD_END = re.compile(r"[\s{]")  # a space, or the brace in unicast_peer{
-_REDUNDANT_ZEROS = re.compile(r"^0+|\.0*$")  # all but the 1 in 01.0
 
 
-@rule(
+@finder_rule(
     id="keepalived.drops-vip-traffic",
     pattern=r"\s*(vrrp_strict|strict_mode|no_accept)\b",
     rank=1,
     symptoms=[Symptom.CONNECTIONS_SERVED],
+    warns=True,
+    source=KEEPALIVED_MANUAL,
     message="the VIP's holder drops the packets that clients send to it",
     fix="Remove this line, or add accept to the instance.",
+    example=Example(before=keepalived_conf("no_accept"), after=keepalived_conf()),
 )
-def drops_vip_traffic(line: str, context: Context) -> bool:
-    return any(instance.no_accept_line and instance.no_accept_line.text == line for instance in context.instances)
+def find_dropped_traffic(context: Context) -> Iterator[Place]:
+    for instance in context.instances:
+        if line := instance.no_accept_line:
+            keyword = line.text.split()[0]
+            yield Place.at_line(line, f"{keyword} makes {instance.name} drop packets that clients send to its VIPs")
 
 
 @rule(
@@ -89,6 +109,10 @@ def drops_vip_traffic(line: str, context: Context) -> bool:
     symptoms=[Symptom.TAKE_OVER],
     message="the script is not executable, so keepalived ignores the check",
     fix="Make the script executable.",
+    example=Example(
+        before=check_script(CHECK_COMMAND),
+        after=check_script(CHECK_COMMAND) | keepalived_conf(check=f'script "/bin/sh {SCRIPT_PATH}"'),
+    ),
 )
 def is_not_executable(line: str, context: Context) -> bool:
     words = _UNQUOTED_WORD.findall(line)
@@ -98,32 +122,43 @@ def is_not_executable(line: str, context: Context) -> bool:
     return any(file.target == program and not file.is_executable for file in context.files)
 
 
-@rule(
+@finder_rule(
     id="keepalived.weighted-check-ignored",
     pattern=_WEIGHT,
     symptoms=[Symptom.TAKE_OVER],
+    warns=True,
+    source=KEEPALIVED_MANUAL,
     message="keepalived ignores a weighted check in a sync group or at priority 255",
     fix="Remove the weight.",
+    example=Example(
+        before=keepalived_conf("priority 255", track="chk weight -20"),
+        after=keepalived_conf("priority 255"),
+    ),
 )
-def disables_a_check(line: str, context: Context) -> bool:
+def find_ignored_checks(context: Context) -> Iterator[Place]:
     for instance in context.instances:
-        if any(check.line.text == line for check in instance.tracked.ignored.values()):
-            return True
-    return False
+        for check, (line, reason) in instance.tracked.ignored.items():
+            yield Place.at_line(line, _describe_ignored_check(check, reason))
 
 
-@rule(
+@finder_rule(
     id="keepalived.unknown-check",
     pattern=_TRACKED_NAME,
     symptoms=[Symptom.TAKE_OVER],
+    warns=True,
+    source=KEEPALIVED_MANUAL,
     message="no earlier vrrp_script has this name, so keepalived ignores it",
     fix="Define a vrrp_script with this name above the instance.",
+    example=Example(before=keepalived_conf(track="chek"), after=keepalived_conf(track="chk")),
 )
-def tracks_an_unknown_check(line: str, context: Context) -> bool:
+def find_unknown_checks(context: Context) -> Iterator[Place]:
     for instance in context.instances:
-        if any(tracking_line.text == line for tracking_line in instance.tracked.unknown.values()):
-            return True
-    return False
+        for check, line in instance.tracked.unknown.items():
+            yield Place.at_line(line, _describe_ignored_check(check, "it is not defined earlier"))
+
+
+def _describe_ignored_check(check: str, reason: str) -> str:
+    return f"keepalived ignores the check {check} because {reason}; a frozen HAProxy keeps the VIP"
 
 
 @rule(
@@ -132,6 +167,10 @@ def tracks_an_unknown_check(line: str, context: Context) -> bool:
     symptoms=[Symptom.TAKE_OVER],
     message="the weight must be larger than the difference between the two priorities",
     fix="Remove the weight, or make it larger than the gap.",
+    example=Example(
+        before=keepalived_conf("priority 150", track="chk weight -20"),
+        after=keepalived_conf("priority 150", track="chk weight -60"),
+    ),
 )
 def is_too_small(line: str, context: Context) -> bool:
     """Return whether the weight fails to bridge the gap between the priorities. An unknown gap is suspect too."""
@@ -140,24 +179,37 @@ def is_too_small(line: str, context: Context) -> bool:
     if not instances:
         return False
 
-    pairs = _pair_with_partners(instances, context)
-    gaps = [abs(_read_priority(pair.local) - _read_priority(pair.peer)) for pair in pairs]
+    gaps = []
+    for instance in instances:
+        priority = _read_priority(instance)
+        gaps += [abs(priority - _read_priority(partner)) for partner in _list_partners(instance, context)]
     weight = _WEIGHT_VALUE.search(line)
     if not gaps or weight is None:
         return True
     return abs(int(weight[1])) <= max(gaps)
 
 
-@rule(
+@finder_rule(
     id="keepalived.weight-with-nopreempt",
     pattern=_WEIGHT,
     symptoms=[Symptom.TAKE_OVER],
+    warns=True,
+    source=KEEPALIVED_MANUAL,
     message="with nopreempt, a weighted check never moves the VIP",
     fix="Remove the weight, so that a failed check releases the VIP.",
+    example=Example(
+        before=on_both_balancers("nopreempt", track="chk weight -60"),
+        after=on_both_balancers("nopreempt"),
+    ),
 )
-def has_no_effect(line: str, context: Context) -> bool:
-    instances = _find_weighted_instances(line, context)
-    return any(instance.keeps_the_vip(_list_partners(instance, context)) for instance in instances)
+def find_weights_without_effect(context: Context) -> Iterator[Place]:
+    for instance in context.instances:
+        if not instance.keeps_the_vip(_list_partners(instance, context)):
+            continue
+        for check, (line, weight) in instance.tracked.weights.items():
+            if weight:
+                problem = f"weight {weight} of {check} cannot move the VIP because {instance.name} uses nopreempt"
+                yield Place.at_line(line, f"{problem}; remove the weight so that a failed check releases the VIP")
 
 
 def _find_weighted_instances(line: str, context: Context) -> Iterator[VrrpInstance]:
@@ -165,22 +217,6 @@ def _find_weighted_instances(line: str, context: Context) -> Iterator[VrrpInstan
     for instance in context.instances:
         if any(weight.line.text == line for weight in instance.tracked.weights.values()):
             yield instance
-
-
-class _InstancePair(NamedTuple):
-    """An instance of this balancer, and its partner on the balancer at ``peer_address``."""
-
-    local: VrrpInstance
-    peer: VrrpInstance
-    peer_address: str
-
-
-def _pair_with_partners(instances: Iterable[VrrpInstance], context: Context) -> list[_InstancePair]:
-    pairs = []
-    for instance in instances:
-        for partner in context.find_partners(instance):
-            pairs.append(_InstancePair(instance, partner.instance, normalise_address(partner.address)))
-    return pairs
 
 
 def _list_partners(instance: VrrpInstance, context: Context) -> list[VrrpInstance]:
@@ -208,6 +244,7 @@ rule(
     symptoms=[Symptom.TAKE_OVER],
     message="the VIP does not move when HAProxy fails",
     fix="Track a vrrp_script that sends a request to HAProxy.",
+    example=Example(before=keepalived_conf(track=""), after=keepalived_conf(track="chk")),
 )
 rule(
     id="keepalived.tracks-process-only",
@@ -216,16 +253,37 @@ rule(
     symptoms=[Symptom.TAKE_OVER],
     message="passes on a frozen HAProxy",
     fix="Track a vrrp_script that sends a request to HAProxy.",
+    example=Example(
+        before=keepalived_conf(block("track_process", "haproxy"), track=""),
+        after=keepalived_conf(block("track_process", "haproxy"), track="chk"),
+    ),
 )
-rule(
+
+
+@finder_rule(
     id="keepalived.no-script-user",
-    required=r".*\b(script_user|user)\b",
-    setting="script_user or user",
-    only_if=r".*\benable_script_security\b",
+    pattern=r".*\b(script_user|user)\b",
     symptoms=[Symptom.TAKE_OVER],
+    warns=True,
+    source=KEEPALIVED_MANUAL,
     message="enable_script_security disables a check that has no user to run as",
     fix="Set script_user in global_defs.",
+    example=Example(
+        before=keepalived_conf(global_defs="enable_script_security"),
+        after=keepalived_conf(global_defs="enable_script_security\nscript_user root"),
+    ),
 )
+def find_missing_script_user(context: Context) -> Iterator[Place]:
+    vrrp = context.vrrp
+    if vrrp is None or vrrp.script_security_line is None or vrrp.has_script_user:
+        return
+    yield Place(
+        file=vrrp.script_security_line.file,
+        number=WHOLE_FILE,
+        text="script_user or user is not set",
+        detail="enable_script_security is set without script_user, so scripts run as keepalived_script or not at all",
+        related_line=vrrp.script_security_line.number,
+    )
 
 
 @rule(
@@ -235,6 +293,10 @@ rule(
     symptoms=[Symptom.TAKE_OVER],
     message="only looks for a process, so it passes on a frozen HAProxy",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    example=Example(
+        before=check_script("killall -0 haproxy"),
+        after=check_script(f"killall -0 haproxy && {CHECK_COMMAND}"),
+    ),
 )
 @rule(
     id="keepalived.process-only-command",
@@ -242,6 +304,7 @@ rule(
     symptoms=[Symptom.TAKE_OVER],
     message="only looks for a process, so it passes on a frozen HAProxy",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    example=Example(before=keepalived_conf(check='script "/usr/bin/[ -f /run/haproxy.pid ]"'), after=keepalived_conf()),
 )
 def only_finds_a_process(line: str, context: Context) -> bool:
     """Return whether the check can pass without a request to HAProxy, in this line or elsewhere in the script."""
@@ -274,6 +337,10 @@ def _script_sends_request(line: str, context: Context) -> bool:
     symptoms=[Symptom.TAKE_OVER],
     message="passes on a frozen HAProxy, whose port still accepts connections",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    example=Example(
+        before=check_script("nc -z localhost 5672"),
+        after=check_script("nc -z localhost 5672", CHECK_COMMAND),
+    ),
 )
 @rule(
     id="keepalived.connect-only-command",
@@ -281,6 +348,7 @@ def _script_sends_request(line: str, context: Context) -> bool:
     symptoms=[Symptom.TAKE_OVER],
     message="passes on a frozen HAProxy, whose port still accepts connections",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    example=Example(before=keepalived_conf(check='script "nc -z localhost 5672"'), after=keepalived_conf()),
 )
 def only_connects(line: str, context: Context) -> bool:
     lines = (line, *_list_script_lines(line, context))
@@ -304,6 +372,10 @@ def _list_script_lines(line: str, context: Context) -> list[str]:
     symptoms=[Symptom.TAKE_OVER],
     message="a failed HAProxy is noticed only after fall times interval, plus timeout",
     fix="Use interval 1, fall 2 and timeout 2.",
+    example=Example(
+        before=keepalived_conf(check="script /bin/true\ninterval 30"),
+        after=keepalived_conf(check="script /bin/true\ninterval 1"),
+    ),
 )
 def detects_failure_late(line: str, context: Context) -> bool:
     if not context.detection_times:
@@ -314,169 +386,50 @@ def detects_failure_late(line: str, context: Context) -> bool:
 
 rule(
     id="keepalived.slow-takeover",
-    pattern=_SLOW_ADVERTS,
+    pattern=SLOW_ADVERTS,
     rank=2,
     symptoms=[Symptom.TAKE_OVER, Symptom.STALL],
     message="the backup takes over only after three of these intervals",
     fix="Set advert_int 1 on both balancers.",
+    example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),
 )
 
 
-@rule(
+@finder_rule(
     id="keepalived.vip-without-backup",
     pattern=r"\s*virtual_ipaddress\b",
     rank=2,
     symptoms=[Symptom.TAKE_OVER],
+    warns=True,
+    source=KEEPALIVED_MANUAL,
     message="no other balancer has this address",
     fix="Configure the same VIP on both balancers.",
+    example=Example(before=keepalived_conf(vips="198.18.0.8"), after=keepalived_conf(vips=VIP)),
 )
-def has_no_backup(line: str, context: Context) -> bool:
-    addresses = _parse_addresses(line)
-    without_partner = [instance for instance in context.instances if not context.find_partners(instance)]
-    return len(context.stack.balancers) > 1 and any(instance.vips & addresses for instance in without_partner)
+def find_unshared_vips(context: Context) -> Iterator[Place]:
+    """Yield the addresses of a balancer that lacks the tested VIP, and those that no other balancer has.
+
+    Only the former is certainly a defect: a balancer may have a further address of its own.
+    """
+    stack = context.stack
+    tested_vip = stack.facts.vip if stack.facts else ""
+    lacks_tested_vip = bool(tested_vip) and _lacks_vip(tested_vip, context)
+
+    for instance in context.instances:
+        addresses = find_address_block(instance, "virtual_ipaddress", context)
+        if lacks_tested_vip and instance is context.instances[0]:
+            name = stack.get_balancer_name(context.files)
+            yield Place.at_line(addresses, f"no instance lists the VIP {tested_vip}, so {name} never takes it over")
+        elif len(stack.balancers) > 1 and instance.vips and not context.find_partners(instance):
+            yield Place.at_line(addresses, is_certain=False)
 
 
-def _parse_addresses(line: str) -> set[str]:
-    """Return the line's words as normalised addresses. A rule gets the heading of an address block with its content."""
-    return {normalise_address(word) for word in line.split()}
+def _lacks_vip(vip: str, context: Context) -> bool:
+    if context.vrrp is None or context.vrrp.unparsed:  # an unparsed line may list the VIP
+        return False
+    return not any(vip in instance.vips for instance in context.instances)
 
 
-@rule(
-    id="keepalived.peer-mismatch",
-    pattern=r"\s*(virtual_router_id|auth_type|auth_pass|unicast_src_ip|unicast_peer|virtual_ipaddress)\b",
-    symptoms=[Symptom.ONE_HOLDER, Symptom.HELD_ONCE, Symptom.RETURN],
-    message="is inconsistent with the other balancer",
-    fix="Use the same router id, authentication and VIP on both, each with the other as its peer.",
-)
-def differs_between_balancers(line: str, context: Context) -> bool:
-    """Return whether the line's setting conflicts with a partner's, or cannot be compared with one."""
-    keyword = _KEYWORD_END.split(line.strip())[0]
-    instances = [instance for instance in context.instances if _has_line(instance, keyword, line)]
-    if not instances:  # the line could not be attributed, so it may concern any instance
-        instances = list(context.instances)
-    pairs = _pair_with_partners(instances, context)
-
-    match keyword:
-        case "unicast_src_ip":  # copied unchanged from the other balancer
-            return any(pair.local.source == pair.peer_address for pair in pairs)
-        case "unicast_peer":
-            return _omits_a_peer(pairs, own_address=context.member.address)
-        case "virtual_ipaddress":
-            return any(pair.local.advertised != pair.peer.advertised for pair in pairs)
-        case _:  # virtual_router_id, auth_type or auth_pass
-            return not _values_agree(keyword, pairs)
-
-
-def _values_agree(keyword: str, pairs: list[_InstancePair]) -> bool:
-    """Return whether the setting is known to be the same on both sides. That takes a partner and a value."""
-    local_values = [_normalise_id_or_auth(pair.local.get_value(keyword)) for pair in pairs]
-    peer_values = [_normalise_id_or_auth(pair.peer.get_value(keyword)) for pair in pairs]
-    is_set = any(local_values)
-    return is_set and local_values == peer_values
-
-
-def _has_line(instance: VrrpInstance, keyword: str, line: str) -> bool:
-    """Return whether the line, which starts with ``keyword``, belongs to the instance."""
-    address_blocks = {"unicast_peer": instance.peers, "virtual_ipaddress": instance.advertised}
-    if keyword in address_blocks:
-        addresses = address_blocks[keyword]
-        return bool(addresses) and addresses <= _parse_addresses(line)
-    return keyword in instance.values and instance.values[keyword].line.text == line
-
-
-def _omits_a_peer(pairs: list[_InstancePair], own_address: str) -> bool:
-    """Return whether ``unicast_peer`` may lack a partner's address. An unknown partner or address is suspect."""
-    if not pairs:
-        return True
-    for pair in pairs:
-        source = pair.peer.expected_source(pair.peer_address, taken_addresses=[own_address])
-        if not source or source not in pair.local.peers:
-            return True
-    return False
-
-
-def _normalise_id_or_auth(value: str) -> str:
-    """Return a router id, an authentication type or a password in the form in which it is compared."""
-    looks_like_router_id = value.isdecimal() and len(value) <= MAX_ROUTER_ID_DIGITS
-    if looks_like_router_id:
-        return str(int(value))  # 051 is 51
-    return value[:PASSWORD_LENGTH]  # keepalived ignores the rest of a password; PASS and AH are shorter
-
-
-@rule(
-    id="keepalived.advert-mismatch",
-    pattern=r"\s*advert_int\b",
-    symptoms=[Symptom.HELD_ONCE],
-    message="VRRP version 2 ignores a peer with a different interval",
-    fix="Set advert_int 1 on both balancers.",
-)
-def advertises_differently(line: str, context: Context) -> bool:
-    """Return whether the interval differs from a peer's. The side with the default of 1 is not the suspect."""
-    instances = [instance for instance in context.instances if _has_line(instance, "advert_int", line)]
-    for pair in _pair_with_partners(instances, context):
-        if pair.local.version != "2":
-            continue
-        interval = _read_advert_interval(pair.local)
-        if interval != DEFAULT_ADVERT_INTERVAL and interval != _read_advert_interval(pair.peer):
-            return True
-    return False
-
-
-def _read_advert_interval(instance: VrrpInstance) -> str:
-    return _REDUNDANT_ZEROS.sub("", instance.get_value("advert_int", default=DEFAULT_ADVERT_INTERVAL))
-
-
-rule(
-    id="keepalived.no-garp-refresh",
-    required=r".*garp_master_refresh\b",
-    setting="garp_master_refresh",
-    symptoms=[Symptom.ONE_HOLDER],
-    message="after a split brain, clients may keep the wrong balancer in their ARP cache",
-    fix="Add garp_master_refresh 5 to the instance.",
-)
-rule(
-    id="keepalived.garp-refresh-off",
-    pattern=r".*garp_master_refresh\s+0+\s*$",
-    symptoms=[Symptom.ONE_HOLDER],
-    message="0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache",
-    fix="Set garp_master_refresh 5.",
-)
-rule(
-    id="keepalived.slow-release",
-    pattern=_SLOW_ADVERTS,
-    symptoms=[Symptom.ONE_HOLDER],
-    message="after a split brain, both balancers can keep the VIP for this long",
-    fix="Set advert_int 1 on both balancers.",
-)
-
-
-@rule(
-    id="keepalived.master-cancels-nopreempt",
-    pattern=r"\s*state\s+MASTER",
-    symptoms=[Symptom.RETURN],
-    message="cancels nopreempt",
-    fix="Use state BACKUP on both balancers.",
-)
-def cancels_nopreempt(_: str, context: Context) -> bool:
-    return any(instance.ignores_nopreempt for instance in context.instances)
-
-
-rule(
-    id="keepalived.delayed-preemption",
-    pattern=r"\s*preempt_delay\b",
-    unless=r"\s*nopreempt\b",
-    symptoms=[Symptom.RETURN],
-    message="taking the VIP back later still disconnects clients",
-    fix="Replace it with nopreempt, and use state BACKUP on both balancers.",
-)
-rule(
-    id="keepalived.preemption",
-    required=r".*\b(nopreempt|preempt_delay)\b",
-    setting="nopreempt or preempt_delay",
-    symptoms=[Symptom.RETURN],
-    message="a returning balancer takes the VIP back, which disconnects clients",
-    fix="Add nopreempt, and use state BACKUP on both balancers.",
-)
 rule(
     id="keepalived.notify-script-stops-haproxy",
     file=NOTIFY_SCRIPTS,
@@ -484,6 +437,7 @@ rule(
     symptoms=[Symptom.HAPROXY],
     message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
     fix="Keep HAProxy running on both balancers.",
+    example=Example(before=notify_script("pkill haproxy"), after=notify_script("pkill -HUP haproxy")),
 )
 rule(
     id="keepalived.notify-command-stops-haproxy",
@@ -491,4 +445,8 @@ rule(
     symptoms=[Symptom.HAPROXY],
     message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
     fix="Keep HAProxy running on both balancers.",
+    example=Example(
+        before=keepalived_conf('notify_backup "pkill haproxy"'),
+        after=keepalived_conf('notify_stop "pkill haproxy"'),
+    ),
 )

@@ -1,0 +1,273 @@
+"""Diagnosis rules for the health checks with which HAProxy marks a broker UP or DOWN.
+
+A predicate usually reports a duration that cannot be parsed, such as a variable, because it cannot be ruled out.
+"""
+
+from __future__ import annotations
+
+import re
+
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.examples import (
+    SERVER_LINE,
+    Example,
+    haproxy_cfg,
+)
+from pytest_rmqha.config.diagnosis.rule import (
+    PORTS,
+    rule,
+)
+from pytest_rmqha.config.diagnosis.rules.haproxy_lines import SERVER, is_remote, parse_timeout
+from pytest_rmqha.config.haproxy.parser import BackendServer, Section, parse_duration, split_words
+from pytest_rmqha.model.expectations.problems import Symptom
+
+# HAProxy's defaults for a server. The interval is in seconds.
+DEFAULT_INTER = 2.0
+DEFAULT_FALL = 3
+DEFAULT_RISE = 2
+
+MAX_RISE_TIME = 20.0
+"""Seconds within which a recovered broker should be back in service."""
+
+_CHECK_TIMING = r".*\s(inter|fall|fastinter|downinter)\s"  # default-server inter 5s
+_WRITING_CHECK = r".*\b(PUT|POST)\b"  # http-check send meth PUT
+_DEEP_CHECK = (
+    r".*\b("
+    r"check\b.*\bssl|ssl\b.*\bcheck"  # check and ssl, in either order
+    r"|option\s+external-check"  # a script
+    r"|type\s+httpchk"  # in a healthcheck section
+    r")\b"
+)
+"""Matches other checks that fail on a frozen broker, such as ``check ssl``: it completes no TLS handshake either."""
+_CHECK_ON_OTHER_PORT = (
+    r"(.*\bcheck\s+(.*\s)?"  # a server's check option
+    r"|\s*tcp-check\s+connect\s+)"  # or a step of a TCP check
+    rf"port\s+(?!({PORTS})\b)"  # with any port but an AMQP port
+)
+"""Matches ``server mq1 mq1:5672 check port 15672`` and ``tcp-check connect port 15672``."""
+_FALL_OPTION = re.compile(r"\s(inter|fastinter|fall)\s+(\S+)")  # fall 3
+_RISE_OPTION = re.compile(r"\s(inter|downinter|rise)\s+(\S+)")  # rise 2
+_CHECK_PORT = re.compile(r"\bport\s+(\d+)")  # port 15672
+
+
+@rule(
+    id="haproxy.closed-server-port",
+    pattern=SERVER,
+    all_sections=True,
+    symptoms=[Symptom.UP],
+    message="no broker listens on this port",
+    fix="Use a port on which the brokers listen.",
+    example=Example(
+        before=haproxy_cfg(server=f"{SERVER_LINE} port 5673"),
+        after=haproxy_cfg(server=f"{SERVER_LINE} port 5672"),
+    ),
+)
+def uses_a_closed_port(line: str, context: Context) -> bool:
+    for server in _find_broker_servers(line, context):
+        checked_port = server.value_of("port") or server.address.rpartition(":")[2]
+        if checked_port.isdecimal() and not _is_broker_port(int(checked_port), context):
+            return True
+    return False
+
+
+@rule(
+    id="haproxy.closed-check-port",
+    pattern=r"\s*tcp-check\s+connect\s+(.*\s)?port\s",
+    symptoms=[Symptom.UP],
+    message="no broker listens on this port",
+    fix="Check the brokers' AMQP port.",
+    example=Example(
+        before=haproxy_cfg("tcp-check connect port 5673"),
+        after=haproxy_cfg("tcp-check connect port 5672"),
+    ),
+)
+def checks_a_closed_port(line: str, context: Context) -> bool:
+    return any(not _is_broker_port(port, context) for port in _parse_check_ports(line))
+
+
+@rule(
+    id="haproxy.unchecked-amqp-server",
+    pattern=r"\s*(default-)?server(-template)?\s",
+    symptoms=[Symptom.MARKED_DOWN],
+    message="this server has no health check",
+    fix="Add check to the server.",
+    example=Example(before=haproxy_cfg("server rmq2 rmq2:5672"), after=haproxy_cfg("server rmq2 rmq2:5672 check")),
+)
+def is_unchecked_amqp_server(line: str, context: Context) -> bool:
+    server = context.find_server(line)
+    return server is not None and not server.is_checked and is_remote(line)
+
+
+@rule(
+    id="haproxy.unchecked-server",
+    pattern=SERVER,
+    all_sections=True,
+    symptoms=[Symptom.CHECKED],
+    message="this server has no health check",
+    fix="Add check to the server.",
+    example=Example(before=haproxy_cfg("server rmq2 rmq2:5672"), after=haproxy_cfg("server rmq2 rmq2:5672 check")),
+)
+def is_unchecked(line: str, context: Context) -> bool:
+    return any(not server.is_checked for server in _find_broker_servers(line, context))
+
+
+@rule(
+    id="haproxy.connect-only-check",
+    required=r"\s*(tcp-check\s+expect|http-check|option\s+httpchk)",
+    setting="tcp-check expect, http-check or option httpchk",
+    default="option tcp-check",
+    unless=_DEEP_CHECK,
+    symptoms=[Symptom.MARKED_DOWN],
+    message="a check that only connects passes on a frozen broker",
+    fix="Send the AMQP header with tcp-check send-binary, and expect a reply.",
+    example=Example(
+        before=haproxy_cfg(),
+        after=haproxy_cfg("option tcp-check", "tcp-check send-binary 414d515000000901", "tcp-check expect binary 01"),
+    ),
+)
+def only_connects(_: str, context: Context) -> bool:
+    """Return whether the servers depend on their own shallow check, instead of tracking a thorough one."""
+    return not _tracks_thorough_checks(context)
+
+
+def _tracks_thorough_checks(context: Context) -> bool:
+    """Return whether every AMQP server has ``track BACKEND/SERVER``, and those backends' checks expect a reply."""
+    backend_names = set()
+    for server in context.amqp_servers:
+        backend_name = server.value_of("track").partition("/")[0]
+        if not backend_name:
+            return False
+        backend_names.add(backend_name)
+
+    tracked_backends = [section for section in context.sections if section.name in backend_names]
+    return bool(tracked_backends) and all(_expects_a_reply(backend) for backend in tracked_backends)
+
+
+def _expects_a_reply(section: Section) -> bool:
+    keys = (("option", "httpchk"), ("http-check",), ("tcp-check", "expect"))
+    return any(section.find_last(*key) for key in keys)
+
+
+@rule(
+    id="haproxy.checks-another-port",
+    pattern=_CHECK_ON_OTHER_PORT,
+    symptoms=[Symptom.MARKED_DOWN],
+    message="checks a port other than the AMQP port",
+    fix="Check the brokers' AMQP port.",
+    example=Example(
+        before=haproxy_cfg(server=f"{SERVER_LINE} port 4369"),
+        after=haproxy_cfg(server=f"{SERVER_LINE} port 5672"),
+    ),
+)
+def checks_another_service(line: str, context: Context) -> bool:
+    """Return whether the check says nothing about the broker. A reply from any of its ports proves that it runs."""
+    ports = _parse_check_ports(line)
+    if context.expects_a_reply and ports:
+        return any(port not in context.stack.non_amqp_ports for port in ports)
+    return True
+
+
+rule(
+    id="haproxy.read-only-check",
+    required=_WRITING_CHECK,
+    setting="PUT or POST health check",
+    symptoms=[Symptom.ISOLATED_BROKER],
+    message="TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
+    fix="Add an HTTP check that writes through the management API.",
+    example=Example(
+        before=haproxy_cfg("option httpchk GET /api/overview"),
+        after=haproxy_cfg("option httpchk PUT /api/vhosts/check"),
+    ),
+)
+
+
+@rule(
+    id="haproxy.slow-check",
+    pattern=_CHECK_TIMING,
+    rank=3,
+    symptoms=[Symptom.MARKED_DOWN, Symptom.STALL],
+    message="a broker is marked DOWN only after fall times inter, plus timeout check",
+    fix="Use inter 2s fall 3, or less.",
+    example=Example(
+        before=haproxy_cfg("default-server inter 30s"),
+        after=haproxy_cfg("default-server inter 2s fall 3"),
+    ),
+)
+@rule(
+    id="haproxy.slow-writing-check",
+    pattern=_CHECK_TIMING,
+    only_if=_WRITING_CHECK,
+    symptoms=[Symptom.ISOLATED_BROKER],
+    message="a broker is marked DOWN only after fall times inter, plus timeout check",
+    fix="Use inter 2s fall 3, or less.",
+    example=Example(
+        before=haproxy_cfg("option httpchk PUT /api/vhosts/check", "default-server inter 30s"),
+        after=haproxy_cfg("option httpchk PUT /api/vhosts/check", "default-server inter 2s"),
+    ),
+)
+def falls_slowly(line: str, _: Context) -> bool:
+    """Return whether marking a server DOWN takes longer than with HAProxy's defaults."""
+    options = dict(_FALL_OPTION.findall(line))
+    inter = parse_duration(options["inter"]) if "inter" in options else DEFAULT_INTER
+    fastinter = parse_duration(options["fastinter"]) if "fastinter" in options else inter
+    fall = options.get("fall", str(DEFAULT_FALL))
+    if inter is None or fastinter is None or not fall.isdecimal():
+        return True
+    fall_time = inter + fastinter * (int(fall) - 1)  # fastinter applies after the first failure
+    return fall_time > DEFAULT_INTER * DEFAULT_FALL
+
+
+@rule(
+    id="haproxy.long-check-timeout",
+    pattern=r"\s*timeout\s+check\b",
+    rank=3,
+    symptoms=[Symptom.MARKED_DOWN],
+    message="each check waits this long for a frozen broker",
+    fix="Lower timeout check to 2s.",
+    example=Example(before=haproxy_cfg("timeout check 30s"), after=haproxy_cfg("timeout check 2s")),
+)
+def waits_long_for_a_check(line: str, _: Context) -> bool:
+    limit = parse_timeout(line)
+    return limit is None or limit > DEFAULT_INTER
+
+
+@rule(
+    id="haproxy.slow-rise",
+    pattern=r".*\s(inter|downinter|rise)\s",
+    all_sections=True,
+    rank=1,
+    symptoms=[Symptom.UP],
+    message="a recovered broker is marked UP only after rise times inter",
+    fix="Use inter 2s rise 2, or less.",
+    example=Example(before=haproxy_cfg("default-server rise 60"), after=haproxy_cfg("default-server rise 2")),
+)
+def rises_slowly(line: str, _: Context) -> bool:
+    options = dict(_RISE_OPTION.findall(line))
+    stated_interval = options.get("downinter") or options.get("inter")
+    interval = parse_duration(stated_interval) if stated_interval else DEFAULT_INTER
+    rise = options.get("rise", str(DEFAULT_RISE))
+    if interval is None or not rise.isdecimal():
+        return False
+    return interval * int(rise) > MAX_RISE_TIME
+
+
+def _find_broker_servers(line: str, context: Context) -> list[BackendServer]:
+    """Return the servers that the line declares, except those of services other than RabbitMQ."""
+    words = split_words(line)
+    servers = []
+    for section in context.sections:
+        for server in section.servers:
+            if server.words != words:
+                continue
+            is_other_service = context.unrelated_servers.issuperset(section.qualify_names(server))
+            if not is_other_service:
+                servers.append(server)
+    return servers
+
+
+def _is_broker_port(port: int, context: Context) -> bool:
+    return port in context.stack.amqp_ports or port in context.stack.non_amqp_ports
+
+
+def _parse_check_ports(line: str) -> set[int]:
+    return {int(port) for port in _CHECK_PORT.findall(line)}

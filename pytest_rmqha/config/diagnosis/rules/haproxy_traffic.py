@@ -1,0 +1,331 @@
+"""Diagnosis rules for how HAProxy accepts, spreads and closes AMQP connections.
+
+A predicate usually reports a duration that cannot be parsed, such as a variable, because it cannot be ruled out.
+"""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Collection, Iterator
+
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.examples import (
+    LB1_ADDRESS,
+    SERVER_LINE,
+    VIP,
+    Example,
+    haproxy_cfg,
+    rabbitmq_conf,
+)
+from pytest_rmqha.config.diagnosis.rule import (
+    PORTS,
+    Place,
+    finder_rule,
+    rule,
+)
+from pytest_rmqha.config.diagnosis.rules.haproxy_lines import SERVER, get_server_address, is_remote, parse_timeout
+from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_met
+from pytest_rmqha.config.haproxy.parser import BackendServer, Section, split_words
+from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
+from pytest_rmqha.model.expectations.problems import Symptom
+
+DEFAULT_WEIGHT = 1
+"""HAProxy's default for a server."""
+MAX_CONNECT_TIMEOUT = 10.0
+"""Seconds. About 4 are enough to cover a lost packet (HAProxy manual, timeout connect)."""
+
+_SHUTDOWN_SESSIONS = r".*\bon-marked-down\s+shutdown-sessions\b"  # default-server on-marked-down shutdown-sessions
+
+
+@finder_rule(
+    id="haproxy.short-idle-timeout",
+    pattern=r"\s*timeout\s+(client|server)\s",
+    symptoms=[Symptom.IDLE_CLIENT],
+    warns=True,
+    source="rabbitmq.com/docs/heartbeats",
+    message="must be longer than two heartbeats",
+    fix="Raise it to at least three heartbeats.",
+    example=Example(before=haproxy_cfg("timeout client 9s"), after=haproxy_cfg("timeout client 3m")),
+)
+def find_short_idle_timeouts(context: Context) -> Iterator[Place]:
+    return _find_short_timeouts(("client", "server"), context)
+
+
+@finder_rule(
+    id="haproxy.short-tunnel-timeout",
+    pattern=r"\s*timeout\s+tunnel\s",
+    symptoms=[Symptom.IDLE_CLIENT],
+    warns=True,
+    source="rabbitmq.com/docs/heartbeats",
+    message="must be longer than two heartbeats",
+    fix="Raise it to at least three heartbeats.",
+    example=Example(before=haproxy_cfg("timeout tunnel 9s"), after=haproxy_cfg("timeout tunnel 3m")),
+)
+def find_short_tunnel_timeouts(context: Context) -> Iterator[Place]:
+    return _find_short_timeouts(("tunnel",), context)
+
+
+def _find_short_timeouts(names: Collection[str], context: Context) -> Iterator[Place]:
+    """Yield the named timeouts that close an idle AMQP connection within two heartbeats."""
+    if context.haproxy is None:
+        return
+    stack = context.stack
+    for timeout in find_idle_timeouts(context.haproxy, stack.amqp_ports, context.member.environment):
+        if timeout.name not in names or timeout.seconds >= 2 * stack.heartbeat:
+            continue
+        detail = (
+            f"timeout {timeout.name} of {timeout.seconds:g} s is shorter than two heartbeats of {stack.heartbeat:g} s, "
+            "so a late heartbeat disconnects an idle client"
+        )
+        yield Place(
+            file=context.haproxy,
+            number=timeout.line,
+            text=f"timeout {timeout.name}",
+            detail=detail,
+            is_certain=bool(stack.heartbeats),  # otherwise the heartbeat is only assumed
+        )
+
+
+rule(
+    id="haproxy.no-amqp-server",
+    required=rf".*\b({PORTS})\b",
+    setting=f"server on port {PORTS}",
+    all_sections=True,
+    symptoms=[Symptom.CONNECTIONS_SERVED],
+    message="nothing is forwarded to the brokers' AMQP port",
+    fix="Add a backend with a server line for each broker.",
+    example=Example(before=haproxy_cfg(bind=":15672", server="server rmq1 rmq1:15672 check"), after=haproxy_cfg()),
+)
+rule(
+    id="haproxy.http-mode",
+    pattern=r"\s*mode\s+http\b",
+    symptoms=[Symptom.CONNECTIONS_SERVED],
+    message="AMQP needs mode tcp",
+    fix="Set mode tcp in the sections that serve AMQP.",
+    example=Example(before=haproxy_cfg("mode http"), after=haproxy_cfg("mode tcp")),
+)
+
+
+@rule(
+    id="haproxy.wrong-amqp-port",
+    pattern=r"\s*server\s",
+    symptoms=[Symptom.CONNECTIONS_SERVED],
+    message="no broker listens for AMQP on this port",
+    fix="Use the brokers' AMQP port.",
+    example=Example(before=haproxy_cfg(server="server rmq1 rmq1:5673 check"), after=haproxy_cfg()),
+)
+def misses_the_amqp_port(line: str, context: Context) -> bool:
+    """Return whether every server states a port, and none of them is an AMQP port of the brokers."""
+    if _parse_port(get_server_address(line)) is None:
+        return False
+    ports = {server.address.rpartition(":")[2] for server in context.amqp_servers}
+    broker_ports = {str(port) for port in context.stack.amqp_ports}
+    return all(port.isdecimal() for port in ports) and ports.isdisjoint(broker_ports)
+
+
+@rule(
+    id="haproxy.sends-proxy-protocol",
+    pattern=r"\s*(default-)?server\s.*\ssend-proxy",
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UP],
+    message="sends the PROXY protocol, but not every broker expects it",
+    fix="Set proxy_protocol = true on the brokers, or remove send-proxy.",
+    example=Example(
+        before=haproxy_cfg(server=f"{SERVER_LINE} send-proxy"),
+        after=haproxy_cfg(server=f"{SERVER_LINE} send-proxy") | rabbitmq_conf("proxy_protocol = true"),
+    ),
+)
+def sends_unexpected_header(line: str, context: Context) -> bool:
+    return not context.stack.expects_proxy and is_remote(line)
+
+
+@rule(
+    id="haproxy.bind-misses-vip",
+    pattern=r"\s*bind\s+(?!0\.0\.0\.0|\*|:)\S*:\d",  # bind 192.0.2.1:5672, but no wildcard address
+    rank=1,
+    symptoms=[Symptom.CONNECTIONS_SERVED],
+    message="clients of the VIP cannot reach this address",
+    fix="Bind to the VIP, or to all addresses.",
+    example=Example(before=haproxy_cfg(bind=f"{LB1_ADDRESS}:5672"), after=haproxy_cfg(bind=f"{VIP}:5672")),
+)
+def misses_the_vip(line: str, context: Context) -> bool:
+    addresses = line.split()[1].split(",")
+    return any(_parse_port(address) not in context.vip_ports for address in addresses)
+
+
+@rule(
+    id="haproxy.rejects-clients",
+    pattern=r"\s*tcp-request\s+\w+\s+(reject|silent-drop)\b",
+    rank=1,
+    symptoms=[Symptom.CONNECTIONS_SERVED],
+    message="rejects the test clients, which connect from the stack's own network",
+    fix="Accept connections from the stack's network before this line.",
+    example=Example(
+        before=haproxy_cfg("tcp-request connection reject"),
+        after=haproxy_cfg("tcp-request connection accept", "tcp-request connection reject"),
+    ),
+)
+def rejects_clients(line: str, context: Context) -> bool:
+    """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them."""
+    client = ClientTraits(context.member.address)
+    rejection = split_words(line)
+    for section in context.client_sections:
+        requests = _list_tcp_requests(section)
+        if rejection not in requests:
+            continue
+        earlier_requests = requests[: requests.index(rejection)]
+        if any(_decides_on(client, request, section) for request in earlier_requests):
+            return False
+        return may_be_met(rejection, section, client)
+    return False
+
+
+def _list_tcp_requests(section: Section) -> list[list[str]]:
+    """Return the words of each complete ``tcp-request STAGE ACTION [CONDITION]``, in order."""
+    return [request.words for request in section.find_all("tcp-request") if len(request.words) > 2]
+
+
+def _decides_on(client: ClientTraits, request: list[str], section: Section) -> bool:
+    """Return whether a ``tcp-request`` certainly accepts or rejects the client, so that later ones do not run."""
+    action = request[2]
+    return action in ("accept", "reject") and bool(is_met(request, section, client))
+
+
+rule(
+    id="haproxy.no-shutdown-sessions",
+    required=_SHUTDOWN_SESSIONS,
+    setting="on-marked-down shutdown-sessions",
+    symptoms=[Symptom.SESSIONS, Symptom.STALL],
+    message="clients stay connected to a broker that is DOWN",
+    fix="Add on-marked-down shutdown-sessions to default-server.",
+    example=Example(before=haproxy_cfg(), after=haproxy_cfg("default-server on-marked-down shutdown-sessions")),
+)
+
+
+@rule(
+    id="haproxy.server-keeps-sessions",
+    pattern=SERVER,
+    only_if=_SHUTDOWN_SESSIONS,
+    symptoms=[Symptom.SESSIONS, Symptom.STALL],
+    message="clients stay connected to this server when it is DOWN",
+    fix="Add on-marked-down shutdown-sessions to this server.",
+    example=Example(
+        before=haproxy_cfg("server rmq2 rmq2:5672 check on-marked-down shutdown-sessions"),
+        after=haproxy_cfg("default-server on-marked-down shutdown-sessions", "server rmq2 rmq2:5672 check"),
+    ),
+)
+def keeps_sessions(line: str, context: Context) -> bool:
+    server = context.find_server(line)
+    if server is None:
+        return False
+    return server.value_of("on-marked-down") != "shutdown-sessions" and is_remote(line)
+
+
+@rule(
+    id="haproxy.long-connect-timeout",
+    pattern=r"\s*timeout\s+connect\b",
+    rank=2,
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.STALL],
+    message="a client waits this long for an unreachable broker",
+    fix="Set timeout connect to between 3 and 10 seconds.",
+    example=Example(before=haproxy_cfg("timeout connect 1m"), after=haproxy_cfg("timeout connect 3s")),
+)
+def connects_slowly(line: str, _: Context) -> bool:
+    limit = parse_timeout(line)
+    if limit is None:
+        return True
+    is_unlimited = limit == 0
+    return is_unlimited or limit > MAX_CONNECT_TIMEOUT
+
+
+rule(
+    id="haproxy.low-maxconn",
+    pattern=r"\s*((default-)?server\s.*\s)?maxconn\s+[1-9]\d?\b",  # maxconn 1 to 99
+    rank=2,
+    symptoms=[Symptom.CONNECTIONS_SERVED],
+    message="connections beyond this number have to wait",
+    fix="Raise maxconn above the number of clients.",
+    example=Example(before=haproxy_cfg("maxconn 5"), after=haproxy_cfg("maxconn 5000")),
+)
+rule(
+    id="haproxy.retries-off",
+    pattern=r"\s*(retries\s+0|no\s+option\s+redispatch)\b",
+    rank=2,
+    symptoms=[Symptom.SESSIONS],
+    message="a failed connection is not retried on another broker",
+    fix="Set retries 3 and option redispatch.",
+    example=Example(before=haproxy_cfg("retries 0"), after=haproxy_cfg("retries 3")),
+)
+rule(
+    id="haproxy.no-redispatch",
+    required=r"\s*option\s+redispatch\b",
+    setting="option redispatch",
+    unless=r"\s*no\s+option\s+redispatch\b",
+    rank=2,
+    symptoms=[Symptom.SESSIONS],
+    message="a failed connection is not retried on another broker",
+    fix="Add option redispatch.",
+    example=Example(before=haproxy_cfg(), after=haproxy_cfg("option redispatch")),
+)
+rule(
+    id="haproxy.uneven-algorithm",
+    pattern=r"\s*balance\s+(?!roundrobin|static-rr|leastconn|random)\w",
+    symptoms=[Symptom.CONNECTIONS_SPREAD],
+    message="can send all clients to one broker",
+    fix="Use balance roundrobin or leastconn.",
+    example=Example(before=haproxy_cfg("balance source"), after=haproxy_cfg("balance leastconn")),
+)
+
+
+@rule(
+    id="haproxy.uneven-weight",
+    pattern=r"\s*server\s.*\sweight\s",
+    symptoms=[Symptom.CONNECTIONS_SPREAD],
+    message="this broker's share of the connections differs widely from the others'",
+    fix="Give all brokers the same weight.",
+    example=Example(
+        before=haproxy_cfg("server rmq2 rmq2:5672 weight 100"),
+        after=haproxy_cfg("server rmq2 rmq2:5672 weight 2"),
+    ),
+)
+def has_uneven_weight(line: str, context: Context) -> bool:
+    """Return whether the weight is below half or above twice the median of the servers that are not backups."""
+    own = context.find_server(line)
+    if own is None or own.is_backup:
+        return False
+    own_weight = _read_weight(own)
+    all_weights = [_read_weight(server) for server in context.amqp_servers if not server.is_backup]
+    weights = [weight for weight in all_weights if weight > 0]
+    if not weights:
+        return False
+
+    is_too_high = own_weight > 2 * statistics.median_low(weights)
+    is_too_low = 2 * own_weight < statistics.median_high(weights)
+    return is_too_high or is_too_low
+
+
+rule(
+    id="haproxy.server-disabled",
+    pattern=r"\s*server\s.*\sdisabled\b",
+    symptoms=[Symptom.CONNECTIONS_SPREAD],
+    message="this broker gets no connections",
+    fix="Remove disabled from the server.",
+    example=Example(before=haproxy_cfg(server=f"{SERVER_LINE} disabled"), after=haproxy_cfg()),
+)
+rule(
+    id="haproxy.sticky-clients",
+    pattern=r"\s*stick\s+(on|match)\s",
+    symptoms=[Symptom.CONNECTIONS_SPREAD],
+    message="clients stick to the broker that was chosen first",
+    fix="Remove the stick rule.",
+    example=Example(before=haproxy_cfg("stick on src"), after=haproxy_cfg()),
+)
+
+
+def _read_weight(server: BackendServer) -> int:
+    value = server.value_of("weight")
+    return int(value) if value.isdecimal() else DEFAULT_WEIGHT
+
+
+def _parse_port(address: str) -> int | None:
+    port = address.rpartition(":")[2]
+    return int(port) if port.isdecimal() else None

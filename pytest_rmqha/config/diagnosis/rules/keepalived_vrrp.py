@@ -1,0 +1,314 @@
+"""Diagnosis rules for how the balancers agree on one holder of the VIP.
+
+A balancer ignores advertisements that disagree with its own settings. It then takes the VIP although its peer holds it.
+The *partners* of a VRRP instance are its counterparts on the other balancers.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+
+from pytest_rmqha.config.diagnosis.context import Context, Partner
+from pytest_rmqha.config.diagnosis.examples import (
+    LB1_ADDRESS,
+    LB2_ADDRESS,
+    VIP,
+    Example,
+    block,
+    keepalived_conf,
+    on_both_balancers,
+)
+from pytest_rmqha.config.diagnosis.rule import (
+    Place,
+    finder_rule,
+    rule,
+)
+from pytest_rmqha.config.diagnosis.rules.keepalived_takeover import SLOW_ADVERTS
+from pytest_rmqha.config.diagnosis.searched_lines import find_address_block
+from pytest_rmqha.config.keepalived.vrrp import PASSWORD_LENGTH, VrrpInstance, VrrpSetting, is_ipv4
+from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
+from pytest_rmqha.model.expectations.problems import Symptom
+
+SHARED_DEFAULTS: Mapping[str, str] = {"virtual_router_id": "", "advert_int": "1", "auth_type": "none", "auth_pass": ""}
+"""The settings on which all instances of a VIP must agree besides the version, with their defaults."""
+VRRP_2_ONLY = ("advert_int", "auth_type", "auth_pass")
+"""VRRP 3 adopts the master's interval and has no authentication (vrrp_check_packet in keepalived's vrrp.c)."""
+
+_NUMBER = re.compile(r"\d+(\.\d*)?", re.ASCII)
+"""Matches ``051`` and ``1.0``."""
+_DISAGREEMENT_SYMPTOMS = (Symptom.ONE_HOLDER, Symptom.HELD_ONCE, Symptom.RETURN)
+_INCONSISTENT = "is inconsistent with the other balancer"
+_EFFECT = "so both balancers will hold the VIP"
+
+
+@finder_rule(
+    id="keepalived.peer-mismatch",
+    pattern=r"\s*(virtual_router_id|version|vrrp_version)\b",
+    symptoms=_DISAGREEMENT_SYMPTOMS,
+    warns=True,
+    source=KEEPALIVED_MANUAL,
+    message=_INCONSISTENT,
+    fix="Use the same router id and VRRP version on both balancers.",
+    example=Example(
+        before=keepalived_conf("virtual_router_id 7") | keepalived_conf("virtual_router_id 8", on="lb2"),
+        after=on_both_balancers("virtual_router_id 7"),
+    ),
+)
+def find_differing_routers(context: Context) -> Iterator[Place]:
+    yield from _find_differences("virtual_router_id", context)
+    yield from _find_differences("version", context)
+
+
+@finder_rule(
+    id="keepalived.auth-mismatch",
+    pattern=r"\s*(auth_type|auth_pass)\b",
+    symptoms=_DISAGREEMENT_SYMPTOMS,
+    warns=True,
+    source=KEEPALIVED_MANUAL,
+    message=_INCONSISTENT,
+    fix="Use the same authentication on both balancers.",
+    example=Example(
+        before=keepalived_conf(block("authentication", "auth_type PASS", "auth_pass first"))
+        | keepalived_conf(block("authentication", "auth_type PASS", "auth_pass second"), on="lb2"),
+        after=on_both_balancers(block("authentication", "auth_type PASS", "auth_pass first")),
+    ),
+)
+def find_differing_authentication(context: Context) -> Iterator[Place]:
+    yield from _find_differences("auth_type", context)
+    yield from _find_differences("auth_pass", context)
+
+
+@finder_rule(
+    id="keepalived.wrong-unicast-source",
+    pattern=r"\s*unicast_src_ip\b",
+    symptoms=_DISAGREEMENT_SYMPTOMS,
+    warns=True,
+    source=KEEPALIVED_MANUAL,
+    message=_INCONSISTENT,
+    fix="Set unicast_src_ip to this balancer's own address.",
+    example=Example(
+        before=keepalived_conf(f"unicast_src_ip {LB2_ADDRESS}"),
+        after=keepalived_conf(f"unicast_src_ip {LB1_ADDRESS}"),
+    ),
+)
+def find_wrong_sources(context: Context) -> Iterator[Place]:
+    """Yield each ``unicast_src_ip`` that belongs to another balancer, as in a file that was copied from it."""
+    name = context.stack.get_balancer_name(context.files)
+    for instance in context.instances:
+        owner = context.stack.balancer_names.get(instance.source)
+        if instance.source and owner is not None and owner != name:
+            detail = f"unicast_src_ip of {instance.name} is the address of {owner}, so peers ignore {name}"
+            yield Place.at_line(instance.values["unicast_src_ip"].line, detail)
+
+
+@finder_rule(
+    id="keepalived.wrong-unicast-peer",
+    pattern=r"\s*unicast_peer\b",
+    symptoms=_DISAGREEMENT_SYMPTOMS,
+    warns=True,
+    source=KEEPALIVED_MANUAL,
+    message=_INCONSISTENT,
+    fix="List the other balancer's address in unicast_peer.",
+    example=Example(
+        before=on_both_balancers(block("unicast_peer", LB2_ADDRESS)),
+        after=keepalived_conf(block("unicast_peer", LB2_ADDRESS))
+        | keepalived_conf(block("unicast_peer", LB1_ADDRESS), on="lb2"),
+    ),
+)
+def find_missing_peers(context: Context) -> Iterator[Place]:
+    """Yield each ``unicast_peer`` block that lacks a partner. If the partner's address is unknown, it may lack it."""
+    for instance, partner in _pair_with_partners(context):
+        uses_unicast = bool(instance.peers or partner.instance.peers)
+        source = partner.instance.expected_source(partner.address, context.stack.balancer_names.keys())
+        if not uses_unicast or source in instance.peers:
+            continue
+        peers = find_address_block(instance, "unicast_peer", context)
+        if source and instance.vips:
+            yield Place.at_line(
+                peers, f"unicast_peer of {instance.name} does not list {source} ({partner.name}), {_EFFECT}"
+            )
+        else:
+            yield Place.at_line(peers, is_certain=False)
+
+
+@finder_rule(
+    id="keepalived.address-mismatch",
+    pattern=r"\s*virtual_ipaddress\b",
+    symptoms=_DISAGREEMENT_SYMPTOMS,
+    warns=True,
+    source=KEEPALIVED_MANUAL,
+    message=_INCONSISTENT,
+    fix="List the same addresses in virtual_ipaddress on both balancers.",
+    example=Example(before=keepalived_conf(vips=f"{VIP}\n198.18.0.8"), after=keepalived_conf(vips=VIP)),
+)
+def find_differing_addresses(context: Context) -> Iterator[Place]:
+    """Yield differing VIP lists. keepalived 2.2 drops such advertisements (vrrp_in_chk); later versions only warn."""
+    for instance, partner in _pair_with_partners(context):
+        differing = sorted(filter(is_ipv4, instance.advertised ^ partner.instance.advertised))
+        if not differing:
+            continue
+        difference = f"virtual_ipaddress of {instance.name} and of {partner.name} differ in {', '.join(differing)}"
+        yield Place.at_line(
+            find_address_block(instance, "virtual_ipaddress", context),
+            f"{difference}: keepalived 2.2 ignores such a peer, {_EFFECT}",
+            is_certain=bool(instance.vips),
+            is_duplicate=_comes_first(partner, context),
+        )
+
+
+@finder_rule(
+    id="keepalived.advert-mismatch",
+    pattern=r"\s*advert_int\b",
+    symptoms=[Symptom.HELD_ONCE],
+    warns=True,
+    source=KEEPALIVED_MANUAL,
+    message="VRRP version 2 ignores a peer with a different interval",
+    fix="Set advert_int 1 on both balancers.",
+    example=Example(before=keepalived_conf("advert_int 3"), after=keepalived_conf("advert_int 1")),
+)
+def find_differing_intervals(context: Context) -> Iterator[Place]:
+    return _find_differences("advert_int", context)
+
+
+def _pair_with_partners(context: Context) -> Iterator[tuple[VrrpInstance, Partner]]:
+    for instance in context.instances:
+        for partner in context.find_partners(instance):
+            yield instance, partner
+
+
+def _comes_first(partner: Partner, context: Context) -> bool:
+    """Return whether the partner is first in name order. Both sides find a difference, but one warning is enough."""
+    return partner.name < context.stack.get_balancer_name(context.files)
+
+
+def _find_differences(key: str, context: Context) -> Iterator[Place]:
+    """Yield this balancer's side of each difference in a setting that partners must share."""
+    for instance, partner in _pair_with_partners(context):
+        if not _differ_in(key, instance, partner.instance) or not _may_be_wrong(key, instance, partner.instance):
+            continue
+        partner_reports_it = _may_be_wrong(key, partner.instance, instance) and _comes_first(partner, context)
+        yield Place.at_line(
+            _get_shared_setting(key, instance).line,
+            _describe_difference(key, instance, partner),
+            is_certain=bool(instance.vips),  # otherwise the two have only their name in common
+            is_duplicate=partner_reports_it,
+        )
+
+
+def _differ_in(key: str, instance: VrrpInstance, other: VrrpInstance) -> bool:
+    """Return whether keepalived takes the two values for different."""
+    both_use_vrrp_3 = instance.version == other.version == "3"
+    if both_use_vrrp_3 and key in VRRP_2_ONLY:
+        return False
+
+    value = _get_shared_setting(key, instance).value
+    other_value = _get_shared_setting(key, other).value
+    if key != "auth_pass":
+        return _normalise_number(value) != _normalise_number(other_value)
+    if _differ_in("auth_type", instance, other):  # that is reported instead
+        return False
+    return value[:PASSWORD_LENGTH] != other_value[:PASSWORD_LENGTH]
+
+
+def _may_be_wrong(key: str, instance: VrrpInstance, other: VrrpInstance) -> bool:
+    """Return whether ``instance`` is a suspect for a difference. A side that keeps the default is not."""
+    setting = _get_shared_setting(key, instance)
+    if key == "advert_int":
+        return _normalise_number(setting.value) != _normalise_number(SHARED_DEFAULTS[key])
+    return key in instance.values or key not in other.values
+
+
+def _describe_difference(key: str, instance: VrrpInstance, partner: Partner) -> str:
+    instances = f"instances {instance.name}, {partner.instance.name}"
+    if key == "auth_pass":
+        # Worded so that masking does not take the word after auth_pass for a password.
+        return f"the passwords differ (auth_pass; {instances}), {_EFFECT}"
+    value = _get_shared_setting(key, instance).value
+    partner_value = _get_shared_setting(key, partner.instance).value
+    return f"{key} {value} here, {partner_value} on {partner.name} ({instances}), {_EFFECT}"
+
+
+def _get_shared_setting(key: str, instance: VrrpInstance) -> VrrpSetting:
+    """Return a setting's effective value. A default has the instance's heading as its line."""
+    is_ignored = key in ("auth_type", "auth_pass") and not _has_authentication(instance)
+    if key in instance.values and not is_ignored:
+        return instance.values[key]
+    default = instance.version if key == "version" else SHARED_DEFAULTS[key]
+    return VrrpSetting(instance.line, default)
+
+
+def _has_authentication(instance: VrrpInstance) -> bool:
+    """Return whether it has both a type and a password (vrrp_complete_instance in vrrp.c).
+
+    The password may be in an included file that is not available.
+    """
+    may_have_password = bool(instance.get_value("auth_pass")) or not instance.is_complete
+    return bool(instance.get_value("auth_type")) and may_have_password
+
+
+def _normalise_number(text: str) -> float | str:
+    """Normalise numbers, so that ``051`` equals 51 and ``1.0`` equals 1."""
+    return float(text) if _NUMBER.fullmatch(text) else text
+
+
+rule(
+    id="keepalived.no-garp-refresh",
+    required=r".*garp_master_refresh\b",
+    setting="garp_master_refresh",
+    symptoms=[Symptom.ONE_HOLDER],
+    message="after a split brain, clients may keep the wrong balancer in their ARP cache",
+    fix="Add garp_master_refresh 5 to the instance.",
+    example=Example(before=on_both_balancers(), after=on_both_balancers("garp_master_refresh 5")),
+)
+rule(
+    id="keepalived.garp-refresh-off",
+    pattern=r".*garp_master_refresh\s+0+\s*$",
+    symptoms=[Symptom.ONE_HOLDER],
+    message="0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache",
+    fix="Set garp_master_refresh 5.",
+    example=Example(before=keepalived_conf("garp_master_refresh 0"), after=keepalived_conf("garp_master_refresh 5")),
+)
+rule(
+    id="keepalived.slow-release",
+    pattern=SLOW_ADVERTS,
+    symptoms=[Symptom.ONE_HOLDER],
+    message="after a split brain, both balancers can keep the VIP for this long",
+    fix="Set advert_int 1 on both balancers.",
+    example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),
+)
+
+
+@rule(
+    id="keepalived.master-cancels-nopreempt",
+    pattern=r"\s*state\s+MASTER",
+    symptoms=[Symptom.RETURN],
+    message="cancels nopreempt",
+    fix="Use state BACKUP on both balancers.",
+    example=Example(
+        before=keepalived_conf("state MASTER", "nopreempt"),
+        after=keepalived_conf("state BACKUP", "nopreempt"),
+    ),
+)
+def cancels_nopreempt(_: str, context: Context) -> bool:
+    return any(instance.ignores_nopreempt for instance in context.instances)
+
+
+rule(
+    id="keepalived.delayed-preemption",
+    pattern=r"\s*preempt_delay\b",
+    unless=r"\s*nopreempt\b",
+    symptoms=[Symptom.RETURN],
+    message="taking the VIP back later still disconnects clients",
+    fix="Replace it with nopreempt, and use state BACKUP on both balancers.",
+    example=Example(before=on_both_balancers("preempt_delay 10"), after=on_both_balancers("nopreempt")),
+)
+rule(
+    id="keepalived.preemption",
+    required=r".*\b(nopreempt|preempt_delay)\b",
+    setting="nopreempt or preempt_delay",
+    symptoms=[Symptom.RETURN],
+    message="a returning balancer takes the VIP back, which disconnects clients",
+    fix="Add nopreempt, and use state BACKUP on both balancers.",
+    example=Example(before=on_both_balancers(), after=on_both_balancers("nopreempt")),
+)

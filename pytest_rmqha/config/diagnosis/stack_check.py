@@ -1,0 +1,141 @@
+"""Checks a whole stack before it starts: runs the linter, and the diagnosis rules whose defects the files prove.
+
+These checks need no container, so the plan can show their findings. ``check_stack`` is the entry point.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.diagnosis.rules import WARNING_RULES
+from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
+from pytest_rmqha.config.diagnosis.suspects import find_matches
+from pytest_rmqha.config.lint.consistency import lint_members
+from pytest_rmqha.config.loading.origin import Files
+from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
+from pytest_rmqha.config.source.findings import WARNING, Finding, make_finding
+from pytest_rmqha.model.expectations.series import MNESIA, Series
+from pytest_rmqha.model.topology import HAPROXY, Topology
+
+
+def check_stack(
+    topology: Topology, files: Mapping[str, Files], series: str, imported: ConfigFile | None
+) -> list[Finding]:
+    """Run all static checks on a stack, and return the distinct findings.
+
+    ``files`` is keyed by service, and ``series`` is the RabbitMQ release series, such as "4.3".
+    """
+    facts = TopologyFacts.of_topology(topology)
+    return check_members(
+        brokers=_select_brokers(topology, files),
+        balancers=_select_haproxies(topology, files),
+        addresses=facts.balancer_addresses,
+        series=series,
+        hosts=_get_balancer_hosts(topology),
+        vip=facts.vip,
+        imported=imported,
+        by_hand=facts.is_joined_by_hand,
+    )
+
+
+def find_certain_matches(
+    topology: Topology, files: Mapping[str, Files], series: str, imported: ConfigFile | None
+) -> list[Match]:
+    """Return the matches of which ``check_stack`` warns, for each member that has the defect."""
+    facts = TopologyFacts.of_topology(topology)
+    brokers = _describe_brokers(_select_brokers(topology, files))
+    balancers = _describe_balancers(_select_haproxies(topology, files), facts, _get_balancer_hosts(topology))
+    return _apply_warning_rules([*brokers.values(), *balancers.values()], series, imported, facts)
+
+
+def check_members(
+    brokers: Mapping[str, Files],
+    balancers: Mapping[str, Files],
+    addresses: Mapping[str, str],
+    series: str,
+    hosts: Mapping[str, str] | None = None,
+    vip: str = "",
+    imported: ConfigFile | None = None,
+    by_hand: bool = False,
+) -> list[Finding]:
+    """Run all static checks on these members, and return the distinct findings.
+
+    The mappings are keyed by service. ``addresses`` and ``hosts`` are those of the balancers. ``imported`` holds the
+    definitions imported after clustering. ``by_hand`` means that commands join the brokers, instead of peer discovery.
+    """
+    facts = TopologyFacts(balancer_addresses=addresses, vip=vip, is_joined_by_hand=by_hand)
+    brokers = _describe_brokers(brokers)
+    balancers = _describe_balancers(balancers, facts, hosts or {})
+
+    findings = lint_members(brokers, balancers, series, vip=vip, imported=imported, by_hand=by_hand)
+    for match in _apply_warning_rules([*brokers.values(), *balancers.values()], series, imported, facts):
+        if not match.is_duplicate:
+            findings.append(make_warning(match))
+    return list(dict.fromkeys(findings))
+
+
+def make_warning(match: Match) -> Finding:
+    """Return a match as ``rmqha config check`` reports it."""
+    rule = match.rule
+    text = match.detail or f"{match.text}: {rule.message}"
+    if match.file is None:
+        return Finding(file=rule.file, line=0, severity=WARNING, text=text, source=rule.source, rule=rule.id)
+    finding = make_finding(match.file, match.number or match.related_line, text, rule.source)
+    return replace(finding, rule=rule.id)
+
+
+def _apply_warning_rules(
+    members: Iterable[Files], series: str, imported: ConfigFile | None, facts: TopologyFacts
+) -> list[Match]:
+    searched = list(members)
+    if imported is not None:
+        searched.append([imported])
+    matches = find_matches(WARNING_RULES, searched, _assume_mnesia(series), facts=facts)
+    return [match for match in matches if match.is_certain]
+
+
+def _assume_mnesia(name: str) -> Series:
+    """Return the series with Mnesia if it supports that store, because an upgraded cluster may still use it."""
+    series = Series(name)
+    return Series(name, MNESIA) if MNESIA in series.stores else series
+
+
+def _select_brokers(topology: Topology, files: Mapping[str, Files]) -> dict[str, Files]:
+    return {broker.service: files[broker.service] for broker in topology.brokers}
+
+
+def _select_haproxies(topology: Topology, files: Mapping[str, Files]) -> dict[str, Files]:
+    haproxies = [balancer for balancer in topology.balancers if balancer.program == HAPROXY]
+    return {balancer.service: files[balancer.service] for balancer in haproxies}
+
+
+def _get_balancer_hosts(topology: Topology) -> dict[str, str]:
+    return {balancer.service: balancer.hostname for balancer in topology.balancers}
+
+
+def _describe_brokers(brokers: Mapping[str, Files]) -> dict[str, Files]:
+    """Mark each broker's files as those of a broker, so that one without a settings file still counts."""
+    described: dict[str, Files] = {}
+    for service, files in brokers.items():
+        member = get_member(files)
+        described[service] = MemberFiles(
+            files, host=member.host, address=member.address, environment=member.environment, is_broker=True
+        )
+    return described
+
+
+def _describe_balancers(
+    balancers: Mapping[str, Files], facts: TopologyFacts, hosts: Mapping[str, str]
+) -> dict[str, Files]:
+    """Attach each balancer's address and short host name to its files. The host name defaults to the service."""
+    described: dict[str, Files] = {}
+    for service, files in balancers.items():
+        described[service] = MemberFiles(
+            files,
+            host=hosts.get(service, service).partition(".")[0],
+            address=facts.balancer_addresses.get(service, ""),
+            environment=get_member(files).environment,
+        )
+    return described

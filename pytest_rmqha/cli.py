@@ -14,6 +14,7 @@ from pytest_rmqha.errors import HarnessError, UserInputError
 
 COMMANDS = (
     "verify",
+    "fix",
     "upgrade",
     "collect",
     "accept",
@@ -30,6 +31,7 @@ COMMANDS = (
 """The modules that provide the subcommands. ``up`` also provides ``down``."""
 SUMMARIES = {
     "verify": "test a deployment, or the reference stack",
+    "fix": "correct a copy of a deployment, test it, and write the patch",
     "upgrade": "rehearse an upgrade on a copy, and say what will break",
     "collect": "read servers over SSH into a deployment folder, or check one for drift",
     "accept": "test the delivered servers themselves",

@@ -136,6 +136,8 @@ IMAGE_KEEPS_SETTINGS = SeriesChange("3.9")
 """Earlier, the official entrypoint can write its defaults into rabbitmq.conf, where they cannot be hidden."""
 
 SAFE_DEAD_LETTERING = SeriesChange("3.10")
+CLUSTER_SIZE_HINT = SeriesChange("3.10")
+"""Late patches of 3.8 and 3.9 have it too (rabbitmq-server 3635)."""
 NO_DEFAULT_USER = SeriesChange("3.10")
 """No default user or vhost is created, even if it is the management plugin that loads definitions."""
 

@@ -70,6 +70,7 @@ _CHECKS_AGAINST_LOSS = (
 )
 """The checks that fail if messages can be lost, even if none was lost in the run."""
 RULES_AGAINST_LOSS = (
+    "definitions.classic-queue",
     "definitions.declared-before-clustering",
     "definitions.drops-messages",
     "definitions.manual-sync",

@@ -26,6 +26,11 @@ ComposeReader = Callable[[Path, Mapping[str, str]], Mapping[str, Any]]
 _load_once = functools.cache(load_deployment)  # later edits affect only the next run
 
 
+def forget_deployments() -> None:
+    """Have each deployment read again, after this process has changed its files."""
+    _load_once.cache_clear()
+
+
 def read_topology(settings: Settings, read_compose: ComposeReader | None = None) -> Topology:
     """Return the topology. ``read_compose`` takes the place of our own reader for a file that runs as it is written."""
     if settings.deployment is not None:

@@ -12,6 +12,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.servers.imitation import HOSTS as SERVER_HOSTS
+from tests.servers.imitation import start_servers
+
 pytestmark = pytest.mark.timeout(1500)
 
 CELERY = Path(__file__).parents[2] / "examples/apps/celery/defaults.yaml"
@@ -199,3 +202,20 @@ def test_crashing_static_shovel_and_unrestorable_policy_block_the_step(tmp_path)
 
     assert run.code == NOT_SAFE
     assert set(run.quote_lines(1, "breaks_applications")) == {source, '"queue-master-locator": "random"'}
+
+
+def test_transient_queue_blocks_the_upgrade_of_collected_servers(tmp_path):
+    """The export has no such queue, so this also needs the site of upgrade_script/test_script_over_ssh.py."""
+    queue = {**make_queue("worker.control", durable=False), "vhost": "orders"}
+    folder = tmp_path / "collected"
+    with start_servers(tmp_path, "upgradable") as servers:
+        servers.engine.write_file("mq1", "/var/tmp/queue.json", json.dumps({"queues": [queue]}).encode(), 0o644)
+        servers.run("mq1", "rabbitmqctl import_definitions /var/tmp/queue.json")
+        collect = ["collect", *SERVER_HOSTS, "--ssh-config", servers.config, "--into", folder]
+        subprocess.run([sys.executable, "-m", "pytest_rmqha.cli", *collect], check=True)
+
+    run = Rehearsal(folder, "--to=4.3")
+
+    assert "worker.control" not in (folder / "definitions.json").read_text()
+    assert run.code == NOT_SAFE
+    assert "worker.control" in str(run.list_findings(-1, "stops_upgrade"))

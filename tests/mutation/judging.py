@@ -37,6 +37,7 @@ class Result:
     - ``preflight`` is whether the preflight reported anything, or None if the run ended before it.
     - ``preflight_said`` is the preflight's first report.
     - ``asked_of`` is the fingerprint of the case at the time of the run.
+    - ``fix`` is what the edits of ``rmqha fix`` have achieved on a detected mistake, and ``fix_rules`` has their ids.
     """
 
     change: str
@@ -52,6 +53,8 @@ class Result:
     ran: tuple[str, ...] = field(default=())
     asked_of: str = ""
     blamed: tuple[str, int | None, str] | None = None
+    fix: str = ""
+    fix_rules: str = ""
 
     def as_dict(self) -> dict[str, Any]:
         return asdict(self)

@@ -22,7 +22,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from tests.mutation import judging, table
+from tests.mutation import fixing, judging, table
 from tests.mutation.expiry import fingerprint, is_current
 from tests.mutation.harmless import CONTROLS, HARMLESS
 from tests.mutation.judging import Result
@@ -57,9 +57,13 @@ def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None
 
         stops_early = isinstance(change, Mutant) and not whole
         first_options = [*options, "--exitfirst"] if stops_early else options
-        result = _gate(change, folder, Path(scratch) / "reports", *first_options)
+        reports = Path(scratch) / "reports"
+        result = _gate(change, folder, reports, *first_options)
         if stops_early and result.ran and result.outcome in (judging.OTHER_FAILURE, judging.NO_VERDICT):
-            result = _gate(change, folder, Path(scratch) / "reports-of-all", *options)
+            reports = Path(scratch) / "reports-of-all"
+            result = _gate(change, folder, reports, *options)
+        if result.outcome in (judging.CAUGHT, judging.REFUSED):
+            result = fixing.try_fix(change, result, folder, reports, budget_scale)
         if evidence is not None:
             shutil.copytree(scratch, evidence / change.id, dirs_exist_ok=True)
     return replace(
@@ -135,6 +139,8 @@ def run_cases(chosen: Sequence[Change], results: dict[str, Result], options: arg
         results[change.id] = result
         write_results(results)
         report(f"bench: {change.id:<22} {result.outcome:<24} {result.seconds:>6.1f} s  {result.line[:160]}")
+        if result.fix:
+            report(f"bench: {change.id:<22} fix: {result.fix} ({result.fix_rules or 'no edit'})")
         if change in CONTROLS.values() and result.outcome != judging.PASSED_GATE:
             return False
     return True
@@ -188,7 +194,7 @@ def _is_expected(change: Change, result: Result) -> bool:
     """Return whether the outcome is acceptable. A mutant may be missed only if its ``missed`` explains why."""
     if result.outcome == judging.MISSED:
         return isinstance(change, Mutant) and bool(change.missed)
-    return result.outcome in EXPECTED_OUTCOMES
+    return result.outcome in EXPECTED_OUTCOMES and result.fix != fixing.WORSE
 
 
 def report(text: str) -> None:

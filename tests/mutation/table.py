@@ -74,6 +74,13 @@ def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
         f"- The preflight reported {len(reported)} of the mutants. "
         f"Of the {len(unreported)} that it did not report, the gate caught {unreported.count(judging.CAUGHT)}."
     )
+    yield _summarise_fixes(results)
+
+
+def _summarise_fixes(results: Mapping[str, Result]) -> str:
+    detected = [result for result in results.values() if result.outcome in (judging.CAUGHT, judging.REFUSED)]
+    fixes = Counter(result.fix or NOT_RUN for result in detected)
+    return f"- Fixes of the detected mistakes ({len(detected)}): {_format_counts(fixes) or 'none'}."
 
 
 def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str, Result]) -> str:
@@ -97,10 +104,10 @@ def _format_counts(counts: Counter[str]) -> str:
 
 
 def _format_table(results: Mapping[str, Result]) -> Iterator[str]:
-    yield "| id | RabbitMQ | change | preflight | outcome | scenario | first suspect |"
-    yield "|---|---|---|---|---|---|---|"
+    yield "| id | RabbitMQ | change | preflight | outcome | scenario | first suspect | fix |"
+    yield "|---|---|---|---|---|---|---|---|"
     for title, changes in GROUPS.items():
-        yield f"| **{title}** | | | | | | |"
+        yield f"| **{title}** | | | | | | | |"
         for change in changes:
             description = change.bad if isinstance(change, Mutant) else change.what
             cells = [change.id, change.line, description.replace("|", "\\|")]
@@ -110,12 +117,12 @@ def _format_table(results: Mapping[str, Result]) -> Iterator[str]:
 
 def _format_result_cells(change: Change, result: Result | None) -> list[str]:
     if result is None:
-        return ["", NOT_RUN, "", ""]
+        return ["", NOT_RUN, "", "", ""]
     preflight = "reported" if result.preflight else ""
     outcome = OUTCOMES[result.outcome]
     if not is_current(change, result):
         outcome += f" {EXPIRED}"
-    return [preflight, outcome, result.id, _classify_suspect(change, result)]
+    return [preflight, outcome, result.id, _classify_suspect(change, result), result.fix]
 
 
 def _classify_suspect(change: Change, result: Result | None) -> str:

@@ -23,7 +23,9 @@ from pytest_rmqha.config.diagnosis.differences import FileDifference, compare, f
 from pytest_rmqha.config.diagnosis.fallback import locate_files
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
+from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
+from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.expectations.problems import Symptom
@@ -245,8 +247,8 @@ class _Case:
         if stack.imported:
             other_files.append([stack.imported])
 
-        blamed = find_suspects(self.symptoms, other_files, stack.series, beside=healthy_files)
-        blamed_on_healthy = find_suspects(self.symptoms, healthy_files, stack.series, beside=other_files)
+        blamed = self._find_suspects(other_files, beside=healthy_files)
+        blamed_on_healthy = self._find_suspects(healthy_files, beside=other_files)
         shared = {(location.text, location.why) for location in blamed_on_healthy}
         only_on_suspects = [location for location in blamed if (location.text, location.why) not in shared]
         also_on_healthy = self._select_same_defects(blamed, blamed_on_healthy)
@@ -278,7 +280,11 @@ class _Case:
                 other_files.append(_replace_files(get_member(files), files_by_host[partner]))
             else:
                 other_files.append(files)
-        return find_suspects(self.symptoms, healthy_files, self.stack.series, beside=other_files)
+        return self._find_suspects(healthy_files, beside=other_files)
+
+    def _find_suspects(self, members: Iterable[Files], beside: Iterable[Files]) -> list[Location]:
+        facts = TopologyFacts.of_topology(self.stack.topology)
+        return find_suspects(self.symptoms, members, self.stack.series, beside, facts)
 
     def _locate_differences(self, by_rule: Sequence[Location]) -> _DifferingLines:
         blamed_positions = {location.position for location in by_rule}

@@ -18,6 +18,7 @@ from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
@@ -170,7 +171,7 @@ class RunningStack:
         members = list(self.config_files.values())
         if self.imported is not None:
             members.append([self.imported])
-        return find_suspects(symptoms, members, series=self.series)
+        return find_suspects(symptoms, members, series=self.series, facts=TopologyFacts.of_topology(self.topology))
 
     def diagnose(self, symptoms: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
         """Collect the evidence and the suspect lines for these symptoms. ``hosts``: the services that misbehaved."""

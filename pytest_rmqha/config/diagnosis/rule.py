@@ -20,6 +20,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple, ParamSpec
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edit import Edit
 from pytest_rmqha.config.diagnosis.examples import Example
 from pytest_rmqha.config.keepalived.parser import ReadLine
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting
@@ -115,6 +116,7 @@ class Rule:
     symptoms: Sequence[Symptom] = ()  # may be empty only if the rule warns
     message: str  # how the line causes the symptoms
     fix: str  # one imperative sentence
+    edit: Edit | None = None  # how ``rmqha fix`` carries that out
     example: Example
     rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
 

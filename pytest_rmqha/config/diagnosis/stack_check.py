@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.diagnosis.rule import Match, Rule
 from pytest_rmqha.config.diagnosis.rules import WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_matches
 from pytest_rmqha.config.lint.consistency import lint_members
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.config.source.findings import WARNING, Finding, make_finding
@@ -40,14 +41,12 @@ def check_stack(
     )
 
 
-def find_certain_matches(
-    topology: Topology, files: Mapping[str, Files], series: str, imported: ConfigFile | None
-) -> list[Match]:
-    """Return the matches of which ``check_stack`` warns, for each member that has the defect."""
-    facts = TopologyFacts.of_topology(topology)
-    brokers = _describe_brokers(_select_brokers(topology, files))
-    balancers = _describe_balancers(_select_haproxies(topology, files), facts, _get_balancer_hosts(topology))
-    return _apply_warning_rules([*brokers.values(), *balancers.values()], series, imported, facts)
+def match_configuration(rules: Iterable[Rule], files: Configuration, series: Series) -> list[Match]:
+    """Return the matches of these rules in a whole stack, for each member that has the defect."""
+    members: list[Files] = [*files.brokers.values(), *files.balancers.values()]
+    if files.imported is not None:
+        members.append([files.imported])
+    return find_matches(rules, members, series, facts=TopologyFacts.of_topology(files.topology))
 
 
 def check_members(

@@ -49,11 +49,11 @@ def _is_mirrored(queue: Queue) -> bool:
     return "ha-mode" in queue.effective_policy
 
 
-def _combine(diagnoses: Sequence[Diagnosis]) -> Diagnosis:
+def _combine(diagnoses: Sequence[Diagnosis | None]) -> Diagnosis:
     locations: list[Location] = []
     findings: list[str] = []
     symptoms: list[str] = []
-    for diagnosis in diagnoses:
+    for diagnosis in filter(None, diagnoses):
         locations += diagnosis.locations
         findings += diagnosis.findings
         symptoms += diagnosis.symptoms

@@ -8,6 +8,13 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edits import definitions as edits
+from pytest_rmqha.config.diagnosis.edits.definitions import (
+    MIN_MIRRORED_COPIES,
+    MIN_QUORUM_MEMBERS,
+    MIN_TTL_MILLISECONDS,
+)
+from pytest_rmqha.config.diagnosis.edits.rabbitmq import SIZE_HINT, await_all_brokers
 from pytest_rmqha.config.diagnosis.examples import (
     LOAD_DEFINITIONS,
     Example,
@@ -38,18 +45,11 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import format_list
-from pytest_rmqha.model.objectives import Objectives
 
 # What a queue must keep while its consumers reconnect.
-_LONGEST_ABSENCE_SECONDS, _ = Objectives().longest_absence
-MIN_TTL_MILLISECONDS = 1000 * _LONGEST_ABSENCE_SECONDS
 MIN_LENGTH = 100
 MIN_LENGTH_BYTES = MIN_LENGTH * 1024
 
-MIN_QUORUM_MEMBERS = 3
-MIN_MIRRORED_COPIES = 2
-
-SIZE_HINT = "cluster_formation.target_cluster_size_hint"
 REPLICATED_QUEUE_TYPES = ("quorum", "stream")
 MAX_SHOWN = 4
 
@@ -75,6 +75,7 @@ rule(
     symptoms=[Symptom.LOSS],
     message="a mirror that lacks messages can become the leader",
     fix='Set it to "when-synced".',
+    edit=edits.promote_when_synchronised,
     example=Example(
         before=policy_json({"ha-promote-on-failure": "always"}),
         after=policy_json({"ha-promote-on-failure": "when-synced"}),
@@ -89,6 +90,7 @@ rule(
     symptoms=[Symptom.STALL],
     message="without a synchronised mirror, the queue has no leader",
     fix='Add "ha-sync-mode": "automatic" to the policy.',
+    edit=edits.synchronise_automatically,
     example=Example(
         before=policy_json({"ha-promote-on-failure": "when-synced"}),
         after=policy_json({"ha-promote-on-failure": "when-synced", "ha-sync-mode": "automatic"}),
@@ -101,21 +103,29 @@ rule(
     symptoms=[Symptom.SYNCHRONISED],
     message="mirrors are only synchronised by hand",
     fix='Set it to "automatic".',
+    edit=edits.synchronise_automatically,
     example=Example(before=policy_json({"ha-sync-mode": "manual"}), after=policy_json({"ha-sync-mode": "automatic"})),
 )
-rule(
+
+
+@finder_rule(
     id="definitions.no-automatic-sync",
-    required=_AUTOMATIC_SYNC,
-    setting='"ha-sync-mode": "automatic"',
+    pattern=r'.*"ha-(sync-)?mode"',
     needs="has_mirrors",
     symptoms=[Symptom.SYNCHRONISED],
     message="by default mirrors are only synchronised by hand",
     fix='Add "ha-sync-mode": "automatic" to the policy.',
+    edit=edits.synchronise_automatically,
     example=Example(
         before=policy_json({"ha-mode": "all"}),
         after=policy_json({"ha-mode": "all", "ha-sync-mode": "automatic"}),
     ),
 )
+def find_policies_without_sync_mode(context: Context) -> Iterator[Place]:
+    for file, policy in _list_entries("policies", context):
+        if is_mirroring_policy(policy) and "ha-sync-mode" not in policy["definition"]:
+            number = find_entry_line(file, "policies", policy, "ha-mode")
+            yield Place(file=file, number=number, text='"ha-sync-mode": "automatic" is not set')
 
 
 @rule(
@@ -126,6 +136,7 @@ rule(
     symptoms=[Symptom.REPLICAS],
     message="a quorum queue needs three members to survive the loss of one",
     fix="Set it to at least 3, or remove it.",
+    edit=edits.enlarge_quorum,
     example=Example(
         before=queue_json({"x-quorum-initial-group-size": 1}),
         after=queue_json({"x-quorum-initial-group-size": 3}),
@@ -144,6 +155,7 @@ def has_few_members(text: str, _: Context) -> bool:
     source="rabbit_definitions.erl",
     message="the first broker declares this queue before the others have joined",
     fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
+    edit=await_all_brokers,
     example=Example(
         before=queue_json({"x-queue-type": "quorum"}),
         after=queue_json({"x-queue-type": "quorum"}) | rabbitmq_conf(LOAD_DEFINITIONS, f"{SIZE_HINT} = 3"),
@@ -181,6 +193,7 @@ def find_queues_declared_alone(context: Context) -> Iterator[Place]:
     source="RabbitMQ 4.0 release notes",
     message="mirroring was removed in 4.0",
     fix="Remove the ha-* keys from the policy, and use quorum queues.",
+    edit=edits.remove_mirroring,
     example=Example(
         before=policy_json({"ha-mode": "all", "max-length": 5000}),
         after=policy_json({"max-length": 5000}),
@@ -215,6 +228,7 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
     symptoms=[Symptom.LOSS, Symptom.REPLICAS],
     message="can leave a queue without a mirror",
     fix='Use "ha-mode": "all", or "exactly" with at least 2 replicas.',
+    edit=edits.keep_two_copies,
     example=Example(
         before=policy_json({"ha-mode": "exactly", "ha-params": 1}),
         after=policy_json({"ha-mode": "exactly", "ha-params": 2}),
@@ -235,8 +249,31 @@ rule(
     symptoms=[Symptom.POLICY],
     message="without a mirroring policy, a classic queue has one copy",
     fix='Add a policy with "ha-mode", or use quorum queues.',
+    edit=edits.mirror_queues,
     example=Example(before=queue_json({}), after=policy_json({"ha-mode": "all"})),
 )
+
+
+@finder_rule(
+    id="definitions.classic-queue",
+    pattern=r'.*"x-queue-type"',
+    rank=1,
+    symptoms=[Symptom.POLICY],
+    message="RabbitMQ 4 keeps a classic queue on one broker",
+    fix='Declare the queue with "x-queue-type": "quorum".',
+    edit=edits.use_quorum_queues,
+    example=Example(before=queue_json({}), after=queue_json({"x-queue-type": "quorum"}), series="4.0"),
+)
+def find_classic_queues(context: Context) -> Iterator[Place]:
+    series = context.stack.series
+    if series is None or not releases.MIRRORS_REMOVED.is_in(series.name):
+        return
+    classic_names = {(queue.get("vhost"), queue.get("name")) for queue, _ in context.stack.definitions.unmirrored or ()}
+    for file, queue in _list_entries("queues", context):
+        if (queue.get("vhost"), queue.get("name")) in classic_names:
+            yield Place(
+                file=file, number=find_entry_line(file, "queues", queue), text=_quote("name", queue.get("name"))
+            )
 
 
 def is_in_another_vhost(policy: Entry, context: Context) -> bool:
@@ -261,6 +298,7 @@ rule(
     symptoms=[Symptom.POLICY],
     message="a policy applies only to its own vhost, and the queue is in another",
     fix="Define the policy in the queue's vhost.",
+    edit=edits.mirror_queues,
     example=Example(before=policy_json({"ha-mode": "all"}, vhost="other"), after=policy_json({"ha-mode": "all"})),
 )
 
@@ -273,6 +311,7 @@ rule(
     symptoms=[Symptom.REPLICAS, Symptom.POLICY],
     message="leaves a queue without a mirroring policy",
     fix='Make sure that the highest-priority policy for each durable classic queue has "ha-mode".',
+    edit=edits.mirror_queues,
     example=Example(
         before=policy_json({"ha-mode": "all"}, pattern="^ha-"),
         after=policy_json({"ha-mode": "all"}, pattern="^orders"),
@@ -312,6 +351,7 @@ def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Ent
     symptoms=[Symptom.DROPPED],
     message="drops messages before a consumer can reconnect",
     fix="Raise or remove the limit, or dead-letter to a durable queue.",
+    edit=edits.keep_messages_longer,
     example=Example(before=queue_json({"x-max-length": 10}), after=queue_json({"x-max-length": 100000})),
 )
 def drops_early(text: str, _: Context) -> bool:
@@ -329,6 +369,7 @@ def drops_early(text: str, _: Context) -> bool:
     source="rabbitmq.com/docs/queues",
     message="is deleted when its broker stops",
     fix="Declare it as durable.",
+    edit=edits.make_durable,
     example=Example(before=queue_json({}, durable=False), after=queue_json({})),
 )
 def find_transient_entries(context: Context) -> Iterator[Place]:
@@ -352,6 +393,7 @@ rule(
     symptoms=[Symptom.OPEN_ENDPOINTS],
     message="defines the well-known default user",
     fix="Replace guest with a user of your own.",
+    edit=edits.replace_guest,
     example=Example(
         before=definitions_json(users=[{"name": "guest"}]),
         after=definitions_json(users=[{"name": "app"}]),
@@ -367,6 +409,7 @@ rule(
     symptoms=[Symptom.LOGINS],
     message="none of your users has permissions, and a broker that loads definitions creates no default user",
     fix="Grant your application's user permissions on its vhost.",
+    edit=edits.grant_permissions,
     example=Example(before=definitions_json(permissions=[]), after=definitions_json(permissions=[{"user": "app"}])),
 )
 def permits_only_guest(_: str, context: Context) -> bool:

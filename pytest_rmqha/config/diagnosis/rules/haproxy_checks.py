@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edits import haproxy as edits
 from pytest_rmqha.config.diagnosis.examples import (
     SERVER_LINE,
     Example,
@@ -91,6 +92,7 @@ def checks_a_closed_port(line: str, context: Context) -> bool:
     symptoms=[Symptom.MARKED_DOWN],
     message="this server has no health check",
     fix="Add check to the server.",
+    edit=edits.check_server,
     example=Example(before=haproxy_cfg("server rmq2 rmq2:5672"), after=haproxy_cfg("server rmq2 rmq2:5672 check")),
 )
 def is_unchecked_amqp_server(line: str, context: Context) -> bool:
@@ -105,6 +107,7 @@ def is_unchecked_amqp_server(line: str, context: Context) -> bool:
     symptoms=[Symptom.CHECKED],
     message="this server has no health check",
     fix="Add check to the server.",
+    edit=edits.check_server,
     example=Example(before=haproxy_cfg("server rmq2 rmq2:5672"), after=haproxy_cfg("server rmq2 rmq2:5672 check")),
 )
 def is_unchecked(line: str, context: Context) -> bool:
@@ -120,6 +123,7 @@ def is_unchecked(line: str, context: Context) -> bool:
     symptoms=[Symptom.MARKED_DOWN],
     message="a check that only connects passes on a frozen broker",
     fix="Send the AMQP header with tcp-check send-binary, and expect a reply.",
+    edit=edits.check_amqp_reply,
     example=Example(
         before=haproxy_cfg(),
         after=haproxy_cfg("option tcp-check", "tcp-check send-binary 414d515000000901", "tcp-check expect binary 01"),
@@ -154,6 +158,7 @@ def _expects_a_reply(section: Section) -> bool:
     symptoms=[Symptom.MARKED_DOWN],
     message="checks a port other than the AMQP port",
     fix="Check the brokers' AMQP port.",
+    edit=edits.check_amqp_reply,
     example=Example(
         before=haproxy_cfg(server=f"{SERVER_LINE} port 4369"),
         after=haproxy_cfg(server=f"{SERVER_LINE} port 5672"),
@@ -174,6 +179,7 @@ rule(
     symptoms=[Symptom.ISOLATED_BROKER],
     message="TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
     fix="Add an HTTP check that writes through the management API.",
+    edit=edits.check_by_writing,
     example=Example(
         before=haproxy_cfg("option httpchk GET /api/overview"),
         after=haproxy_cfg("option httpchk PUT /api/vhosts/check"),
@@ -188,6 +194,7 @@ rule(
     symptoms=[Symptom.MARKED_DOWN, Symptom.STALL],
     message="a broker is marked DOWN only after fall times inter, plus timeout check",
     fix="Use inter 2s fall 3, or less.",
+    edit=edits.check_more_often,
     example=Example(
         before=haproxy_cfg("default-server inter 30s"),
         after=haproxy_cfg("default-server inter 2s fall 3"),
@@ -200,6 +207,7 @@ rule(
     symptoms=[Symptom.ISOLATED_BROKER],
     message="a broker is marked DOWN only after fall times inter, plus timeout check",
     fix="Use inter 2s fall 3, or less.",
+    edit=edits.check_more_often,
     example=Example(
         before=haproxy_cfg("option httpchk PUT /api/vhosts/check", "default-server inter 30s"),
         after=haproxy_cfg("option httpchk PUT /api/vhosts/check", "default-server inter 2s"),
@@ -224,6 +232,7 @@ def falls_slowly(line: str, _: Context) -> bool:
     symptoms=[Symptom.MARKED_DOWN],
     message="each check waits this long for a frozen broker",
     fix="Lower timeout check to 2s.",
+    edit=edits.shorten_check_timeout,
     example=Example(before=haproxy_cfg("timeout check 30s"), after=haproxy_cfg("timeout check 2s")),
 )
 def waits_long_for_a_check(line: str, _: Context) -> bool:
@@ -239,6 +248,7 @@ def waits_long_for_a_check(line: str, _: Context) -> bool:
     symptoms=[Symptom.UP],
     message="a recovered broker is marked UP only after rise times inter",
     fix="Use inter 2s rise 2, or less.",
+    edit=edits.check_more_often,
     example=Example(before=haproxy_cfg("default-server rise 60"), after=haproxy_cfg("default-server rise 2")),
 )
 def rises_slowly(line: str, _: Context) -> bool:

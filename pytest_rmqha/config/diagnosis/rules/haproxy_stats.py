@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edits import haproxy as edits
 from pytest_rmqha.config.diagnosis.examples import (
     Example,
     stats_page,
@@ -27,6 +28,7 @@ from pytest_rmqha.model.expectations.problems import Symptom
     symptoms=[Symptom.OPEN_ENDPOINTS],
     message="the statistics page requires no login",
     fix="Require a login for the page, or bind it to 127.0.0.1.",
+    edit=edits.protect_stats_page,
     example=Example(
         before=stats_page("stats uri /stats"),
         after=stats_page("stats uri /stats", "stats auth admin:example"),
@@ -59,6 +61,7 @@ def _is_protected(section: Section) -> bool:
     source="cfgparse-listen.c",
     message="HAProxy ignores what follows the first word of the URI",
     fix="Remove the space from the URI.",
+    edit=edits.join_stats_uri,
     example=Example(before=stats_page("stats uri /haproxy? stats"), after=stats_page("stats uri /haproxy?stats")),
 )
 def find_split_uris(context: Context) -> Iterator[Place]:

@@ -9,6 +9,7 @@ import statistics
 from collections.abc import Collection, Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edits import haproxy as edits
 from pytest_rmqha.config.diagnosis.examples import (
     LB1_ADDRESS,
     SERVER_LINE,
@@ -16,6 +17,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     Example,
     haproxy_cfg,
     rabbitmq_conf,
+    text_file,
 )
 from pytest_rmqha.config.diagnosis.rule import (
     PORTS,
@@ -25,7 +27,7 @@ from pytest_rmqha.config.diagnosis.rule import (
 )
 from pytest_rmqha.config.diagnosis.rules.haproxy_lines import SERVER, get_server_address, is_remote, parse_timeout
 from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_met
-from pytest_rmqha.config.haproxy.parser import BackendServer, Section, split_words
+from pytest_rmqha.config.haproxy.parser import BackendServer, Section, get_word, split_words
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.model.expectations.problems import Symptom
 
@@ -45,6 +47,7 @@ _SHUTDOWN_SESSIONS = r".*\bon-marked-down\s+shutdown-sessions\b"  # default-serv
     source="rabbitmq.com/docs/heartbeats",
     message="must be longer than two heartbeats",
     fix="Raise it to at least three heartbeats.",
+    edit=edits.raise_idle_timeout,
     example=Example(before=haproxy_cfg("timeout client 9s"), after=haproxy_cfg("timeout client 3m")),
 )
 def find_short_idle_timeouts(context: Context) -> Iterator[Place]:
@@ -59,6 +62,7 @@ def find_short_idle_timeouts(context: Context) -> Iterator[Place]:
     source="rabbitmq.com/docs/heartbeats",
     message="must be longer than two heartbeats",
     fix="Raise it to at least three heartbeats.",
+    edit=edits.raise_idle_timeout,
     example=Example(before=haproxy_cfg("timeout tunnel 9s"), after=haproxy_cfg("timeout tunnel 3m")),
 )
 def find_short_tunnel_timeouts(context: Context) -> Iterator[Place]:
@@ -102,6 +106,7 @@ rule(
     symptoms=[Symptom.CONNECTIONS_SERVED],
     message="AMQP needs mode tcp",
     fix="Set mode tcp in the sections that serve AMQP.",
+    edit=edits.use_tcp_mode,
     example=Example(before=haproxy_cfg("mode http"), after=haproxy_cfg("mode tcp")),
 )
 
@@ -129,6 +134,7 @@ def misses_the_amqp_port(line: str, context: Context) -> bool:
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UP],
     message="sends the PROXY protocol, but not every broker expects it",
     fix="Set proxy_protocol = true on the brokers, or remove send-proxy.",
+    edit=edits.stop_sending_proxy,
     example=Example(
         before=haproxy_cfg(server=f"{SERVER_LINE} send-proxy"),
         after=haproxy_cfg(server=f"{SERVER_LINE} send-proxy") | rabbitmq_conf("proxy_protocol = true"),
@@ -145,6 +151,7 @@ def sends_unexpected_header(line: str, context: Context) -> bool:
     symptoms=[Symptom.CONNECTIONS_SERVED],
     message="clients of the VIP cannot reach this address",
     fix="Bind to the VIP, or to all addresses.",
+    edit=edits.bind_everywhere,
     example=Example(before=haproxy_cfg(bind=f"{LB1_ADDRESS}:5672"), after=haproxy_cfg(bind=f"{VIP}:5672")),
 )
 def misses_the_vip(line: str, context: Context) -> bool:
@@ -197,6 +204,7 @@ rule(
     symptoms=[Symptom.SESSIONS, Symptom.STALL],
     message="clients stay connected to a broker that is DOWN",
     fix="Add on-marked-down shutdown-sessions to default-server.",
+    edit=edits.shut_down_sessions,
     example=Example(before=haproxy_cfg(), after=haproxy_cfg("default-server on-marked-down shutdown-sessions")),
 )
 
@@ -208,6 +216,7 @@ rule(
     symptoms=[Symptom.SESSIONS, Symptom.STALL],
     message="clients stay connected to this server when it is DOWN",
     fix="Add on-marked-down shutdown-sessions to this server.",
+    edit=edits.shut_down_sessions,
     example=Example(
         before=haproxy_cfg("server rmq2 rmq2:5672 check on-marked-down shutdown-sessions"),
         after=haproxy_cfg("default-server on-marked-down shutdown-sessions", "server rmq2 rmq2:5672 check"),
@@ -227,6 +236,7 @@ def keeps_sessions(line: str, context: Context) -> bool:
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.STALL],
     message="a client waits this long for an unreachable broker",
     fix="Set timeout connect to between 3 and 10 seconds.",
+    edit=edits.shorten_connect_timeout,
     example=Example(before=haproxy_cfg("timeout connect 1m"), after=haproxy_cfg("timeout connect 3s")),
 )
 def connects_slowly(line: str, _: Context) -> bool:
@@ -244,6 +254,7 @@ rule(
     symptoms=[Symptom.CONNECTIONS_SERVED],
     message="connections beyond this number have to wait",
     fix="Raise maxconn above the number of clients.",
+    edit=edits.raise_maxconn,
     example=Example(before=haproxy_cfg("maxconn 5"), after=haproxy_cfg("maxconn 5000")),
 )
 rule(
@@ -253,6 +264,7 @@ rule(
     symptoms=[Symptom.SESSIONS],
     message="a failed connection is not retried on another broker",
     fix="Set retries 3 and option redispatch.",
+    edit=edits.retry_connections,
     example=Example(before=haproxy_cfg("retries 0"), after=haproxy_cfg("retries 3")),
 )
 rule(
@@ -264,6 +276,7 @@ rule(
     symptoms=[Symptom.SESSIONS],
     message="a failed connection is not retried on another broker",
     fix="Add option redispatch.",
+    edit=edits.retry_connections,
     example=Example(before=haproxy_cfg(), after=haproxy_cfg("option redispatch")),
 )
 rule(
@@ -272,6 +285,7 @@ rule(
     symptoms=[Symptom.CONNECTIONS_SPREAD],
     message="can send all clients to one broker",
     fix="Use balance roundrobin or leastconn.",
+    edit=edits.balance_evenly,
     example=Example(before=haproxy_cfg("balance source"), after=haproxy_cfg("balance leastconn")),
 )
 
@@ -329,3 +343,23 @@ def _read_weight(server: BackendServer) -> int:
 def _parse_port(address: str) -> int | None:
     port = address.rpartition(":")[2]
     return int(port) if port.isdecimal() else None
+
+
+@finder_rule(
+    id="haproxy.address-in-heading",
+    warns=True,
+    source="HAProxy manual, bind",
+    message="since HAProxy 1.6, an address needs a bind line",
+    fix="Move the address to a bind line below the heading.",
+    edit=edits.move_address_to_bind,
+    example=Example(
+        before=text_file("haproxy.cfg", "listen amqp :5672", f"    {SERVER_LINE}"),
+        after=haproxy_cfg(),
+    ),
+)
+def find_addresses_in_headings(context: Context) -> Iterator[Place]:
+    for section in context.sections:
+        if context.haproxy is not None and section.is_frontend:
+            heading = section.lines[0]
+            if ":" in get_word(heading.words, 2):
+                yield Place(file=context.haproxy, number=heading.number, text=heading.text)

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edits import keepalived as edits
 from pytest_rmqha.config.diagnosis.examples import (
     CHECK_COMMAND,
     SCRIPT_PATH,
@@ -29,6 +30,7 @@ from pytest_rmqha.config.diagnosis.rule import (
     rule,
 )
 from pytest_rmqha.config.diagnosis.searched_lines import find_address_block
+from pytest_rmqha.config.diagnosis.tracked_checks import SENDS_A_REQUEST, decides_on_haproxy
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance
 from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
 from pytest_rmqha.model.expectations.problems import Symptom
@@ -69,7 +71,6 @@ _STOPS_HAPROXY = (
     r"|(?:\bservice\s+|/init\.d/)haproxy\s+stop\b"  # service haproxy stop
 )
 """Matches ``pkill haproxy``, ``systemctl stop haproxy`` and ``service haproxy stop``."""
-_SENDS_A_REQUEST = re.compile(r"\b(?:curl|wget|socat)\b|\b(?:nc|ncat|netcat)\b(?!.*\s-\w*z)")  # curl URL, not nc -z
 _READS_A_REPLY = re.compile(r"\bread\b|<&\s*\d|\brecv\w*\(")  # read reply, head <&3, sock.recv(8)
 _OR_EXIT = re.compile(r"\|\|\s*exit\b")  # || exit 1
 
@@ -94,6 +95,7 @@ _UNQUOTED_WORD = re.compile(r"""[^\s"']+""")  # each of the three words in: scri
     source=KEEPALIVED_MANUAL,
     message="the VIP's holder drops the packets that clients send to it",
     fix="Remove this line, or add accept to the instance.",
+    edit=edits.accept_traffic,
     example=Example(before=keepalived_conf("no_accept"), after=keepalived_conf()),
 )
 def find_dropped_traffic(context: Context) -> Iterator[Place]:
@@ -109,6 +111,7 @@ def find_dropped_traffic(context: Context) -> Iterator[Place]:
     symptoms=[Symptom.TAKE_OVER],
     message="the script is not executable, so keepalived ignores the check",
     fix="Make the script executable.",
+    edit=edits.make_executable,
     example=Example(
         before=check_script(CHECK_COMMAND),
         after=check_script(CHECK_COMMAND) | keepalived_conf(check=f'script "/bin/sh {SCRIPT_PATH}"'),
@@ -130,6 +133,7 @@ def is_not_executable(line: str, context: Context) -> bool:
     source=KEEPALIVED_MANUAL,
     message="keepalived ignores a weighted check in a sync group or at priority 255",
     fix="Remove the weight.",
+    edit=edits.remove_weights,
     example=Example(
         before=keepalived_conf("priority 255", track="chk weight -20"),
         after=keepalived_conf("priority 255"),
@@ -167,6 +171,7 @@ def _describe_ignored_check(check: str, reason: str) -> str:
     symptoms=[Symptom.TAKE_OVER],
     message="the weight must be larger than the difference between the two priorities",
     fix="Remove the weight, or make it larger than the gap.",
+    edit=edits.remove_weights,
     example=Example(
         before=keepalived_conf("priority 150", track="chk weight -20"),
         after=keepalived_conf("priority 150", track="chk weight -60"),
@@ -197,6 +202,7 @@ def is_too_small(line: str, context: Context) -> bool:
     source=KEEPALIVED_MANUAL,
     message="with nopreempt, a weighted check never moves the VIP",
     fix="Remove the weight, so that a failed check releases the VIP.",
+    edit=edits.remove_weights,
     example=Example(
         before=on_both_balancers("nopreempt", track="chk weight -60"),
         after=on_both_balancers("nopreempt"),
@@ -244,6 +250,7 @@ rule(
     symptoms=[Symptom.TAKE_OVER],
     message="the VIP does not move when HAProxy fails",
     fix="Track a vrrp_script that sends a request to HAProxy.",
+    edit=edits.ask_haproxy,
     example=Example(before=keepalived_conf(track=""), after=keepalived_conf(track="chk")),
 )
 rule(
@@ -253,6 +260,7 @@ rule(
     symptoms=[Symptom.TAKE_OVER],
     message="passes on a frozen HAProxy",
     fix="Track a vrrp_script that sends a request to HAProxy.",
+    edit=edits.ask_haproxy,
     example=Example(
         before=keepalived_conf(block("track_process", "haproxy"), track=""),
         after=keepalived_conf(block("track_process", "haproxy"), track="chk"),
@@ -268,6 +276,7 @@ rule(
     source=KEEPALIVED_MANUAL,
     message="enable_script_security disables a check that has no user to run as",
     fix="Set script_user in global_defs.",
+    edit=edits.set_script_user,
     example=Example(
         before=keepalived_conf(global_defs="enable_script_security"),
         after=keepalived_conf(global_defs="enable_script_security\nscript_user root"),
@@ -293,6 +302,7 @@ def find_missing_script_user(context: Context) -> Iterator[Place]:
     symptoms=[Symptom.TAKE_OVER],
     message="only looks for a process, so it passes on a frozen HAProxy",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    edit=edits.ask_haproxy,
     example=Example(
         before=check_script("killall -0 haproxy"),
         after=check_script(f"killall -0 haproxy && {CHECK_COMMAND}"),
@@ -304,12 +314,13 @@ def find_missing_script_user(context: Context) -> Iterator[Place]:
     symptoms=[Symptom.TAKE_OVER],
     message="only looks for a process, so it passes on a frozen HAProxy",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    edit=edits.ask_haproxy,
     example=Example(before=keepalived_conf(check='script "/usr/bin/[ -f /run/haproxy.pid ]"'), after=keepalived_conf()),
 )
 def only_finds_a_process(line: str, context: Context) -> bool:
     """Return whether the check can pass without a request to HAProxy, in this line or elsewhere in the script."""
     sends_request = _depends_on_request(line) or _script_sends_request(line, context)
-    return not sends_request
+    return not sends_request and decides_on_haproxy(line, context)
 
 
 def _depends_on_request(line: str) -> bool:
@@ -317,7 +328,7 @@ def _depends_on_request(line: str) -> bool:
     has_alternative = "||" in _OR_EXIT.sub("", line)  # "curl ... || pidof haproxy" passes without an answer
     if has_alternative:
         return False
-    return bool(_SENDS_A_REQUEST.search(line))
+    return bool(SENDS_A_REQUEST.search(line))
 
 
 def _script_sends_request(line: str, context: Context) -> bool:
@@ -325,7 +336,7 @@ def _script_sends_request(line: str, context: Context) -> bool:
     for text in _list_script_lines(line, context):
         if re.search(_FINDS_A_PROCESS, text):
             continue
-        if _SENDS_A_REQUEST.search(text):
+        if SENDS_A_REQUEST.search(text):
             return True
     return False
 
@@ -337,6 +348,7 @@ def _script_sends_request(line: str, context: Context) -> bool:
     symptoms=[Symptom.TAKE_OVER],
     message="passes on a frozen HAProxy, whose port still accepts connections",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    edit=edits.ask_haproxy,
     example=Example(
         before=check_script("nc -z localhost 5672"),
         after=check_script("nc -z localhost 5672", CHECK_COMMAND),
@@ -348,11 +360,13 @@ def _script_sends_request(line: str, context: Context) -> bool:
     symptoms=[Symptom.TAKE_OVER],
     message="passes on a frozen HAProxy, whose port still accepts connections",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    edit=edits.ask_haproxy,
     example=Example(before=keepalived_conf(check='script "nc -z localhost 5672"'), after=keepalived_conf()),
 )
 def only_connects(line: str, context: Context) -> bool:
     lines = (line, *_list_script_lines(line, context))
-    return not any(_SENDS_A_REQUEST.search(text) or _READS_A_REPLY.search(text) for text in lines)
+    awaits_reply = any(SENDS_A_REQUEST.search(text) or _READS_A_REPLY.search(text) for text in lines)
+    return not awaits_reply and decides_on_haproxy(line, context)
 
 
 def _list_script_lines(line: str, context: Context) -> list[str]:
@@ -372,6 +386,7 @@ def _list_script_lines(line: str, context: Context) -> list[str]:
     symptoms=[Symptom.TAKE_OVER],
     message="a failed HAProxy is noticed only after fall times interval, plus timeout",
     fix="Use interval 1, fall 2 and timeout 2.",
+    edit=edits.check_more_often,
     example=Example(
         before=keepalived_conf(check="script /bin/true\ninterval 30"),
         after=keepalived_conf(check="script /bin/true\ninterval 1"),
@@ -391,6 +406,7 @@ rule(
     symptoms=[Symptom.TAKE_OVER, Symptom.STALL],
     message="the backup takes over only after three of these intervals",
     fix="Set advert_int 1 on both balancers.",
+    edit=edits.advertise_every_second,
     example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),
 )
 
@@ -404,6 +420,7 @@ rule(
     source=KEEPALIVED_MANUAL,
     message="no other balancer has this address",
     fix="Configure the same VIP on both balancers.",
+    edit=edits.correct_vip,
     example=Example(before=keepalived_conf(vips="198.18.0.8"), after=keepalived_conf(vips=VIP)),
 )
 def find_unshared_vips(context: Context) -> Iterator[Place]:
@@ -437,6 +454,7 @@ rule(
     symptoms=[Symptom.HAPROXY],
     message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
     fix="Keep HAProxy running on both balancers.",
+    edit=edits.keep_haproxy_running,
     example=Example(before=notify_script("pkill haproxy"), after=notify_script("pkill -HUP haproxy")),
 )
 rule(

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.config.diagnosis.context import Context, Partner
+from pytest_rmqha.config.diagnosis.edits import keepalived as edits
 from pytest_rmqha.config.diagnosis.examples import (
     LB1_ADDRESS,
     LB2_ADDRESS,
@@ -50,6 +51,7 @@ _EFFECT = "so both balancers will hold the VIP"
     source=KEEPALIVED_MANUAL,
     message=_INCONSISTENT,
     fix="Use the same router id and VRRP version on both balancers.",
+    edit=edits.align_router_id,
     example=Example(
         before=keepalived_conf("virtual_router_id 7") | keepalived_conf("virtual_router_id 8", on="lb2"),
         after=on_both_balancers("virtual_router_id 7"),
@@ -68,6 +70,7 @@ def find_differing_routers(context: Context) -> Iterator[Place]:
     source=KEEPALIVED_MANUAL,
     message=_INCONSISTENT,
     fix="Use the same authentication on both balancers.",
+    edit=edits.align_password,
     example=Example(
         before=keepalived_conf(block("authentication", "auth_type PASS", "auth_pass first"))
         | keepalived_conf(block("authentication", "auth_type PASS", "auth_pass second"), on="lb2"),
@@ -87,6 +90,7 @@ def find_differing_authentication(context: Context) -> Iterator[Place]:
     source=KEEPALIVED_MANUAL,
     message=_INCONSISTENT,
     fix="Set unicast_src_ip to this balancer's own address.",
+    edit=edits.correct_source,
     example=Example(
         before=keepalived_conf(f"unicast_src_ip {LB2_ADDRESS}"),
         after=keepalived_conf(f"unicast_src_ip {LB1_ADDRESS}"),
@@ -110,6 +114,7 @@ def find_wrong_sources(context: Context) -> Iterator[Place]:
     source=KEEPALIVED_MANUAL,
     message=_INCONSISTENT,
     fix="List the other balancer's address in unicast_peer.",
+    edit=edits.correct_peer,
     example=Example(
         before=on_both_balancers(block("unicast_peer", LB2_ADDRESS)),
         after=keepalived_conf(block("unicast_peer", LB2_ADDRESS))
@@ -165,6 +170,7 @@ def find_differing_addresses(context: Context) -> Iterator[Place]:
     source=KEEPALIVED_MANUAL,
     message="VRRP version 2 ignores a peer with a different interval",
     fix="Set advert_int 1 on both balancers.",
+    edit=edits.advertise_every_second,
     example=Example(before=keepalived_conf("advert_int 3"), after=keepalived_conf("advert_int 1")),
 )
 def find_differing_intervals(context: Context) -> Iterator[Place]:
@@ -259,6 +265,7 @@ rule(
     symptoms=[Symptom.ONE_HOLDER],
     message="after a split brain, clients may keep the wrong balancer in their ARP cache",
     fix="Add garp_master_refresh 5 to the instance.",
+    edit=edits.refresh_announcements,
     example=Example(before=on_both_balancers(), after=on_both_balancers("garp_master_refresh 5")),
 )
 rule(
@@ -267,6 +274,7 @@ rule(
     symptoms=[Symptom.ONE_HOLDER],
     message="0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache",
     fix="Set garp_master_refresh 5.",
+    edit=edits.refresh_announcements,
     example=Example(before=keepalived_conf("garp_master_refresh 0"), after=keepalived_conf("garp_master_refresh 5")),
 )
 rule(
@@ -275,6 +283,7 @@ rule(
     symptoms=[Symptom.ONE_HOLDER],
     message="after a split brain, both balancers can keep the VIP for this long",
     fix="Set advert_int 1 on both balancers.",
+    edit=edits.advertise_every_second,
     example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),
 )
 
@@ -285,6 +294,7 @@ rule(
     symptoms=[Symptom.RETURN],
     message="cancels nopreempt",
     fix="Use state BACKUP on both balancers.",
+    edit=edits.stop_preempting,
     example=Example(
         before=keepalived_conf("state MASTER", "nopreempt"),
         after=keepalived_conf("state BACKUP", "nopreempt"),
@@ -301,6 +311,7 @@ rule(
     symptoms=[Symptom.RETURN],
     message="taking the VIP back later still disconnects clients",
     fix="Replace it with nopreempt, and use state BACKUP on both balancers.",
+    edit=edits.stop_preempting,
     example=Example(before=on_both_balancers("preempt_delay 10"), after=on_both_balancers("nopreempt")),
 )
 rule(
@@ -310,5 +321,6 @@ rule(
     symptoms=[Symptom.RETURN],
     message="a returning balancer takes the VIP back, which disconnects clients",
     fix="Add nopreempt, and use state BACKUP on both balancers.",
+    edit=edits.stop_preempting,
     example=Example(before=on_both_balancers(), after=on_both_balancers("nopreempt")),
 )

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edits import rabbitmq as edits
 from pytest_rmqha.config.diagnosis.examples import (
     BASE_STACK,
     SERVER_LINE,
@@ -62,6 +63,7 @@ _SIZE_EXPONENTS = {"k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
     source="rabbitmq.com/docs/heartbeats",
     message="without heartbeats, any idle timeout disconnects an idle client",
     fix="Set heartbeat to between 5 and 20 seconds.",
+    edit=edits.set_heartbeat,
     example=changed_setting("heartbeat", before=0, after=20),
 )
 def find_disabled_heartbeat(context: Context) -> Iterator[Place]:
@@ -80,6 +82,7 @@ def find_disabled_heartbeat(context: Context) -> Iterator[Place]:
     symptoms=[Symptom.IDLE_CLIENT],
     message="the heartbeat must be at least 5 s, and at most half of HAProxy's idle timeout",
     fix="Set heartbeat to between 5 and 20 seconds.",
+    edit=edits.set_heartbeat,
     example=changed_setting("heartbeat", before=1, after=20),
 )
 def disconnects_idle_clients(line: str, context: Context) -> bool:
@@ -98,6 +101,7 @@ def disconnects_idle_clients(line: str, context: Context) -> bool:
     symptoms=[Symptom.SILENT_CLIENT],
     message="a dead client is noticed after two to three heartbeats, and never with 0",
     fix="Set heartbeat to between 5 and 20 seconds.",
+    edit=edits.set_heartbeat,
     example=changed_setting("heartbeat", before=60, after=20),
 )
 def notices_dead_clients_late(line: str, _: Context) -> bool:
@@ -121,6 +125,7 @@ rule(
     symptoms=[Symptom.LISTENING],
     message="the broker does not listen on its own address",
     fix="Listen on all addresses, or on the broker's own.",
+    edit=edits.listen_everywhere,
     example=changed_setting("listeners.tcp.default", before="127.0.0.1:5672", after="0.0.0.0:5672"),
 )
 def listens_elsewhere(line: str, context: Context) -> bool:
@@ -182,6 +187,7 @@ def _has_public_listener(context: Context, include_tls: bool) -> bool:
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UP],
     message="the broker expects the PROXY protocol, but not every balancer sends it",
     fix="Add send-proxy to HAProxy's AMQP servers, or remove this line.",
+    edit=edits.stop_expecting_proxy,
     example=Example(
         before=rabbitmq_conf("proxy_protocol = true"),
         after=rabbitmq_conf("proxy_protocol = true") | haproxy_cfg(server=f"{SERVER_LINE} send-proxy"),
@@ -200,6 +206,7 @@ def lacks_proxy_header(_: str, context: Context) -> bool:
     symptoms=[Symptom.PARTITION],
     message="only pause_minority with three or more brokers keeps just the majority serving",
     fix="Use pause_minority with at least three brokers.",
+    edit=edits.pause_minority,
     example=changed_setting(STRATEGY_KEY, before="autoheal", after="pause_minority"),
 )
 def mishandles_partitions(line: str, context: Context) -> bool:
@@ -212,6 +219,7 @@ def mishandles_partitions(line: str, context: Context) -> bool:
     symptoms=[Symptom.PARTITION],
     message="a silent partition is detected after up to 1.25 times this many seconds",
     fix="Lower net_ticktime to about 10 on every broker.",
+    edit=edits.shorten_ticktime,
     example=changed_setting("net_ticktime", before=120, after=10),
 )
 def detects_partitions_late(line: str, _: Context) -> bool:
@@ -223,9 +231,11 @@ rule(
     id="rabbitmq.default-ticktime",
     required=r"\s*net_ticktime\b",
     setting="net_ticktime",
+    rank=1,
     symptoms=[Symptom.PARTITION],
     message="by default a silent partition is detected after 45 to 75 s",
     fix="Set net_ticktime to about 10 on every broker.",
+    edit=edits.shorten_ticktime,
     example=Example(before=BASE_STACK, after=rabbitmq_conf("net_ticktime = 10")),
 )
 
@@ -237,6 +247,7 @@ rule(
     symptoms=[Symptom.PARTITION],
     message="a pausing broker waits this long for a mirrored queue that is stuck synchronising",
     fix="Lower classic_queue_shutdown_timeout to a few seconds.",
+    edit=edits.shorten_queue_shutdown,
     example=changed_setting("classic_queue_shutdown_timeout", before=600000, after=5000),
 )
 def pauses_slowly(line: str, _: Context) -> bool:
@@ -250,6 +261,7 @@ def pauses_slowly(line: str, _: Context) -> bool:
     symptoms=[Symptom.FORMED],
     message="shortens the time that a booting broker waits for its peers",
     fix="Let the retry limit times the retry timeout be at least 300 seconds.",
+    edit=edits.restore_table_wait,
     example=changed_setting("mnesia_table_loading_retry_limit", before=1, after=10),
 )
 def gives_up_early(line: str, context: Context) -> bool:
@@ -285,6 +297,7 @@ rule(
     symptoms=[Symptom.LOSS],
     message="the messages on one side of a partition are discarded",
     fix="Use pause_minority with at least three brokers.",
+    edit=edits.pause_minority,
     example=changed_setting(STRATEGY_KEY, before="autoheal", after="pause_minority"),
 )
 rule(
@@ -295,6 +308,7 @@ rule(
     symptoms=[Symptom.FORMED, Symptom.LOSS],
     message="the broker boots without its peers, so their newer data is lost",
     fix="Force a boot only by hand, when the peers are permanently lost.",
+    edit=edits.stop_forcing_boot,
     example=Example(
         before=text_file("rabbitmq-env.conf", "USE_LONGNAME=false", "rabbitmqctl force_boot"),
         after=text_file("rabbitmq-env.conf", "USE_LONGNAME=false"),
@@ -349,6 +363,7 @@ rule(
     symptoms=[Symptom.HEALED],
     message="the cluster stays split after a partition",
     fix="Use pause_minority with at least three brokers.",
+    edit=edits.pause_minority,
     example=changed_setting(STRATEGY_KEY, before="ignore", after="pause_minority"),
 )
 rule(
@@ -358,6 +373,7 @@ rule(
     symptoms=[Symptom.HEALED],
     message="brokers that did not pause stay split after a partition",
     fix="Set recover to autoheal, or use pause_minority.",
+    edit=edits.pause_minority,
     example=changed_setting(f"{STRATEGY_KEY}.pause_if_all_down.recover", before="ignore", after="autoheal"),
 )
 rule(
@@ -368,6 +384,7 @@ rule(
     symptoms=[Symptom.HEALED],
     message="by default the cluster stays split after a partition",
     fix="Use pause_minority with at least three brokers.",
+    edit=edits.pause_minority,
     example=Example(before=BASE_STACK, after=rabbitmq_conf("cluster_partition_handling = pause_minority")),
 )
 
@@ -378,6 +395,7 @@ rule(
     symptoms=[Symptom.OPEN_ENDPOINTS],
     message="allows remote login as the default user",
     fix="Restrict guest to loopback, or replace it with a user of your own.",
+    edit=edits.replace_default_user,
     example=changed_setting("loopback_users.guest", before="false", after="true"),
 )
 def allows_remote_guest(line: str, context: Context) -> bool:
@@ -407,6 +425,7 @@ def allows_little_memory(line: str, _: Context) -> bool:
     symptoms=[Symptom.DISK],
     message="the broker blocks publishers while less disk space than this is free",
     fix="Lower the limit, or test on a machine with more free disk space.",
+    edit=edits.lower_disk_limit,
     example=changed_setting("disk_free_limit.absolute", before="9TB", after="500MB"),
 )
 def requires_much_disk(line: str, _: Context) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edits import rabbitmq as edits
 from pytest_rmqha.config.diagnosis.examples import (
     BASE_STACK,
     Example,
@@ -60,6 +61,7 @@ def may_prevent_joining(line: str, _: Context) -> bool:
     source=FORMATION_MANUAL,
     message=_MAY_NOT_JOIN,
     fix="List the brokers' exact node names.",
+    edit=edits.correct_peer_name,
     example=changed_setting(f"{NODES}1", before="rabbit@rqm1", after="rabbit@rmq1"),
 )
 def find_unknown_peers(context: Context) -> Iterator[Place]:
@@ -87,6 +89,7 @@ def find_unknown_peers(context: Context) -> Iterator[Place]:
     source=FORMATION_MANUAL,
     message="a new broker boots alone unless it lists a member of the cluster",
     fix="List the brokers' node names in cluster_formation.classic_config.nodes.",
+    edit=edits.list_peers,
     example=Example(before=BASE_STACK, after=rabbitmq_conf(f"{NODES}1 = rabbit@rmq1")),
 )
 def find_missing_peer_list(context: Context) -> Iterator[Place]:

@@ -1,0 +1,202 @@
+"""Reads and checks the options of ``rmqha fix``, and makes the private copy of the files that they name."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path, PurePosixPath
+
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.containers.backend import declared_topology, resolve_series, validate_files
+from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.fix.runs import read_trial
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.folder import compute_digests
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.procedures.fix import patch
+from pytest_rmqha.procedures.fix.search import DEFAULT_ROUNDS
+from pytest_rmqha.procedures.fix.trials import Trial
+from pytest_rmqha.procedures.fix.workspace import Workspace, copy_folder
+from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.runs.folder import find_run_folder
+from pytest_rmqha.results.runs.manifest import read_unaltered
+from pytest_rmqha.settings.inputs import forget_deployments, replace_own_files
+from pytest_rmqha.settings.options import OPTIONS
+from pytest_rmqha.settings.settings import Settings
+
+COMMAND = "rmqha fix"
+HELP = """\
+Correct a private copy of DEPLOYMENT, test the copy with the gate, and write the edits as a patch. What only you can
+decide, such as a new password, goes into a second patch. Without --write, your files are not changed.
+
+examples:
+  rmqha fix my-stack                   write fix.patch, and the report of the patched copy
+  rmqha fix my-stack --write           also apply the patch, if it made nothing worse
+  rmqha fix my-stack --from RUN        start from the failures of an earlier run
+  rmqha fix --config my-folder --plan  show the edits that the files alone justify
+
+The exit codes are those of rmqha verify, for the patched files."""
+STACK_OPTIONS = ("topology", "version", "store", "image", "balancer_image", "agreement", "app", "disks", "budget_scale")
+"""The options that say how the files are tested. Every run gets them, and so does the command for the rollout."""
+RUN_OPTIONS = ("client_image", "toxiproxy_image", "seed", "deadline", "dump", "lang")
+OWN_OPTIONS = ("deployment", "config", "reports", "plan")
+"""The options that this command interprets itself."""
+ACCEPTED_OPTIONS = (*OWN_OPTIONS, *STACK_OPTIONS, *RUN_OPTIONS)
+MAX_ROUNDS = 20
+
+
+@dataclass(frozen=True)
+class Request:
+    """What the user has asked for. ``folder`` holds their files."""
+
+    arguments: argparse.Namespace
+    settings: Settings
+    files: Configuration
+    folder: Path
+
+    @property
+    def patch_file(self) -> Path:
+        return Path(self.arguments.patch).absolute()
+
+    @property
+    def decisions_file(self) -> Path:
+        return self.patch_file.with_stem(f"{self.patch_file.stem}-decisions")
+
+    @property
+    def base(self) -> Path:
+        """The folder in which the patches are applied."""
+        return patch.find_base(self.folder, Path.cwd().resolve())
+
+    @property
+    def prefix(self) -> PurePosixPath:
+        """The path of ``folder`` in the patches."""
+        return PurePosixPath(self.folder.relative_to(self.base))
+
+
+def build_parser() -> argparse.ArgumentParser:
+    parser = verify.UsageParser(COMMAND, HELP, usage=f"{COMMAND} DEPLOYMENT [OPTIONS]")
+    parser.add_argument("path", metavar="DEPLOYMENT", nargs="?", help="a folder or a Compose file")
+    parser.add_argument("--write", action="store_true", help="apply the patch to your files, if it made nothing worse")
+    parser.add_argument("--from", dest="earlier", metavar="RUN", help="start from the failures of this run")
+    parser.add_argument("--patch", default="fix.patch", metavar="FILE", help="the patch to write (default: fix.patch)")
+    parser.add_argument(
+        "--rounds",
+        type=int,
+        default=DEFAULT_ROUNDS,
+        metavar="N",
+        help=f"the most runs between the first and the last gate (default: {DEFAULT_ROUNDS})",
+    )
+    parser.add_argument("--plan", "--rmq-plan", action="store_true", help="only show the edits that need no run")
+
+    group = parser.add_argument_group("options of rmqha verify")
+    for option in OPTIONS:
+        if option.name in ACCEPTED_OPTIONS and not option.is_flag:
+            text = option.help.replace("--rmq-", "--")
+            group.add_argument(option.short, option.option, metavar=option.metavar, help=text)
+    return parser
+
+
+def list_options(arguments: argparse.Namespace, names: Sequence[str], *, short: bool = False) -> list[str]:
+    """Return those of the named options that were given, as words for ``rmqha verify``."""
+    words = []
+    for option in OPTIONS:
+        if option.name in names and not option.is_flag and getattr(arguments, option.name) is not None:
+            words.append(f"{option.short if short else option.option}={getattr(arguments, option.name)}")
+    return words
+
+
+def read_request(arguments: argparse.Namespace) -> Request:
+    """Check the options and the files. Raise UserInputError before anything starts."""
+    if arguments.path is not None:
+        if arguments.deployment is not None:
+            raise UserInputError("DEPLOYMENT", "--deployment as well", "one of the two", "omit one of them")
+        arguments.deployment = arguments.path
+    if not 1 <= arguments.rounds <= MAX_ROUNDS:
+        raise UserInputError("--rounds", arguments.rounds, f"1 to {MAX_ROUNDS}", "give a number in that range")
+    if os.environ.get("PYTEST_ADDOPTS", "").strip():
+        expected = "no further options, because they could change what the runs test"
+        raise UserInputError("environment PYTEST_ADDOPTS", "options of pytest", expected, "unset it")
+
+    settings = verify.parse_settings(list_options(arguments, ACCEPTED_OPTIONS))
+    for option in OPTIONS:
+        if option.name in settings.set_by_environment and option.name not in ACCEPTED_OPTIONS:
+            expected = f"only the options that '{COMMAND} --help' lists, because a patch needs the whole gate"
+            raise UserInputError(f"environment {option.environment}", "a value", expected, "unset it")
+    if settings.own_files is None:
+        remedy = "name your deployment, or a configuration folder with --config"
+        raise UserInputError("DEPLOYMENT", "nothing", "the files to correct", remedy)
+
+    settings = resolve_series(settings, declared_topology(settings, with_docker=False))
+    files = read_files(settings)
+    if arguments.plan:
+        settings = replace(settings, plan=True)
+    return Request(arguments=arguments, settings=settings, files=files, folder=files.deployment.folder.resolve())
+
+
+def read_files(settings: Settings) -> Configuration:
+    forget_deployments()
+    files = load_configuration(settings, declared_topology(settings, with_docker=False))
+    validate_files(files)
+    return files
+
+
+def list_digests(files: Configuration) -> dict[str, dict[str, str]]:
+    return {member: compute_digests(member_files) for member, member_files in files.members.items()}
+
+
+def read_earlier_run(request: Request) -> Trial | None:
+    """Return the run of ``--from``. Raise UserInputError unless it has tested a copy of these very files."""
+    if request.arguments.earlier is None:
+        return None
+    folder = find_run_folder(request.arguments.earlier, request.settings.reports)
+    manifest = read_unaltered(folder, asked_by="--from")
+    if difference := _describe_difference(manifest, request):
+        expected = "a run of rmqha verify on the present files, with the same options"
+        raise UserInputError(
+            "--from", f"{folder.name}, which {difference}", expected, "name another run, or omit --from"
+        )
+    return read_trial(manifest, folder)
+
+
+def _describe_difference(manifest: Manifest, request: Request) -> str:
+    if manifest.cluster:
+        return "tested servers"
+    imported = request.files.imported
+    has_same_import = list(manifest.imported_sha256.values()) == ([imported.sha256] if imported else [])
+    if manifest.config_sha256 != list_digests(request.files) or not has_same_import:
+        return "tested other files"
+    if manifest.setting("version") != request.settings.version:
+        return f"tested RabbitMQ {manifest.setting('version')}"
+    if manifest.setting("upgrade_first"):
+        return "tested an upgraded cluster"
+    return ""
+
+
+def make_copy(request: Request, scratch: Path) -> tuple[Workspace, Settings]:
+    """Return the private copy, and the settings that name it. Its folder has the same name, which reports show."""
+    copy = scratch.resolve() / (request.folder.name or "deployment")
+    copy_folder(request.folder, copy, skipped=[request.settings.reports, scratch])
+    settings = replace_own_files(request.settings, copy)
+
+    remedy = "name a folder that contains every file of the deployment"
+    try:
+        workspace = Workspace(copy, lambda: read_files(settings))
+    except UserInputError as error:
+        got = f"{request.folder}, of which a copy cannot be read ({error.what}: {error.got})"
+        raise UserInputError("DEPLOYMENT", got, "a folder that can be copied", remedy) from None
+    if list_digests(workspace.files) != list_digests(request.files):
+        got = f"{request.folder}, of which a copy has other files"
+        raise UserInputError("DEPLOYMENT", got, "a folder that can be copied", remedy)
+    return workspace, settings
+
+
+def list_run_arguments(request: Request, copy_settings: Settings) -> list[str]:
+    """Return the arguments of ``rmqha verify`` for the copy. With the original as base, reports show the patch."""
+    kind = "deployment" if copy_settings.deployment else "config"
+    return [
+        f"--rmq-{kind}={copy_settings.own_files}",
+        f"--rmq-config-base={request.settings.own_files}",
+        *list_options(request.arguments, (*STACK_OPTIONS, *RUN_OPTIONS)),
+    ]

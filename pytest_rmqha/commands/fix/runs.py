@@ -1,0 +1,153 @@
+"""Runs ``rmqha verify`` on the private copy of ``rmqha fix``, and reads each result as a ``Trial``."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.procedures.fix.trials import START, Failure, OpenTest, Trial
+from pytest_rmqha.results.causes import list_problems
+from pytest_rmqha.results.exit_code import INTERRUPTED
+from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Check, Error, Manifest, ScenarioRecord
+from pytest_rmqha.results.runs.folder import MANIFEST
+from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.scenarios.catalogue import PROMISE
+
+OUTPUT = "output.txt"
+MAX_IDS = 12
+QUOTED_LINES = 12
+
+
+class NoResult(HarnessError):
+    """A run ended without writing a result, as when there is no engine."""
+
+    def __init__(self, message: str, exit_code: int) -> None:
+        super().__init__(message)
+        self.exit_code = exit_code
+
+
+@dataclass
+class Runner:
+    """Gives each run a numbered folder in ``reports``. ``arguments`` are those that all runs share."""
+
+    arguments: Sequence[str]
+    reports: Path
+    say: Callable[[str], None]
+    manifests: dict[Path, Manifest] = field(default_factory=dict)
+    """By the ``folder`` of each trial."""
+    exit_codes: dict[Path, int] = field(default_factory=dict)
+
+    def __call__(self, ids: Sequence[str], subject: str) -> Trial:
+        number = len(self.manifests) + 1
+        reports = self.reports / str(number)
+        reports.mkdir(parents=True)
+        selection = format_list(ids, MAX_IDS) if ids else "the gate"
+        self.say(f"run {number}: {selection}, {subject} (output in {reports / OUTPUT})")
+
+        arguments = [*self.arguments, f"--rmq-reports={reports}"]
+        if ids:
+            arguments.append(f"--rmq-scenario={','.join(ids)}")
+        exit_code = _verify(arguments, reports / OUTPUT)
+        if exit_code == INTERRUPTED:
+            raise KeyboardInterrupt
+        files = list(reports.glob(f"*/{MANIFEST}"))
+        if not files:
+            last_lines = (reports / OUTPUT).read_text(errors="replace").strip().splitlines()[-QUOTED_LINES:]
+            raise NoResult("\n".join([f"run {number} has no result. Its output ends with:", *last_lines]), exit_code)
+
+        folder = files[0].parent
+        self.manifests[folder] = read_manifest(folder, asked_by=f"run {number}")
+        self.exit_codes[folder] = exit_code
+        trial = read_trial(self.manifests[folder], folder)
+        self.say(f"run {number}: {_summarise(trial)}")
+        return trial
+
+
+def _verify(arguments: Sequence[str], output: Path) -> int:
+    """Run the command in a process of its own, which is given the time to remove its stack if this one is stopped."""
+    command = [sys.executable, "-P", "-m", "pytest_rmqha.cli", "verify", *arguments]
+    with output.open("wb") as log:
+        # In a group of its own, it does not get Ctrl-C from the terminal as well, which would abort its clean-up.
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0)
+    is_interrupted = False
+    while process.poll() is None:
+        try:
+            process.wait()
+        except KeyboardInterrupt:
+            is_interrupted = True
+            process.send_signal(signal.SIGINT)
+    return INTERRUPTED if is_interrupted else process.returncode
+
+
+def _summarise(trial: Trial) -> str:
+    if trial.has_failed_to_start:
+        return "the stack does not start"
+    parts = [f"{format_count(len(trial.passed_tests), 'test')} passed"]
+    if trial.failures:
+        labels = list(dict.fromkeys(failure.label for failure in trial.failures))
+        parts.append(f"failed: {format_list(labels, MAX_IDS)}")
+    if trial.undecided:
+        parts.append(f"undecided: {format_list([', '.join(test.ids) for test in trial.undecided], MAX_IDS)}")
+    return "; ".join(parts)
+
+
+def read_trial(manifest: Manifest, folder: Path) -> Trial:
+    """Return the results of a run's promises."""
+    promises = [record for record in manifest.scenarios if record.kind == PROMISE]
+    failures = []
+    passed_checks = set()
+    for record in promises:
+        if record.outcome == FAILED:
+            failures += _list_failures(record)
+        names_with_problems = {check.name for check in record.checks if check.outcome != PASSED}
+        passed_checks |= {
+            (record.nodeid, check.name) for check in record.checks if check.name not in names_with_problems
+        }
+    if manifest.refused:
+        rules = tuple(location.rule for location in manifest.refused_locations if location.rule)
+        failures.append(Failure(test="", ids=_list_first_ids(manifest), check=START, rules=rules))
+
+    undecided = [record for record in promises if record.outcome not in (FAILED, *SUCCESSFUL)]
+    return Trial(
+        folder=folder,
+        failures=tuple(failures),
+        undecided=tuple(OpenTest(record.nodeid, record.ids) for record in undecided),
+        passed_tests=frozenset(record.nodeid for record in promises if record.outcome in SUCCESSFUL),
+        passed_checks=frozenset(passed_checks),
+        has_started=manifest.bring_up_seconds > 0,
+        is_finished=not manifest.not_reached and not manifest.unfinished and manifest.exit_status is not None,
+    )
+
+
+def _list_first_ids(manifest: Manifest) -> tuple[str, ...]:
+    return tuple(manifest.promises[:1])
+
+
+def _list_failures(record: ScenarioRecord) -> list[Failure]:
+    failures = []
+    for problem in list_problems(record):
+        if isinstance(problem, Check) and problem.outcome != FAILED:
+            continue
+        locations = problem.locations or record.locations
+        failures.append(
+            Failure(
+                test=record.nodeid,
+                ids=record.ids,
+                check=_name_problem(problem),
+                rules=tuple(dict.fromkeys(location.rule for location in locations if location.rule)),
+                is_safety_failure=problem in record.safety_failures,
+            )
+        )
+    return failures or [Failure(test=record.nodeid, ids=record.ids, check="")]
+
+
+def _name_problem(problem: Check | Error) -> str:
+    if isinstance(problem, Check):
+        return problem.name
+    return START if problem.stack_not_up else problem.type

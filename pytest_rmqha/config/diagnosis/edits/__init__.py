@@ -1,0 +1,1 @@
+"""The edits of the rules, in one module for each kind of file."""

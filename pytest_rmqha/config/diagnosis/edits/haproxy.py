@@ -1,0 +1,340 @@
+"""Edits of haproxy.cfg. They change only what serves the brokers, so a default is overridden rather than replaced."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import math
+import re
+from collections.abc import Iterator
+
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edit import draft_password, edit
+from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.editing.blocks import add_to_section
+from pytest_rmqha.config.editing.changes import Change, NotEditable
+from pytest_rmqha.config.editing.json_values import append_entries
+from pytest_rmqha.config.editing.lines import (
+    DEFAULT_INDENT,
+    append_lines,
+    append_words,
+    insert_after,
+    insert_before,
+    read_code,
+    read_indent,
+    replace_words,
+)
+from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, list_bind_addresses
+from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
+from pytest_rmqha.config.haproxy.parser import (
+    PROXIES,
+    Section,
+    SectionLine,
+    find_amqp_sections,
+    find_option_value,
+    get_word,
+    mentions_port,
+    parse_duration,
+)
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.rabbitmq.definitions import read_definitions
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.model.objectives import HEARTBEAT
+
+AMQP_TLS_PORT = "5671"
+AMQP_HANDSHAKE = ("tcp-check send-binary 414d515000000901", "tcp-check expect binary 01")
+"""Sends the header of AMQP 0-9-1, and expects the first byte of a method frame."""
+SHUTDOWN_SESSIONS = "on-marked-down shutdown-sessions"
+MAXCONN = 1000
+CHECK_INTERVAL_SECONDS = 2
+CHECK_COUNTS = {"fall": 3, "rise": 2}
+FIRST_MONITOR_PORT = 8405
+CHECK_USER = "balancer-check"
+
+
+def _get_config(context: Context) -> ConfigFile:
+    if context.haproxy is None:
+        raise NotEditable("a balancer has no haproxy.cfg")
+    return context.haproxy
+
+
+def _find_line(match: Match) -> tuple[Section, SectionLine]:
+    for section in match.context.sections:
+        for line in section.lines:
+            if line.number == match.number:
+                return section, line
+    raise NotEditable("the setting is on no line of haproxy.cfg")
+
+
+def _list_amqp_proxies(context: Context) -> list[Section]:
+    sections = find_amqp_sections(context.sections, context.stack.amqp_ports)
+    return [section for section in sections if section.kind in PROXIES]
+
+
+def _list_amqp_backends(context: Context) -> list[Section]:
+    """Return the sections whose servers are the brokers, and not the next proxy of a chain."""
+    backends = []
+    for section in _list_amqp_proxies(context):
+        if mentions_port([[server.address] for server in section.servers], context.stack.amqp_ports):
+            backends.append(section)
+    return backends
+
+
+def _override(match: Match, statement: str) -> Iterator[Change]:
+    """Put a statement in the place of the matched one, for the sections that serve AMQP."""
+    context = match.context
+    config = _get_config(context)
+    owner, _ = _find_line(match)
+    for section in _list_amqp_proxies(context):
+        if section is owner:
+            yield replace_words(config, match.number, r"\S.*", statement)
+        elif any(line.number == match.number for line in select_effective_lines([section], context.sections)):
+            yield add_to_section(config, section, [statement])
+
+
+@edit("Keep an idle client connected for three heartbeats.")
+def raise_idle_timeout(match: Match, _: Configuration) -> Iterator[Change]:
+    heartbeat = match.context.stack.heartbeat
+    if heartbeat > HEARTBEAT:  # then the heartbeat is what needs a change
+        return
+    _section, line = _find_line(match)
+    yield from _override(match, f"timeout {line.words[1]} {math.ceil(3 * heartbeat / 60)}m")
+
+
+@edit("Give up on an unreachable broker after 3 s, and try another.")
+def shorten_connect_timeout(match: Match, _: Configuration) -> Iterator[Change]:
+    yield from _override(match, "timeout connect 3s")
+
+
+@edit("Fail the health check of a frozen broker after 2 s.")
+def shorten_check_timeout(match: Match, _: Configuration) -> Iterator[Change]:
+    yield from _override(match, "timeout check 2s")
+
+
+@edit("Forward AMQP as TCP, and not as HTTP.")
+def use_tcp_mode(match: Match, _: Configuration) -> Iterator[Change]:
+    yield from _override(match, "mode tcp")
+
+
+@edit("Spread the connections over all brokers.", caution="A client that reconnects may then reach another broker.")
+def balance_evenly(match: Match, _: Configuration) -> Iterator[Change]:
+    yield from _override(match, "balance roundrobin")
+
+
+@edit("Retry a failed connection on another broker.")
+def retry_connections(match: Match, _: Configuration) -> Iterator[Change]:
+    if match.number:
+        _section, line = _find_line(match)
+        yield from _override(match, "retries 3" if line.words[0] == "retries" else "option redispatch")
+        return
+    for section in _list_amqp_backends(match.context):
+        yield add_to_section(_get_config(match.context), section, ["option redispatch"])
+
+
+@edit(f"Accept {MAXCONN} connections.", caution="Raise it further if you have more clients.")
+def raise_maxconn(match: Match, _: Configuration) -> Iterator[Change]:
+    _section, line = _find_line(match)
+    if line.words[0] == "maxconn":
+        yield from _override(match, f"maxconn {MAXCONN}")
+    else:
+        yield replace_words(_get_config(match.context), match.number, r"\bmaxconn\s+(?P<old>\d+)", str(MAXCONN))
+
+
+@edit("Stop sending the PROXY protocol, which the brokers do not expect.")
+def stop_sending_proxy(match: Match, _: Configuration) -> Iterator[Change]:
+    if any(broker.get_value("proxy_protocol") == "true" for broker in match.context.stack.brokers):
+        raise NotEditable("some of the brokers do expect it")
+    _require_only_brokers(match)
+    yield replace_words(_get_config(match.context), match.number, r"\s+send-proxy\S*", "")
+
+
+@edit("Accept clients on all addresses, including the VIP.", caution="The port is then open on every interface.")
+def bind_everywhere(match: Match, _: Configuration) -> Iterator[Change]:
+    host_of_only_address = r"\bbind\s+(?P<old>(?!127\.)[\d.]+):\d+(?!\S)"  # the host in "bind 192.0.2.1:5672"
+    section, _line = _find_line(match)
+    if section in _list_amqp_proxies(match.context):
+        yield replace_words(_get_config(match.context), match.number, host_of_only_address, "*")
+
+
+@edit("Move the address from the heading to a bind line, because HAProxy no longer starts otherwise.")
+def move_address_to_bind(match: Match, _: Configuration) -> Iterator[Change]:
+    config = _get_config(match.context)
+    section, _heading = _find_line(match)
+    address = read_code(config, match.number).split(maxsplit=2)[2]
+    body = [line for line in section.lines[1:] if line.words]
+    indent = read_indent(config, body[0].number) if body else DEFAULT_INDENT
+    yield replace_words(config, match.number, r"^\s*\S+\s+\S+(?P<old>\s.*)", "")
+    yield insert_after(config, match.number, [f"bind {address}"], indent)
+
+
+@edit("Disconnect the clients of a broker that is DOWN, so that they move to another.")
+def shut_down_sessions(match: Match, _: Configuration) -> Iterator[Change]:
+    config = _get_config(match.context)
+    for section in _list_amqp_backends(match.context):
+        if all(server.value_of("on-marked-down") for server in section.servers):
+            continue
+        first_server = section.servers[0].line
+        defaults = [line for line in section.lines if line.starts_with("default-server") and line.number < first_server]
+        if defaults:
+            yield append_words(config, defaults[-1].number, SHUTDOWN_SESSIONS)
+        else:
+            yield add_to_section(config, section, [f"default-server {SHUTDOWN_SESSIONS}"])
+
+
+@edit("Check the health of each broker, so that a dead one gets no clients.")
+def check_server(match: Match, _: Configuration) -> Iterator[Change]:
+    config = _get_config(match.context)
+    _section, line = _find_line(match)
+    if "no-check" in line.words:
+        yield replace_words(config, match.number, r"\bno-check\b", "check")
+    else:
+        yield append_words(config, match.number, "check")
+
+
+@edit(
+    "Make the health check wait for an AMQP reply, which a frozen broker does not send.",
+    caution="The brokers log each check as a connection.",
+)
+def check_amqp_reply(match: Match, _: Configuration) -> Iterator[Change]:
+    for section in _list_amqp_backends(match.context):
+        has_reply = section.find_last("tcp-check", "expect") or section.find_last("option", "httpchk")
+        if not has_reply:
+            yield add_to_section(_get_config(match.context), section, _draft_amqp_check(section))
+
+
+def _draft_amqp_check(section: Section) -> list[str]:
+    lines = [] if section.find_last("option", "tcp-check") else ["option tcp-check"]
+    if section.find_last("tcp-check") or any(server.value_of("port") for server in section.servers):
+        lines.append(_draft_amqp_connect(section))
+    else:  # the check connects as clients do
+        _require_plain_port(section)
+    return [*lines, *AMQP_HANDSHAKE]
+
+
+def _draft_amqp_connect(section: Section) -> str:
+    connect = f"tcp-check connect port {_require_plain_port(section)}"
+    if any(option.startswith("send-proxy") for server in section.servers for option in server.options):
+        connect += " send-proxy"
+    return connect
+
+
+def _require_plain_port(section: Section) -> str:
+    """Return the port that all servers have. Raise NotEditable if there is none, or if it may need TLS."""
+    ports = {server.address.rpartition(":")[2] for server in section.servers}
+    uses_tls = AMQP_TLS_PORT in ports or any("ssl" in server.options for server in section.servers)
+    if len(ports) != 1 or uses_tls:
+        raise NotEditable(f"the servers of {section.name} use TLS, or different ports")
+    return ports.pop()
+
+
+@edit(
+    f"Make the health check write to the metadata store as the new user {CHECK_USER}, which an isolated broker fails.",
+    caution="Create the user before you reload HAProxy, or the check takes every broker out of service.",
+    question="May the balancers hold that user's random password, with which they can set policies and parameters?",
+)
+def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
+    """Draft the check of docs/draining-an-isolated-node.md. Four failures outlast an election of the store's leader."""
+    config = _get_config(match.context)
+    management = files.services.management
+    homes = [file for file in files.definitions if "users" in read_definitions(file)]
+    if management.tls or not homes:
+        raise NotEditable("it needs users in the definitions, and the management API without TLS")
+    password = draft_password(CHECK_USER)
+    for file in homes:
+        yield from append_entries(file, "users", [{"name": CHECK_USER, "password": password, "tags": "policymaker"}])
+
+    login = base64.b64encode(f"{CHECK_USER}:{password}".encode()).decode()
+    request = (
+        rf"PUT {management.prefix}/api/global-parameters/{CHECK_USER} HTTP/1.0\r\nAuthorization: Basic {login}\r\n"
+        r"Content-Type: application/json\r\nContent-Length: 11\r\n\r\n{\"value\":1}"
+    )
+    for section in _list_amqp_backends(match.context):
+        if section.find_last("option", "httpchk") or any("fall" in server.words for server in section.servers):
+            raise NotEditable(f"the check of {section.name} has options that would have to change as well")
+        lines = [] if section.find_last("option", "tcp-check") else ["option tcp-check"]
+        steps = [line for line in section.lines if line.starts_with("tcp-check")]
+        if not steps:
+            lines += [_draft_amqp_connect(section), *AMQP_HANDSHAKE]
+        elif not section.find_last("tcp-check", "connect"):  # a check with several connections must begin with one
+            yield insert_before(config, steps[0].number, [_draft_amqp_connect(section)])
+        lines += [
+            f"tcp-check connect port {management.port}",
+            f'tcp-check send "{request}"',
+            'tcp-check expect rstring "^HTTP/1.[01] 20[14]"',
+            "default-server inter 1s fall 4",
+        ]
+        yield insert_before(config, section.servers[0].line, lines)
+
+
+@edit("Mark a broker DOWN or UP within seconds.")
+def check_more_often(match: Match, _: Configuration) -> Iterator[Change]:
+    config = _get_config(match.context)
+    section, line = _find_line(match)
+    if section.kind != "defaults" and not _serves_brokers(section, match.context):
+        return
+    _require_only_brokers(match)
+    for option in ("inter", "fastinter", "downinter"):
+        seconds = parse_duration(find_option_value(line.words, option))
+        if seconds is not None and seconds > CHECK_INTERVAL_SECONDS:
+            yield replace_words(config, match.number, rf"\s{option}\s+(?P<old>\d\w*)", f"{CHECK_INTERVAL_SECONDS}s")
+    for option, most in CHECK_COUNTS.items():
+        count = find_option_value(line.words, option)
+        if count.isdecimal() and int(count) > most:
+            yield replace_words(config, match.number, rf"\s{option}\s+(?P<old>\d+)", str(most))
+
+
+def _serves_brokers(section: Section, context: Context) -> bool:
+    names = [name for server in section.servers for name in section.qualify_names(server)]
+    return not context.unrelated_servers.issuperset(names)
+
+
+def _require_only_brokers(match: Match) -> None:
+    """Raise NotEditable if the matched line is a default that other services may inherit."""
+    section, _ = _find_line(match)
+    if section.kind == "defaults" and match.context.unrelated_servers:
+        raise NotEditable("the line is also a default for other services")
+
+
+@edit("Remove the space that cuts the URI of the statistics page short.", caution="The page then has only that URI.")
+def join_stats_uri(match: Match, _: Configuration) -> Iterator[Change]:
+    yield replace_words(_get_config(match.context), match.number, r"\buri\s+\S+(?P<old>\s+)\S", "")
+
+
+@edit(
+    "Require the user admin and a random password for the statistics page.",
+    question="Can your monitoring log in with them? You can bind the page to 127.0.0.1 instead.",
+)
+def protect_stats_page(match: Match, _: Configuration) -> Iterator[Change]:
+    yield insert_after(_get_config(match.context), match.number, [f"stats auth admin:{draft_password('admin')}"])
+
+
+def provide_monitor_page(context: Context) -> tuple[str, list[Change]]:
+    """Return the URL of a page that HAProxy itself answers, and the changes that add one if it has none."""
+    for section in context.sections:
+        if url := _find_monitor_url(section):
+            return url, []
+
+    config = _get_config(context)
+    all_words = [line.words for section in context.sections for line in section.lines]
+    port = next(port for port in itertools.count(FIRST_MONITOR_PORT) if not mentions_port(all_words, [port]))
+    statements = [line for section in context.sections for line in section.lines[1:] if line.words]
+    indent = read_indent(config, statements[-1].number) if statements else DEFAULT_INDENT
+    body = [f"bind 127.0.0.1:{port}", "mode http", "monitor-uri /alive"]
+    lines = ["", "# keepalived's check asks here.", "frontend keepalived_check", *(indent + line for line in body)]
+    last_file, _ = config.place(len(config.lines))
+    return f"http://127.0.0.1:{port}/alive", [append_lines(last_file, lines)]
+
+
+def _find_monitor_url(section: Section) -> str:
+    """Return the section's ``monitor-uri`` if a plain local request reaches it, and it depends on nothing else."""
+    uri = section.find_last("monitor-uri")
+    if uri is None or not section.is_frontend or not section.is_http or section.find_last("monitor", "fail"):
+        return ""
+    path = get_word(uri.words, 1)
+    for bind in list_bind_addresses(section):
+        host, _, port = bind.address.rpartition(":")
+        is_local = host in WILDCARD_HOSTS or host == "127.0.0.1"
+        is_plain = len(bind.text.partition("#")[0].split()) == 2
+        if is_local and is_plain and port.isdecimal() and re.fullmatch(r"[\w/.-]+", path):
+            return f"http://127.0.0.1:{port}{path}"
+    return ""

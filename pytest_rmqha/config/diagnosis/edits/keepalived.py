@@ -1,0 +1,353 @@
+"""Edits of keepalived.conf and its scripts. Instances that serve something else than RabbitMQ keep their behaviour."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edit import edit
+from pytest_rmqha.config.diagnosis.edits.haproxy import provide_monitor_page
+from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.diagnosis.tracked_checks import (
+    ScriptCheck,
+    asks_monitor_page,
+    list_checks,
+    list_foreign_instances,
+    list_serving_instances,
+    list_statements,
+)
+from pytest_rmqha.config.editing.blocks import add_to_block
+from pytest_rmqha.config.editing.changes import Change, MakeExecutable, NotEditable
+from pytest_rmqha.config.editing.lines import (
+    DEFAULT_INDENT,
+    insert_after,
+    insert_before,
+    read_code,
+    read_indent,
+    remove_line,
+    replace_words,
+)
+from pytest_rmqha.config.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.config.keepalived.vrrp import MASTER, OWNER_PRIORITY, VrrpInstance, normalise_address
+from pytest_rmqha.config.loading.configuration import Configuration
+
+NEW_CHECK = "haproxy_answers"
+CHECK_TIMING = {"interval": 1, "timeout": 2, "fall": 2}
+CURL = "/usr/bin/curl -fsS -o /dev/null --max-time 1"
+
+_ASKS_FOR_PROCESS = r"(?:/\S+/)?(?:killall|pkill|pidof|pgrep|systemctl)\s[\w\s-]*\bhaproxy(?:\.service)?"
+"""Matches ``/usr/bin/killall -0 haproxy``, a command that does nothing but look for HAProxy."""
+_WHOLE_COMMAND = re.compile(rf'\bscript\s+"(?P<old>{_ASKS_FOR_PROCESS})"$')  # script "pidof haproxy"
+_WHOLE_SCRIPT = re.compile(
+    rf"^(?:exec\s+)?(?P<old>{_ASKS_FOR_PROCESS})(?:\s*[12&]?>\s*\S+)*$"
+)  # pidof haproxy >/dev/null
+_STOP_COMMAND = (
+    r"(?:^|[;)]|\bthen\b|\belse\b)\s*(?P<old>(?:\S*/)?(?:pkill|killall|systemctl|service)\s[\w\s.-]*\w)\s*(?:;|$)"
+)
+"""Matches the command in ``BACKUP) systemctl stop haproxy ;;``."""
+_IN_ONE_STEP = "Change both balancers at once: while they differ, both hold the VIP."
+_WITHOUT_WEIGHT = "If a check fails on both balancers, neither holds the VIP."
+
+
+def _list_balancers(match: Match) -> list[Context]:
+    """Return every balancer, in the order of the topology."""
+    stack = match.context.stack
+    return [Context(stack, balancer.files) for balancer in stack.balancers]
+
+
+def _is_matched(line: ReadLine, match: Match) -> bool:
+    return (line.file, line.number) == (match.file, match.number)
+
+
+def _find_statement(match: Match) -> Statement:
+    for statement in list_statements(match.context):
+        if _is_matched(statement.line, match):
+            return statement
+    raise NotEditable("the setting is missing on one balancer")
+
+
+def _set_value(line: ReadLine, keyword: str, value: object) -> Change:
+    return replace_words(line.file, line.number, rf"\b{keyword}\s+(?P<old>[^\s${{}}]+)", str(value))
+
+
+def _remove_statement(line: ReadLine) -> Change:
+    if "{" in line.text or "}" in line.text or "$" in read_code(line.file, line.number):
+        raise NotEditable(f"{line.file.short_origin}:{line.number} has more than this setting")
+    return remove_line(line.file, line.number)
+
+
+@edit(
+    "Leave the VIP where it is when a balancer returns, and let a failed check release it.",
+    caution=_WITHOUT_WEIGHT,
+)
+def stop_preempting(match: Match, _: Configuration) -> Iterator[Change]:
+    """Add nopreempt, with the state that it needs, and without the weights that it disables."""
+    for context in _list_balancers(match):
+        instances = list_serving_instances(context)
+        for instance in instances:
+            yield from _add_nopreempt(instance)
+        yield from _remove_weights(instances, context)
+
+
+def _add_nopreempt(instance: VrrpInstance) -> Iterator[Change]:
+    if instance.get_value("priority") == OWNER_PRIORITY:
+        raise NotEditable(f"{instance.name} has priority {OWNER_PRIORITY}, with which it always preempts")
+    values = instance.values
+    if instance.get_value("state") == MASTER:
+        yield _set_value(values["state"].line, "state", "BACKUP")
+    for keyword in ("preempt", "preempt_delay"):
+        if keyword in values:
+            yield _remove_statement(values[keyword].line)
+    if "nopreempt" not in values:
+        yield add_to_block(instance.line, ["nopreempt"])
+
+
+@edit("Let a failed check release the VIP, which its weight does not.", caution=_WITHOUT_WEIGHT)
+def remove_weights(match: Match, _: Configuration) -> Iterator[Change]:
+    serving = list_serving_instances(match.context)
+    if any(_is_matched(line, match) for line in _find_weights(serving).values()):
+        for context in _list_balancers(match):
+            yield from _remove_weights(list_serving_instances(context), context)
+
+
+def _find_weights(instances: Sequence[VrrpInstance]) -> dict[tuple[str, str], ReadLine]:
+    """Return the line that sets each weight, by the names of the instance and the check."""
+    lines = {}
+    for instance in instances:
+        for check, weight in instance.tracked.weights.items():
+            if weight.value:
+                lines[instance.name, check] = weight.line
+        for check, ignored in instance.tracked.ignored.items():
+            lines[instance.name, check] = ignored.line
+    return lines
+
+
+def _remove_weights(instances: Sequence[VrrpInstance], context: Context) -> Iterator[Change]:
+    checks = {check.name: check for check in list_checks(context)}
+    foreign = list_foreign_instances(context)
+    for (instance, name), line in _find_weights(instances).items():
+        trackers = checks[name].tracked_by if name in checks else {}
+        if not line.text.startswith("weight"):  # it is set where the check is tracked, and overrides any other
+            yield _set_value(line, "weight", 0)
+        elif foreign.isdisjoint(trackers):
+            yield _remove_statement(line)
+        elif instance in trackers:
+            tracking = trackers[instance]
+            yield replace_words(tracking.file, tracking.number, rf"\b{re.escape(name)}\b\"?(?P<old>)", " weight 0")
+        else:
+            raise NotEditable(f"other instances depend on the weight of {name}")
+
+
+@edit(
+    "Move the VIP when HAProxy stops answering, even if its process still exists.",
+    caution="Each balancer needs /usr/bin/curl, or it gives up the VIP. Reload HAProxy before keepalived.",
+)
+def ask_haproxy(match: Match, _: Configuration) -> Iterator[Change]:
+    """Replace a check that only looks for HAProxy's process. Any other may have a purpose, so one is added to it."""
+    for context in _list_balancers(match):
+        instances = list_serving_instances(context)
+        foreign = list_foreign_instances(context)
+        checks = list_checks(context)
+        tracked = [check for check in checks if not foreign.issuperset(check.tracked_by)]
+        if not instances or any(asks_monitor_page(check, context) for check in tracked):
+            continue
+        forgotten = [check for check in checks if not check.tracked_by and asks_monitor_page(check, context)]
+        if forgotten:
+            yield from _track(forgotten[0].name, instances, context)
+            continue
+
+        url, page = provide_monitor_page(context)
+        yield from page
+        own_checks = [check for check in tracked if foreign.isdisjoint(check.tracked_by)]
+        replacements = [change for check in own_checks for change in _replace_command(check, f"{CURL} {url}")]
+        if replacements:
+            yield from replacements
+        else:
+            yield _define_check(f"{CURL} {url}", instances[0], context)
+            yield from _track(NEW_CHECK, instances, context)
+
+
+def _replace_command(check: ScriptCheck, command: str) -> Iterator[Change]:
+    line = check.command
+    if _WHOLE_COMMAND.search(read_code(line.file, line.number)):
+        yield replace_words(line.file, line.number, _WHOLE_COMMAND.pattern, command)
+    for script in check.scripts:
+        code = [(number, text.rstrip()) for number, text in script.bare_lines if text.strip()]
+        if len(code) == 1 and _WHOLE_SCRIPT.search(code[0][1]):
+            yield replace_words(script, code[0][0], _WHOLE_SCRIPT.pattern, command)
+
+
+def _define_check(command: str, instance: VrrpInstance, context: Context) -> Change:
+    """Define the new check above the instance, which can track only an earlier one."""
+    if any(check.name == NEW_CHECK for check in list_checks(context)):
+        raise NotEditable(f"a check named {NEW_CHECK} exists")
+    heading = instance.line
+    own_lines = [setting.line for setting in instance.values.values() if setting.line.file == heading.file]
+    indent = read_indent(heading.file, own_lines[0].number) if own_lines else DEFAULT_INDENT
+    settings = [f'script "{command}"', *(f"{key} {value}" for key, value in CHECK_TIMING.items()), "rise 2"]
+    block = [f"vrrp_script {NEW_CHECK} {{", *(indent + setting for setting in settings), "}", ""]
+    return insert_before(heading.file, heading.number, block)
+
+
+def _track(check: str, instances: Sequence[VrrpInstance], context: Context) -> Iterator[Change]:
+    """Let the first instance track a check. Any others are in its sync group, and move with it."""
+    instance = instances[0]
+    for statement in list_statements(context):
+        if statement.heading == instance.line and statement.inner_blocks == ("track_script",):
+            line = statement.line
+            if "{" in line.text or "}" in line.text:
+                raise NotEditable(f"the block at {line.file.short_origin}:{line.number} is written on one line")
+            yield insert_after(line.file, line.number, [check])
+            return
+    yield add_to_block(instance.line, ["track_script {", f"\t{check}", "}"])
+
+
+@edit("Make the check executable, because keepalived ignores it otherwise.")
+def make_executable(match: Match, _: Configuration) -> Iterator[Change]:
+    for check in list_checks(match.context):
+        if _is_matched(check.command, match):
+            yield from (MakeExecutable(script) for script in check.scripts if not script.is_executable)
+
+
+@edit(
+    "Name the user that runs the checks, without which keepalived ignores them.",
+    caution="The checks then run as root. If your hosts have the user keepalived_script, name that one instead.",
+)
+def set_script_user(match: Match, _: Configuration) -> Iterator[Change]:
+    line = match.context.vrrp.script_security_line if match.context.vrrp else None
+    if line is None or "}" in line.text:
+        raise NotEditable("global_defs is written on one line")
+    yield insert_after(line.file, line.number, ["script_user root"])
+
+
+@edit("Notice a failed HAProxy within four seconds.")
+def check_more_often(match: Match, _: Configuration) -> Iterator[Change]:
+    statement = _find_statement(match)
+    most = CHECK_TIMING[statement.keyword]
+    if float(statement.argument) > most:
+        yield _set_value(statement.line, statement.keyword, most)
+
+
+@edit("Advertise every second, so that the backup takes over within four.", caution=_IN_ONE_STEP)
+def advertise_every_second(match: Match, _: Configuration) -> Iterator[Change]:
+    statement = _find_statement(match)
+    if match.is_certain or statement.outer_name not in list_foreign_instances(match.context):
+        yield _set_value(statement.line, "advert_int", 1)
+
+
+@edit("Announce the VIP every 5 s, so that clients find its holder after a split brain.")
+def refresh_announcements(match: Match, _: Configuration) -> Iterator[Change]:
+    if match.number:
+        yield _set_value(_find_statement(match).line, r"\w*garp_master_refresh", 5)
+        return
+    for instance in list_serving_instances(match.context):
+        yield add_to_block(instance.line, ["garp_master_refresh 5"])
+
+
+@edit("Accept the clients' packets at the VIP.", caution="With vrrp_strict, the other rules of strict mode end too.")
+def accept_traffic(match: Match, _: Configuration) -> Iterator[Change]:
+    for instance in list_serving_instances(match.context):
+        if instance.no_accept_line:
+            yield _remove_statement(instance.no_accept_line)
+
+
+def _pair_with_first(match: Match) -> Iterator[tuple[VrrpInstance, VrrpInstance, Context]]:
+    """Yield each instance of the other balancers with its partner on the first, and that first balancer."""
+    first, *others = _list_balancers(match)
+    for context in others:
+        for instance in context.instances:
+            for model in first.instances:
+                if instance.vips & model.vips:
+                    yield instance, model, first
+
+
+@edit("Give the balancers the first one's router id, so that only one holds the VIP.")
+def align_router_id(match: Match, _: Configuration) -> Iterator[Change]:
+    key = "virtual_router_id"
+    for instance, model, _first in _pair_with_first(match):
+        if instance.version != model.version or key not in instance.values or key not in model.values:
+            raise NotEditable("the balancers differ in their VRRP version, or one has no router id")
+        if instance.get_value(key) != model.get_value(key):
+            yield _set_value(instance.values[key].line, key, model.get_value(key))
+
+
+@edit("Give the balancers the first one's VRRP password, so that only one holds the VIP.")
+def align_password(match: Match, _: Configuration) -> Iterator[Change]:
+    for instance, model, first in _pair_with_first(match):
+        if instance.get_value("auth_type") != model.get_value("auth_type"):
+            raise NotEditable("the balancers differ in their type of authentication")
+        if instance.get_value("auth_pass") == model.get_value("auth_pass"):
+            continue
+        if "auth_pass" not in instance.values:
+            raise NotEditable("a balancer's password is in a file that is not in the folder")
+        line = instance.values["auth_pass"].line
+        yield replace_words(line.file, line.number, r"\bauth_pass\s+[^\s${}]+", _quote_password(model, first))
+
+
+def _quote_password(instance: VrrpInstance, context: Context) -> str:
+    """Return the statement that gives an instance its password, which may be the include that follows the type."""
+    if "auth_pass" in instance.values:
+        return instance.values["auth_pass"].line.text
+    type_line = instance.values["auth_type"].line
+    following = [number for number, text in type_line.file.bare_lines[type_line.number :] if text.strip()]
+    for include in context.keepalived.unavailable_includes:
+        if include.file == type_line.file and include.number in following[:1]:
+            return include.text
+    raise NotEditable("the first balancer has no password")
+
+
+@edit("Advertise from the balancer's own address.")
+def correct_source(match: Match, _: Configuration) -> Iterator[Change]:
+    yield _set_value(_find_statement(match).line, "unicast_src_ip", match.context.member.address)
+
+
+@edit(
+    "Advertise to the other balancer, so that only one holds the VIP.",
+    caution="This is its address in the tested stack. Check that it is that of your balancer.",
+)
+def correct_peer(match: Match, _: Configuration) -> Iterator[Change]:
+    context = match.context
+    for instance in context.instances:
+        partners = context.find_partners(instance)
+        taken = context.stack.balancer_names.keys()
+        sources = [partner.instance.expected_source(partner.address, taken) for partner in partners]
+        missing = [source for source in sources if source not in instance.peers]
+        if not missing or not (instance.peers or any(partner.instance.peers for partner in partners)):
+            continue
+        wrong = [peer for peer in _list_addresses(instance, "unicast_peer", context) if peer.keyword not in sources]
+        if len(wrong) != 1 or len(missing) != 1:
+            raise NotEditable(f"unicast_peer of {instance.name} has no single wrong address")
+        yield _replace_address(wrong[0], missing[0])
+
+
+@edit("Give the balancer the VIP that its partner has, so that it can take over.")
+def correct_vip(match: Match, files: Configuration) -> Iterator[Change]:
+    """Correct the instance that has the router id of the tested VIP on another balancer, but another address."""
+    vip = files.topology.vip or ""
+    holders = [instance for instance in match.context.stack.instances if vip in instance.vips]
+    router_ids = {holder.get_value("virtual_router_id") for holder in holders}
+    for instance in match.context.instances:
+        is_meant = instance.get_value("virtual_router_id") in router_ids and not match.context.find_partners(instance)
+        addresses = _list_addresses(instance, "virtual_ipaddress", match.context)
+        if is_meant and len(addresses) == 1 and vip not in instance.vips:
+            yield _replace_address(addresses[0], vip)
+
+
+def _list_addresses(instance: VrrpInstance, block: str, context: Context) -> list[Statement]:
+    own = [statement for statement in list_statements(context) if statement.heading == instance.line]
+    return [statement for statement in own if statement.inner_blocks == (block,)]
+
+
+def _replace_address(statement: Statement, address: str) -> Change:
+    old = re.escape(normalise_address(statement.keyword))
+    return replace_words(statement.line.file, statement.line.number, rf"(?<![\w.]){old}(?![\w.])", address)
+
+
+@edit(
+    "Keep HAProxy running on the standby, which cannot take over without it.",
+    caution="To bind the VIP while it is elsewhere, HAProxy needs net.ipv4.ip_nonlocal_bind = 1.",
+)
+def keep_haproxy_running(match: Match, _: Configuration) -> Iterator[Change]:
+    if match.file is not None:
+        yield replace_words(match.file, match.number, _STOP_COMMAND, "true")

@@ -1,0 +1,95 @@
+"""Finds the VRRP instances that serve RabbitMQ, and the checks on which they depend."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.haproxy.parser import get_word
+from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, parse_statements
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, list_sync_partners
+from pytest_rmqha.config.source.config_file import ConfigFile
+
+SENDS_A_REQUEST = re.compile(r"\b(?:curl|wget|socat)\b|\b(?:nc|ncat|netcat)\b(?!.*\s-\w*z)")  # curl URL, not nc -z
+_PATH = re.compile(r"/[^\s\"';|&]+")  # each of the two paths in: script "/bin/sh /etc/keepalived/check.sh"
+
+
+@dataclass(frozen=True)
+class ScriptCheck:
+    """A ``vrrp_script`` block."""
+
+    name: str
+    command: ReadLine
+    """Its ``script`` line."""
+    scripts: tuple[ConfigFile, ...]
+    """The scripts that the command names."""
+    tracked_by: dict[str, ReadLine]
+    """By the name of an instance or a sync group, the line that tracks the check."""
+
+    @property
+    def lines(self) -> list[str]:
+        """The command, and the code of its scripts."""
+        return [self.command.text, *(text for script in self.scripts for _, text in script.bare_lines)]
+
+
+def list_statements(context: Context) -> list[Statement]:
+    return list(parse_statements(context.keepalived.lines))
+
+
+def list_checks(context: Context) -> list[ScriptCheck]:
+    statements = list_statements(context)
+    tracking = [statement for statement in statements if statement.inner_blocks == ("track_script",)]
+    checks = []
+    for statement in statements:
+        if statement.outer_kind != "vrrp_script" or statement.keyword != "script":
+            continue
+        name = statement.outer_name
+        paths = _PATH.findall(statement.line.text)
+        checks.append(
+            ScriptCheck(
+                name=name,
+                command=statement.line,
+                scripts=tuple(file for file in context.files if file.is_script and file.target in paths),
+                tracked_by={tracker.outer_name: tracker.line for tracker in tracking if tracker.keyword == name},
+            )
+        )
+    return checks
+
+
+def list_serving_instances(context: Context) -> list[VrrpInstance]:
+    """Return the instances of the tested VIP, with those that move with them. If it is unknown, return all."""
+    facts = context.stack.facts
+    if facts is None or not facts.vip:
+        return list(context.instances)
+    names = set()
+    for instance in context.instances:
+        if facts.vip in instance.vips:
+            names |= {instance.name, *list_sync_partners(instance.name, list_statements(context))}
+    return [instance for instance in context.instances if instance.name in names]
+
+
+def list_foreign_instances(context: Context) -> set[str]:
+    """Return the names of the instances that serve something else, such as a web server."""
+    serving = {instance.name for instance in list_serving_instances(context)}
+    return {instance.name for instance in context.instances} - serving if serving else set()
+
+
+def decides_on_haproxy(line: str, context: Context) -> bool:
+    """Return whether the VIP may rely on this line of a check to leave a frozen HAProxy.
+
+    It does not if only foreign instances run the line, or if another check asks HAProxy's own page.
+    """
+    foreign = list_foreign_instances(context)
+    tracked = [check for check in list_checks(context) if check.tracked_by]
+    serving = [check for check in tracked if not foreign.issuperset(check.tracked_by)]
+    if any(line in check.lines for check in tracked) and not any(line in check.lines for check in serving):
+        return False
+    return not any(asks_monitor_page(check, context) for check in serving if line not in check.lines)
+
+
+def asks_monitor_page(check: ScriptCheck, context: Context) -> bool:
+    """Return whether the check requests one of the ``monitor-uri`` of this balancer's HAProxy."""
+    paths = [get_word(uri.words, 1) for section in context.sections for uri in section.find_all("monitor-uri")]
+    requests = [text for text in check.lines if SENDS_A_REQUEST.search(text)]
+    return any(path in request for path in paths for request in requests)

@@ -1,0 +1,1 @@
+"""Corrects a private copy of the user's files with the rules' edits, and keeps those that runs have not refuted."""

@@ -1,0 +1,112 @@
+"""Applies the edit of a rule to every place at which the rule finds its defect."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.config.diagnosis.edit import Edit
+from pytest_rmqha.config.diagnosis.rule import Match, Rule
+from pytest_rmqha.config.diagnosis.stack_check import match_configuration
+from pytest_rmqha.config.editing.changes import Change, NotEditable, Splice
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.fix.workspace import Revision, Workspace
+
+MAX_PASSES = 8
+
+
+@dataclass(frozen=True)
+class Repair:
+    """An edit that was applied, with the files before and after it."""
+
+    rule: Rule
+    edit: Edit
+    before: Revision
+    after: Revision
+    files_before: Configuration
+    files_after: Configuration
+    is_from_files: bool
+    """Whether the files alone justify it, so that it has changed only the places that they prove wrong."""
+
+
+def repair(workspace: Workspace, rule: Rule, series: Series, *, from_files: bool = False) -> Repair | None:
+    """Apply a rule's edit until nothing is left to change. Return None if there was nothing from the start.
+
+    An edit is whole or absent: if any place cannot be edited, the copy is restored and NotEditable is raised.
+    """
+    if rule.edit is None:
+        return None
+    before = workspace.revision
+    files_before = workspace.files
+    try:
+        _edit_until_settled(workspace, rule, rule.edit, series, from_files=from_files)
+    except NotEditable:
+        workspace.check_out(before)
+        raise
+    except UserInputError as error:
+        workspace.check_out(before)
+        raise NotEditable(f"the edited files would be refused ({error.what})") from None
+
+    if workspace.revision == before:
+        return None
+    return Repair(
+        rule=rule,
+        edit=rule.edit,
+        before=before,
+        after=workspace.revision,
+        files_before=files_before,
+        files_after=workspace.files,
+        is_from_files=from_files,
+    )
+
+
+def _edit_until_settled(workspace: Workspace, rule: Rule, edit: Edit, series: Series, *, from_files: bool) -> None:
+    """Edit in passes, because the changes for two places can overlap. The later one is then made afresh."""
+    for _ in range(MAX_PASSES):
+        matches = match_configuration([rule], workspace.files, series)
+        if from_files:
+            matches = [match for match in matches if match.is_certain]
+        groups = [list(edit.make(match, workspace.files)) for match in _distinct(matches)]
+        changes = _select_compatible(workspace, groups)
+        if not changes:
+            return
+        workspace.apply(changes)
+    raise NotEditable("hosts that share a file need different changes")
+
+
+def _distinct(matches: Iterable[Match]) -> list[Match]:
+    """Return one match for each member and line. A line of JSON can have thousands, which one edit covers."""
+    by_place = {(id(match.context), id(match.file), match.number): match for match in matches}
+    return list(by_place.values())
+
+
+def _select_compatible(workspace: Workspace, groups: Iterable[Sequence[Change]]) -> list[Change]:
+    """Return the changes of those groups that conflict with no earlier one. Equal changes count once."""
+    selected: dict[tuple[object, ...], Change] = {}
+    taken: dict[str, list[Splice]] = defaultdict(list)
+    for group in groups:
+        keyed = {_identify(workspace, change): change for change in group}
+        new_changes = {key: change for key, change in keyed.items() if key not in selected}
+        splices = [change for change in new_changes.values() if isinstance(change, Splice)]
+        if any(_overlap(splice, other) for splice in splices for other in taken[workspace.find_name(splice)]):
+            continue
+        selected.update(new_changes)
+        for splice in splices:
+            taken[workspace.find_name(splice)].append(splice)
+    return list(selected.values())
+
+
+def _identify(workspace: Workspace, change: Change) -> tuple[object, ...]:
+    """Return what is equal for a change that several members make to a file that they share."""
+    name = workspace.find_name(change)
+    if isinstance(change, Splice):
+        return name, change.start, change.end, change.text
+    return (name,)
+
+
+def _overlap(first: Splice, second: Splice) -> bool:
+    """Return whether two splices share a character, or the place at which they begin."""
+    return first.start == second.start or (first.start < second.end and second.start < first.end)

@@ -1,0 +1,122 @@
+"""What a run has shown about one revision of the files, and what runs say about each other's failures."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+
+START = "start"
+"""The ``check`` of a stack that was refused or did not come up. It concerns every test."""
+
+
+@dataclass(frozen=True)
+class Failure:
+    """A failed check of one test, or the type of the error that ended it."""
+
+    test: str
+    ids: tuple[str, ...]
+    check: str
+    rules: tuple[str, ...] = ()
+    """The ids of the rules that have found a suspect line, the most likely first."""
+    is_safety_failure: bool = False
+
+    @property
+    def label(self) -> str:
+        return "the start" if self.check == START else ", ".join(self.ids)
+
+
+class FailureStatus(Enum):
+    """What another run says about a failure."""
+
+    FAILS = auto()
+    PASSES = auto()
+    UNKNOWN = auto()
+
+
+@dataclass(frozen=True)
+class OpenTest:
+    """A test that ran without a verdict."""
+
+    test: str
+    ids: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Trial:
+    """The promises' results in one run, whose evidence is in ``folder``."""
+
+    folder: Path
+    failures: tuple[Failure, ...] = ()
+    undecided: tuple[OpenTest, ...] = ()
+    passed_tests: frozenset[str] = frozenset()
+    passed_checks: frozenset[tuple[str, str]] = frozenset()
+    """Pairs of a test and a check that it has passed, even if it failed another."""
+    has_started: bool = False
+    is_finished: bool = True
+    """Whether every selected test was reached."""
+
+    @property
+    def has_failed_to_start(self) -> bool:
+        return any(failure.check == START for failure in self.failures)
+
+    def has_failed(self, test: str) -> bool:
+        return any(failure.test == test for failure in self.failures)
+
+    def find_status(self, failure: Failure) -> FailureStatus:
+        """Return what this run says about a failure of another. A test that did not run says nothing."""
+        if failure.check == START:
+            if self.has_failed_to_start:
+                return FailureStatus.FAILS
+            return FailureStatus.PASSES if self.has_started else FailureStatus.UNKNOWN
+        if any((own.test, own.check) == (failure.test, failure.check) for own in self.failures):
+            return FailureStatus.FAILS
+        if failure.test in self.passed_tests or (failure.test, failure.check) in self.passed_checks:
+            return FailureStatus.PASSES
+        return FailureStatus.UNKNOWN
+
+
+def find_latest_status(failure: Failure, trials: Sequence[Trial]) -> FailureStatus:
+    for trial in reversed(trials):
+        status = trial.find_status(failure)
+        if status is not FailureStatus.UNKNOWN:
+            return status
+    return FailureStatus.UNKNOWN
+
+
+@dataclass(frozen=True)
+class PatchEffect:
+    """The promises that the patch has made worse, and those of which that is not known."""
+
+    worse: tuple[str, ...] = ()
+    unknown: tuple[str, ...] = ()
+
+    @property
+    def is_harmless(self) -> bool:
+        return not self.worse and not self.unknown
+
+
+def compare(failures: Iterable[Failure], gate: Trial, originals: Sequence[Trial]) -> PatchEffect:
+    """Compare what the patched files did not pass with the runs of the user's own files."""
+    if any(trial.has_failed_to_start for trial in originals):
+        return PatchEffect()
+
+    worse = []
+    unknown = []
+    for failure in failures:
+        statuses = {trial.find_status(failure) for trial in originals}
+        if FailureStatus.FAILS in statuses:
+            continue
+        failed_otherwise = any(trial.has_failed(failure.test) for trial in originals)
+        if FailureStatus.PASSES in statuses:
+            worse.append(failure.label)
+        elif failure.is_safety_failure or not failed_otherwise:
+            unknown.append(failure.label)
+
+    for test in gate.undecided:
+        if not any(trial.has_failed(test.test) for trial in originals):
+            unknown.append(", ".join(test.ids))
+    if not gate.is_finished and not gate.has_failed_to_start:
+        unknown.append("the promises that were not reached")
+    return PatchEffect(tuple(dict.fromkeys(worse)), tuple(dict.fromkeys(unknown)))

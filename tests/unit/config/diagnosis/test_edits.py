@@ -1,0 +1,349 @@
+"""The edits correct their defects on every host, and change nothing else."""
+
+import codecs
+import difflib
+import json
+import re
+import tempfile
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from pytest_rmqha.config.diagnosis.stack_check import check_stack, match_configuration
+from pytest_rmqha.config.editing.changes import NotEditable
+from pytest_rmqha.config.editing.lines import append_lines
+from pytest_rmqha.config.keepalived.vrrp import read_vrrp
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.fix.search import Search
+from tests.mutation.mutant import Harmless
+from tests.mutation.run_mutants import CASES
+from tests.support.fix_folders import (
+    EXAMPLES,
+    PRINTED,
+    RULES_BY_ID,
+    apply_rules,
+    copy_example,
+    open_workspace,
+    read_folder,
+    replace_text,
+)
+
+RULE_BY_CASE = {
+    "R01": "rabbitmq.partitions-ignored",
+    "R04": "rabbitmq.partition-strategy",
+    "R08": "rabbitmq.heartbeat-off",
+    "R11": "rabbitmq.high-disk-limit",
+    "R12": "rabbitmq.short-table-wait",
+    "R13a": "rabbitmq.unknown-peer",
+    "R15": "definitions.no-mirroring-policy",
+    "R22": "rabbitmq.expects-proxy-protocol",
+    "R22a": "haproxy.sends-proxy-protocol",
+    "R23": "definitions.guest-user",
+    "O10": "rabbitmq.force-boot",
+    "P01": "definitions.single-copy",
+    "P02": "definitions.no-automatic-sync",
+    "P04": "definitions.promotes-unsynchronised",
+    "P09": "definitions.policy-in-another-vhost",
+    "P10": "definitions.mirroring-removed",
+    "P19": "definitions.small-quorum",
+    "P23": "definitions.not-durable",
+    "P25a": "definitions.no-permissions",
+    "P26": "definitions.drops-messages",
+    "H01": "haproxy.unchecked-amqp-server",
+    "H02": "haproxy.connect-only-check",
+    "H02b": "haproxy.read-only-check",
+    "H03": "haproxy.slow-check",
+    "H04": "haproxy.no-shutdown-sessions",
+    "H05": "haproxy.short-idle-timeout",
+    "H11": "haproxy.checks-another-port",
+    "H12": "haproxy.http-mode",
+    "H14": "haproxy.uneven-algorithm",
+    "H17": "haproxy.retries-off",
+    "H20": "haproxy.bind-misses-vip",
+    "H23": "haproxy.address-in-heading",
+    "K01": "keepalived.auth-mismatch",
+    "K03": "keepalived.peer-mismatch",
+    "K05": "keepalived.advert-mismatch",
+    "K06": "keepalived.slow-takeover",
+    "K08": "keepalived.master-cancels-nopreempt",
+    "K08b": "keepalived.delayed-preemption",
+    "K09": "keepalived.no-tracked-check",
+    "K10": "keepalived.weight-with-nopreempt",
+    "K12": "keepalived.script-not-executable",
+    "K13": "keepalived.no-script-user",
+    "K15": "keepalived.process-only-script",
+    "K20": "keepalived.wrong-unicast-peer",
+    "K25": "keepalived.notify-script-stops-haproxy",
+    "advanced-heartbeat": "rabbitmq.heartbeat-off",
+    "few-connections": "haproxy.low-maxconn",
+    "loopback-broker": "rabbitmq.listener-address",
+    "quorum-loaded-alone": "definitions.declared-before-clustering",
+    "vip-of-one": "keepalived.vip-without-backup",
+}
+RESTORED = {"R01", "R04", "R08", "R12", "R13a", "R22a", "P04", "P10", "P23", "H01", "K01", "K03", "K05", "K06", "K08"}
+"""The mutants whose edit gives back the very files that they were made from."""
+FIVE_HOSTS = EXAMPLES / "five-hosts"
+HOWTO_RULES = (
+    "haproxy.address-in-heading",
+    "haproxy.short-idle-timeout",
+    "haproxy.connect-only-check",
+    "haproxy.no-shutdown-sessions",
+    "keepalived.auth-mismatch",
+    "keepalived.process-only-command",
+    "keepalived.preemption",
+    "rabbitmq.no-peers",
+    "rabbitmq.no-partition-strategy",
+    "definitions.no-automatic-sync",
+    "definitions.policy-misses-queue",
+)
+
+
+def list_warnings(files, series):
+    return {finding.text for finding in check_stack(files.topology, files.members, series, files.imported)}
+
+
+def find_instance(workspace, balancer, name):
+    vrrp = read_vrrp(workspace.files.members[balancer], balancer)
+    return next(instance for instance in vrrp.instances if instance.name == name)
+
+
+@pytest.mark.parametrize(("case_id", "rule_id"), RULE_BY_CASE.items())
+def test_edit_removes_the_defect_of_a_mutant_and_adds_no_warning(case_id, rule_id, tmp_path):
+    case = CASES[case_id]
+    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.line)
+
+    (applied,) = apply_rules(workspace, rule_id, series=case.line)
+
+    assert match_configuration([applied.rule], workspace.files, Series(case.line)) == []
+    assert list_warnings(workspace.files, case.line) <= list_warnings(applied.files_before, case.line)
+    if case_id in RESTORED:
+        assert read_folder(workspace.folder) == read_folder(case.without_mistake(tmp_path / "sound"))
+
+
+@pytest.mark.parametrize(
+    "case", [case for case in CASES.values() if isinstance(case, Harmless)], ids=lambda case: case.id
+)
+def test_files_of_a_sound_stack_justify_no_edit(case, tmp_path):
+    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.line)
+
+    Search(workspace, Series(case.line), run_scenarios=None).repair_from_files()
+
+    assert workspace.revision == {}
+
+
+def test_nopreempt_comes_with_its_state_and_without_the_weight_on_both_balancers(tmp_path):
+    workspace = open_workspace(tmp_path, "--config", PRINTED)
+
+    apply_rules(workspace, "keepalived.preemption")
+
+    for balancer in ("lb1", "lb2"):
+        rabbitmq = find_instance(workspace, balancer, "rabbitmq")
+        gateway = find_instance(workspace, balancer, "gateway")
+        assert rabbitmq.never_preempts
+        assert rabbitmq.tracked.weights == {}
+        assert "nopreempt" not in gateway.values
+        assert gateway.tracked.weights["check_nginx"].value == 2
+
+
+def test_weight_that_another_service_shares_is_overridden_and_not_removed(tmp_path):
+    folder = copy_example(PRINTED, tmp_path)
+    for balancer in ("lb1", "lb2"):
+        replace_text(folder / balancer / "keepalived.conf", "        check_nginx\n", "        check_haproxy\n")
+    workspace = open_workspace(tmp_path / "copy", "--config", folder)
+
+    apply_rules(workspace, "keepalived.preemption")
+
+    assert find_instance(workspace, "lb1", "rabbitmq").tracked.weights["check_haproxy"].value == 0
+    assert find_instance(workspace, "lb1", "gateway").tracked.weights["check_haproxy"].value == 2
+
+
+def test_check_of_another_service_is_neither_blamed_nor_edited(tmp_path):
+    workspace = open_workspace(tmp_path, "--config", PRINTED)
+    rule = RULES_BY_ID["keepalived.process-only-command"]
+
+    matches = match_configuration([rule], workspace.files, Series("3.10"))
+    apply_rules(workspace, rule.id)
+
+    assert [match.text for match in matches] == ['script "/usr/bin/killall -0 haproxy"'] * 2
+    assert '"/usr/bin/killall -0 nginx"' in (workspace.folder / "lb2/keepalived.conf").read_text()
+    assert (workspace.folder / "haproxy.cfg").read_text().count("monitor-uri /alive") == 1
+
+
+def test_default_of_haproxy_is_overridden_for_amqp_only(tmp_path):
+    workspace = open_workspace(tmp_path, "--config", PRINTED)
+
+    apply_rules(workspace, "haproxy.short-idle-timeout")
+
+    sections = (workspace.folder / "haproxy.cfg").read_text().split("\n\n")
+    assert [section.splitlines()[0] for section in sections if "3m" in section] == [
+        "frontend rabbitmq",
+        "backend rabbitmq_brokers",
+    ]
+    assert "timeout client 1m" in sections[1]
+
+
+def test_timeouts_are_not_stretched_to_fit_an_overlong_heartbeat(tmp_path):
+    folder = copy_example(FIVE_HOSTS, tmp_path)
+    replace_text(folder / "rabbitmq.conf", "heartbeat = 20", "heartbeat = 580")
+
+    assert apply_rules(open_workspace(tmp_path / "copy", folder), "haproxy.short-idle-timeout") == [None]
+
+
+def test_names_of_other_brokers_are_not_replaced_by_those_of_the_test_stack(tmp_path):
+    folder = CASES["R13a"].write(tmp_path / "stack")
+    replace_text(folder / "rabbitmq.conf", "rabbit@rqm3", "rabbit@production-c")
+    workspace = open_workspace(tmp_path / "copy", "--config", folder)
+
+    with pytest.raises(NotEditable, match="production-c"):
+        apply_rules(workspace, "rabbitmq.unknown-peer")
+
+    assert read_folder(workspace.folder) == read_folder(folder)
+
+
+def test_reference_file_that_fills_a_gap_is_never_edited(tmp_path):
+    folder = tmp_path / "stack"
+    folder.mkdir()
+    (folder / "definitions.json").write_bytes((PRINTED / "definitions.json").read_bytes())
+    workspace = open_workspace(tmp_path / "copy", "--config", folder)
+    reference_file = next(file for file in workspace.files.members["lb1"] if file.name == "haproxy.cfg")
+
+    with pytest.raises(NotEditable, match="not a file of your folder"):
+        workspace.apply([append_lines(reference_file, ["# edited"])])
+
+    assert workspace.revision == {}
+
+
+def test_value_from_a_variable_is_not_overwritten(tmp_path):
+    folder = CASES["R08"].write(tmp_path / "stack")
+    replace_text(folder / "rabbitmq.conf", "heartbeat = 0", "frame_max = 0\nheartbeat = $(frame_max)")
+
+    with pytest.raises(NotEditable, match="not written in the usual way"):
+        apply_rules(open_workspace(tmp_path / "copy", "--config", folder), "rabbitmq.heartbeat-off")
+
+
+@pytest.mark.parametrize(
+    "terms", ["[{rabbit, []}].", "[{rabbit, [\n  {heartbeat, 9} % ours\n]}].", "[{rabbit, [\n]}]."]
+)
+def test_setting_is_added_to_erlang_terms(terms, tmp_path):
+    folder = copy_example(PRINTED, tmp_path)
+    (folder / "rabbitmq.conf").unlink()
+    (folder / "rabbitmq.config").write_text(terms + "\n")
+    workspace = open_workspace(tmp_path / "copy", "--config", folder)
+
+    apply_rules(workspace, "rabbitmq.no-partition-strategy")
+
+    broker = read_settings(workspace.files.members["rmq1"])
+    assert broker.get_value("cluster_partition_handling") == "pause_minority"
+    assert broker.unparsed == ()
+
+
+def test_mirroring_policy_keeps_the_keys_of_the_policy_that_it_supersedes(tmp_path):
+    workspace = open_workspace(tmp_path / "copy", "--config", CASES["R15"].write(tmp_path / "stack"))
+
+    apply_rules(workspace, "definitions.no-mirroring-policy")
+
+    old, new = json.loads((workspace.folder / "definitions.json").read_text())["policies"]
+    assert new["definition"].items() > old["definition"].items()
+    assert new["priority"] > old["priority"]
+    assert re.search(new["pattern"], "ha.orders") and not re.search(new["pattern"], "ha.orders2")
+
+
+def test_ttl_of_a_retry_queue_is_not_raised(tmp_path):
+    folder = CASES["P26"].write(tmp_path / "stack")
+    replace_text(
+        folder / "definitions.json", '"message-ttl": 3000,', '"message-ttl": 3000, "dead-letter-exchange": "",'
+    )
+
+    assert apply_rules(open_workspace(tmp_path / "copy", "--config", folder), "definitions.drops-messages") == [None]
+
+
+def test_classic_queue_on_rabbitmq_4_is_drafted_as_a_quorum_queue(tmp_path):
+    workspace = open_workspace(tmp_path, "--config", PRINTED, "--version", "4.0")
+
+    (draft,) = apply_rules(workspace, "definitions.classic-queue", series="4.0")
+
+    queues = json.loads((workspace.folder / "definitions.json").read_text())["queues"]
+    assert [queue["arguments"] for queue in queues] == [{}, {"x-queue-type": "quorum"}]
+    assert draft.edit.question
+
+
+def test_only_decisions_change_queues_users_or_passwords():
+    decisions = {rule.id for rule in ALL_RULES if rule.edit and rule.edit.question}
+
+    assert decisions >= {
+        "definitions.classic-queue",
+        "definitions.drops-messages",
+        "definitions.guest-user",
+        "definitions.no-permissions",
+        "definitions.not-durable",
+        "definitions.small-quorum",
+        "haproxy.open-stats-page",
+        "haproxy.read-only-check",
+        "rabbitmq.remote-guest",
+    }
+
+
+STYLES = st.fixed_dictionaries(
+    {
+        "newline": st.sampled_from([b"\n", b"\r\n"]),
+        "indent": st.sampled_from([b"    ", b"\t", b"  "]),
+        "comment": st.sampled_from([b"", b"  # note", " # r\xe9sum\xe9".encode("latin-1"), " # 注释".encode()]),
+        "has_final_newline": st.booleans(),
+        "has_bom": st.booleans(),
+    }
+)
+
+
+def restyle(name, content, style):
+    """Write a file as someone else would have saved it."""
+    is_json = name.endswith(".json")
+    lines = [re.sub(rb"    ", style["indent"], line) for line in content.splitlines()]
+    if not is_json:
+        lines = [line + style["comment"] if line else line for line in lines]
+    start = codecs.BOM_UTF8 if style["has_bom"] and is_json else b""
+    return start + style["newline"].join(lines) + (style["newline"] if style["has_final_newline"] else b"")
+
+
+def read_meaning(name, content):
+    """Return a file without its style."""
+    if name.endswith(".json"):
+        return json.loads(content)
+    statements = (line.partition(b"#")[0].split() for line in content.splitlines())
+    return [words for words in statements if words]
+
+
+@settings(derandomize=True, max_examples=8, deadline=None, database=None)
+@given(STYLES, st.lists(st.sampled_from(HOWTO_RULES), min_size=4, max_size=7, unique=True))
+def test_edits_keep_the_style_mean_the_same_in_any_style_and_settle(style, rule_ids):
+    with tempfile.TemporaryDirectory() as scratch:
+        folder = copy_example(PRINTED, Path(scratch))
+        for name, (content, _) in read_folder(folder).items():
+            (folder / name).write_bytes(restyle(name, content, style))
+        plain = open_workspace(Path(scratch, "plain"), "--config", PRINTED)
+        styled = open_workspace(Path(scratch, "styled"), "--config", folder)
+
+        apply_rules(plain, *rule_ids)
+        apply_rules(styled, *rule_ids)
+
+        assert apply_rules(styled, *rule_ids) == [None] * len(rule_ids)
+        assert styled.revision.keys() == plain.revision.keys() != set()
+        for name, state in styled.revision.items():
+            before = styled.originals[name].content
+            assert read_meaning(name, state.content) == read_meaning(name, plain.revision[name].content)
+            assert set(re.findall(rb"\r?\n", state.content)) == {style["newline"]}
+            assert state.content.startswith(codecs.BOM_UTF8) == before.startswith(codecs.BOM_UTF8)
+            assert state.content.count(b"# ") >= before.count(b"# ")
+            assert count_changed_lines(before, state.content) == 0
+
+
+def count_changed_lines(before, after):
+    """Count the original lines that are not in the edited file, apart from those that edits are meant to change."""
+    meant = re.compile(rb"auth_pass|killall|weight|state MASTER|default-server|listen |ha-mode")
+    old_lines = before.splitlines()
+    opcodes = difflib.SequenceMatcher(None, old_lines, after.splitlines()).get_opcodes()
+    changed = [line for kind, start, end, _, _ in opcodes if kind != "equal" for line in old_lines[start:end]]
+    return sum(not meant.search(line) for line in changed)

@@ -201,9 +201,8 @@ class QueueChecks:
             return None
         is_unmirrored = queues[0].type == "classic" and "ha-mode" not in queues[0].effective_policy
         unapplied = self._loss.locate_unapplied_mirroring(queues)
-        declarations = self._loss.locate_declarations(queues)
         symptom = Symptom.POLICY if is_unmirrored else Symptom.REPLICAS
-        return Diagnosis((*unapplied, *self.stack.suspects([symptom]), *declarations))
+        return Diagnosis((*unapplied, *self._loss.add_declarations(self.stack.suspects([symptom]), queues)))
 
     def _check_loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
         """Check the streams for loss. Without one, a queue that confirmed nothing makes the verdict undecided."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from experiments.restart.power_cut import PowerCut
 from experiments.workloads.queue_loss import QueueLoss
@@ -25,7 +26,8 @@ def diagnose_recovery(stack: LeasedStack, cut: PowerCut, diagnose: Diagnoser) ->
         suspect_queues = [queue for queue in suspect_queues if (queue.vhost, queue.name) in unhealthy_names]
         unmirrored = [queue for queue in suspect_queues if queue.type == "classic" and not _is_mirrored(queue)]
         if unmirrored:
-            diagnoses += [diagnose(Symptom.POLICY), Diagnosis(QueueLoss(stack).locate_declarations(unmirrored))]
+            policy = _combine([diagnose(Symptom.POLICY)])
+            diagnoses.append(replace(policy, locations=QueueLoss(stack).add_declarations(policy.locations, unmirrored)))
     if any(_is_mirrored(queue) for queue in suspect_queues):
         diagnoses.append(diagnose(Symptom.SYNCHRONISED))
 

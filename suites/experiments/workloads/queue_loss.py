@@ -115,6 +115,17 @@ class QueueLoss:
             locations += self.locate(queue, ["name"], why, fix=self.advise(queue))
         return tuple(dict.fromkeys(locations))
 
+    def add_declarations(self, suspects: Sequence[Location], queues: Sequence[Queue]) -> tuple[Location, ...]:
+        """Return the suspect lines, and then the queues' declarations.
+
+        A declaration replaces a suspect on its line, because its advice knows the running queue. It keeps the rule.
+        """
+        declarations = self.locate_declarations(queues)
+        rules = {(suspect.position, suspect.text): suspect.rule for suspect in suspects}
+        declared = {(line.position, line.text) for line in declarations}
+        others = [suspect for suspect in suspects if (suspect.position, suspect.text) not in declared]
+        return (*others, *(replace(line, rule=rules.get((line.position, line.text), "")) for line in declarations))
+
     def advise(self, queue: Queue) -> str:
         """Return the change that replicates the queue in the release series under test."""
         return advise_replication(queue, self.stack.series)

@@ -96,7 +96,9 @@ def test_patch_is_written_and_the_files_stay_as_they_are(stack, script_runs, cap
 
 
 @pytest.mark.parametrize("place", ["outside a repository", "top of a repository", "within a repository", "elsewhere"])
-def test_printed_commands_apply_the_patch_and_restore_the_deployed_files(place, stack, script_runs, capsys, monkeypatch):
+def test_printed_commands_apply_the_patch_and_restore_the_deployed_files(
+    place, stack, script_runs, capsys, monkeypatch
+):
     before = read_folder(stack)
     script_runs(fail_while_preempting)
     monkeypatch.setenv("TMPDIR", str(stack.parent.parent))

@@ -39,7 +39,7 @@ def classify_first_suspect(mutant: Mutant, locations: Sequence[Location]) -> str
     if diff is None:
         return ELSEWHERE
 
-    if suspect.line is None:
+    if suspect.line is None or suspect.text.endswith(" is not set"):  # it may name the line beside which it belongs
         removed_words = _WORD.findall(" ".join(diff.gone))
         is_to_blame = any(word in removed_words for word in _WORD.findall(suspect.text))
     else:

@@ -93,7 +93,7 @@ def _format_next_steps(request: Request, outcome: SearchResult, *, is_written: b
     if outcome.comparison.worse:
         return []
     own_files = shlex.quote(str(shorten(request.settings.own_files or request.folder)))
-    subject = own_files if request.settings.deployment else f"--config {own_files}"
+    subject = f"--config {own_files}" if request.is_config_folder else own_files
     options = shlex.join(list_options(request.arguments, STACK_OPTIONS, short=True))
     verify_command = f"rmqha verify {subject} {options}".rstrip()
 

@@ -21,7 +21,7 @@ from pytest_rmqha.procedures.fix.trials import Trial
 from pytest_rmqha.procedures.fix.workspace import Workspace, copy_folder
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.folder import find_run_folder
-from pytest_rmqha.results.runs.manifest import read_unaltered
+from pytest_rmqha.results.runs.manifest import file_sha256, read_unaltered
 from pytest_rmqha.settings.inputs import forget_deployments, replace_own_files
 from pytest_rmqha.settings.options import OPTIONS
 from pytest_rmqha.settings.settings import Settings
@@ -73,6 +73,10 @@ class Request:
     def prefix(self) -> PurePosixPath:
         """The path of ``folder`` in the patches."""
         return PurePosixPath(self.folder.relative_to(self.base))
+
+    @property
+    def is_config_folder(self) -> bool:
+        return self.files.deployment.uses_reference_files
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -167,8 +171,13 @@ def _describe_difference(manifest: Manifest, request: Request) -> str:
     has_same_import = list(manifest.imported_sha256.values()) == ([imported.sha256] if imported else [])
     if manifest.config_sha256 != list_digests(request.files) or not has_same_import:
         return "tested other files"
-    if manifest.setting("version") != request.settings.version:
-        return f"tested RabbitMQ {manifest.setting('version')}"
+    present = request.settings.as_dict()
+    for option in OPTIONS:
+        if option.name in STACK_OPTIONS and manifest.setting(option.name) != present[option.name]["value"]:
+            return f"ran with another {option.short}"
+    agreement = request.settings.agreement
+    if agreement is not None and manifest.agreement.sha256 != file_sha256(agreement):
+        return "ran with another agreement"
     if manifest.setting("upgrade_first"):
         return "tested an upgraded cluster"
     return ""
@@ -194,7 +203,7 @@ def make_copy(request: Request, scratch: Path) -> tuple[Workspace, Settings]:
 
 def list_run_arguments(request: Request, copy_settings: Settings) -> list[str]:
     """Return the arguments of ``rmqha verify`` for the copy. With the original as base, reports show the patch."""
-    kind = "deployment" if copy_settings.deployment else "config"
+    kind = "config" if request.is_config_folder else "deployment"
     return [
         f"--rmq-{kind}={copy_settings.own_files}",
         f"--rmq-config-base={request.settings.own_files}",

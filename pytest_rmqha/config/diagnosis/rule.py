@@ -20,9 +20,10 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple, ParamSpec
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.edit import Edit
 from pytest_rmqha.config.diagnosis.examples import Example
+from pytest_rmqha.config.editing.changes import Change
 from pytest_rmqha.config.keepalived.parser import ReadLine
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting
 from pytest_rmqha.config.rabbitmq.definitions import Entry
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -102,6 +103,32 @@ class Place:
 
 Finder = Callable[[Context], Iterable[Place]]
 """Yields the places of a defect in one member's files. It is called for every member, whatever its role."""
+
+
+MakeChanges = Callable[["Match", Configuration], Iterable[Change]]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Edit:
+    """How a rule corrects its defect. ``edits/`` declares them, and several rules may share one.
+
+    ``make`` yields the changes for a match, on every host that needs them. It is called again on the changed files
+    until it yields nothing, and raises NotEditable if it knows no safe change.
+    """
+
+    purpose: str  # one imperative sentence that says what it repairs
+    make: MakeChanges
+    caution: str = ""  # what it needs or does in production that a run on a copy cannot show
+    question: str = ""  # if set, only the user can decide on the change, so it is drafted and never applied
+
+
+def edit(purpose: str, *, caution: str = "", question: str = "") -> Callable[[MakeChanges], Edit]:
+    """Turn a function into an ``Edit`` with these fields."""
+
+    def declare(make: MakeChanges) -> Edit:
+        return Edit(purpose=purpose, make=make, caution=caution, question=question)
+
+    return declare
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 
 from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.haproxy.binds import list_bind_addresses
 from pytest_rmqha.config.haproxy.parser import get_word
 from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, parse_statements
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, list_sync_partners
@@ -90,6 +91,13 @@ def decides_on_haproxy(line: str, context: Context) -> bool:
 
 def asks_monitor_page(check: ScriptCheck, context: Context) -> bool:
     """Return whether the check requests one of the ``monitor-uri`` of this balancer's HAProxy."""
-    paths = [get_word(uri.words, 1) for section in context.sections for uri in section.find_all("monitor-uri")]
     requests = [text for text in check.lines if SENDS_A_REQUEST.search(text)]
-    return any(path in request for path in paths for request in requests)
+    for section in context.sections:
+        uri = section.find_last("monitor-uri")
+        if uri is None:
+            continue
+        for bind in list_bind_addresses(section):
+            end_of_url = f":{bind.address.rpartition(':')[2]}{get_word(uri.words, 1)}"
+            if any(end_of_url in request for request in requests):
+                return True
+    return False

@@ -6,8 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.config.diagnosis.edit import Edit
-from pytest_rmqha.config.diagnosis.rule import Match, Rule
+from pytest_rmqha.config.diagnosis.rule import Edit, Match, Rule
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.config.editing.changes import Change, NotEditable, Splice
 from pytest_rmqha.config.loading.configuration import Configuration

@@ -20,6 +20,7 @@ from pytest_rmqha.procedures.fix.trials import (
     Trial,
     compare,
     find_latest_status,
+    never_starts,
 )
 from pytest_rmqha.procedures.fix.workspace import Revision, Workspace
 
@@ -229,7 +230,7 @@ class Search:
             contradicted=tuple(contradicted),
             unexplained=tuple(unexplained),
             comparison=comparison,
-            original_starts=not any(trial.has_failed_to_start for trial in self._list_original_trials()),
+            original_starts=not never_starts(self._list_original_trials()),
         )
 
     def _list_original_trials(self) -> list[Trial]:

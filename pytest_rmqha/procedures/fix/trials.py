@@ -97,9 +97,14 @@ class PatchEffect:
         return not self.worse and not self.unknown
 
 
+def never_starts(trials: Sequence[Trial]) -> bool:
+    """Return whether the stack has failed to start, and never come up. One that fails a later start has promises."""
+    return any(trial.has_failed_to_start for trial in trials) and not any(trial.has_started for trial in trials)
+
+
 def compare(failures: Iterable[Failure], gate: Trial, originals: Sequence[Trial]) -> PatchEffect:
     """Compare what the patched files did not pass with the runs of the user's own files."""
-    if any(trial.has_failed_to_start for trial in originals):
+    if never_starts(originals):
         return PatchEffect()
 
     worse = []
@@ -117,6 +122,6 @@ def compare(failures: Iterable[Failure], gate: Trial, originals: Sequence[Trial]
     for test in gate.undecided:
         if not any(trial.has_failed(test.test) for trial in originals):
             unknown.append(", ".join(test.ids))
-    if not gate.is_finished and not gate.has_failed_to_start:
+    if not gate.is_finished:
         unknown.append("the promises that were not reached")
     return PatchEffect(tuple(dict.fromkeys(worse)), tuple(dict.fromkeys(unknown)))

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text_layout import wrap
+from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.model.notes import format_count, format_list
@@ -19,6 +20,7 @@ from pytest_rmqha.results.compare.files import deployed_changes
 from pytest_rmqha.results.model import Manifest
 
 MAX_LINES = 24
+MAX_LINE_LENGTH = 300
 MAX_NAMES = 8
 INDENT = "     "
 
@@ -95,7 +97,7 @@ def _format_repair(number: int, repair: Repair, sentence: str, width: int) -> li
     for change in deployed_changes(repair.files_before, repair.files_after, clean):
         note = f": {change.note}" if change.note else ""
         lines.append(sanitise(f"{INDENT}{change.name} of {', '.join(change.members)}{note}"))
-        lines += [sanitise(f"{INDENT}  {line}") for line in change.lines[:MAX_LINES]]
+        lines += [sanitise(f"{INDENT}  {truncate(line, MAX_LINE_LENGTH)}") for line in change.lines[:MAX_LINES]]
         if len(change.lines) > MAX_LINES:
             lines.append(f"{INDENT}  and {format_count(len(change.lines) - MAX_LINES, 'more line')}")
     return lines

@@ -10,7 +10,7 @@ from pytest_rmqha.cli import main
 from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.commands.fix import runs
 from pytest_rmqha.results.exit_code import get_exit_code
-from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord, Setting
+from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs.manifest import write
 from tests.support.fix_folders import EXAMPLES, PRINTED, copy_example, read_folder, replace_text, run_git
 
@@ -18,7 +18,7 @@ GATE = ("G8", "G9", "V12")
 PREEMPTION = {"G8": "keepalived.preemption"}
 
 
-def write_run(folder, ids, rules_by_failure, **facts):
+def write_run(folder, ids, rules_by_failure, settings=None, **facts):
     records = []
     for name in ids:
         outcome = "failed" if name in rules_by_failure else "passed"
@@ -28,7 +28,7 @@ def write_run(folder, ids, rules_by_failure, **facts):
     manifest = Manifest(
         run=folder.name,
         exit_status=int(any(record.outcome == "failed" for record in records)),
-        settings={"version": Setting("3.10")},
+        settings=settings or {},
         promises=list(GATE),
         scenarios=records,
         left_out=[],
@@ -193,11 +193,14 @@ def test_from_starts_with_the_failures_of_a_run_of_the_same_files(stack, script_
     request = fix_request.read_request(fix_request.build_parser().parse_args(["stack"]))
     imported = {file.name: file.sha256 for file in [request.files.imported] if file}
     digests = {"config_sha256": fix_request.list_digests(request.files), "imported_sha256": imported}
-    write_run(Path("reports/earlier"), GATE, PREEMPTION, **digests)
+    write_run(Path("reports/earlier"), GATE, PREEMPTION, request.settings.as_dict(), **digests)
     tested_folders = script_runs(fail_while_preempting)
 
     assert main(["fix", "stack", "--from", "earlier"]) == 0
     assert len(tested_folders) == 2
+
+    assert main(["fix", "stack", "--from", "earlier", "--budget-scale=2"]) == 4
+    assert "ran with another --budget-scale" in capsys.readouterr().err
 
     replace_text(stack / "rabbitmq.conf", "heartbeat = 20", "heartbeat = 15")
     assert main(["fix", "stack", "--from", "earlier"]) == 4

@@ -82,6 +82,7 @@ def test_only_failed_checks_list_suspects(limits: Any) -> None:
 def test_only_settings_of_the_tested_series_are_blamed(limits: Any, series: str, is_blamed: bool) -> None:
     conf = ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), "", b"net_ticktime = 8\n", 0o644)
     stack = SimpleNamespace(config_files={"rmq1": [conf]}, imported=None, series=Series(series))
+    stack.topology = SimpleNamespace(balancers=(), vip=None, is_joined_by_hand=False, joined_by="")
     stack.suspects = lambda symptoms: Stack.suspects(stack, symptoms)
 
     assert ("cluster_partition_handling" in str(limits.make_diagnoser(stack)("partition"))) is is_blamed

@@ -11,10 +11,10 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from pytest_rmqha.config.diagnosis.edit import draft_password, edit
+from pytest_rmqha.config.diagnosis.edits.passwords import draft_password
 from pytest_rmqha.config.diagnosis.edits.rabbitmq import NEW_USER
 from pytest_rmqha.config.diagnosis.replication import CLASSIC_ARGUMENTS
-from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.diagnosis.rule import Match, edit
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
 from pytest_rmqha.config.editing.changes import Change, NotEditable
 from pytest_rmqha.config.editing.json_values import (
@@ -48,6 +48,8 @@ _LONGEST_ABSENCE_SECONDS, _ = Objectives().longest_absence
 MIN_TTL_MILLISECONDS = 1000 * _LONGEST_ABSENCE_SECONDS
 """What a queue must keep while its consumers reconnect."""
 DRAFTED_TTL_MILLISECONDS = 3_600_000
+MAX_NAMES_PER_POLICY = 50
+"""PCRE refuses a pattern of much more than 30,000 characters, and a name can have 255."""
 
 _REDECLARE = "Can every client declare it in this way? An existing one must be emptied and deleted first."
 _BLOCKS_WHILE_SYNCHRONISING = "A queue serves no client while a mirror copies its backlog."
@@ -144,8 +146,13 @@ def _draft_policies(vhost: str, queues: Sequence[UnmirroredQueue], all_policies:
     groups: dict[object, list[UnmirroredQueue]] = {}
     for queue in queues:
         groups.setdefault(queue.policy and queue.policy.get("name"), []).append(queue)
-    drafts: list[Entry] = []
+    batches = []
     for group in groups.values():
+        for start in range(0, len(group), MAX_NAMES_PER_POLICY):
+            batches.append(group[start : start + MAX_NAMES_PER_POLICY])
+
+    drafts: list[Entry] = []
+    for group in batches:
         names = dict.fromkeys(re.escape(str(queue.queue.get("name"))).replace(r"\-", "-") for queue in group)
         present_keys = group[0].policy.get("definition", {}) if group[0].policy else {}
         drafts.append(
@@ -171,6 +178,7 @@ def _find_files_of_vhost(vhost: str, files: Configuration) -> list[ConfigFile]:
 @edit(
     "Remove the mirroring keys, which this release series does not support.",
     caution="A policy without other keys is removed, so one with a lower priority may then apply.",
+    question="Are these files only for RabbitMQ 4? On 3.x, the queues would lose their mirrors.",
 )
 def remove_mirroring(_: Match, files: Configuration) -> Iterator[Change]:
     emptied: dict[ConfigFile, list[int]] = {}

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.edit import draft_password, edit
-from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.diagnosis.edits.passwords import draft_password
+from pytest_rmqha.config.diagnosis.rule import Match, edit
 from pytest_rmqha.config.editing.blocks import add_to_section
 from pytest_rmqha.config.editing.changes import Change, NotEditable
 from pytest_rmqha.config.editing.json_values import append_entries
@@ -150,10 +150,15 @@ def stop_sending_proxy(match: Match, _: Configuration) -> Iterator[Change]:
 
 @edit("Accept clients on all addresses, including the VIP.", caution="The port is then open on every interface.")
 def bind_everywhere(match: Match, _: Configuration) -> Iterator[Change]:
+    section, line = _find_line(match)
+    if section not in _list_amqp_proxies(match.context):
+        return
+    port = line.words[1].rpartition(":")[2]
+    binds = [bind for proxy in match.context.sections for bind in list_bind_addresses(proxy)]
+    if any(bind.line != match.number and bind.address.endswith(f":{port}") for bind in binds):
+        raise NotEditable(f"another bind line has the port {port}")
     host_of_only_address = r"\bbind\s+(?P<old>(?!127\.)[\d.]+):\d+(?!\S)"  # the host in "bind 192.0.2.1:5672"
-    section, _line = _find_line(match)
-    if section in _list_amqp_proxies(match.context):
-        yield replace_words(_get_config(match.context), match.number, host_of_only_address, "*")
+    yield replace_words(_get_config(match.context), match.number, host_of_only_address, "*")
 
 
 @edit("Move the address from the heading to a bind line, because HAProxy no longer starts otherwise.")

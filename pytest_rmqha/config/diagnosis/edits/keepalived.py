@@ -6,9 +6,8 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.edit import edit
 from pytest_rmqha.config.diagnosis.edits.haproxy import provide_monitor_page
-from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.diagnosis.rule import Match, edit
 from pytest_rmqha.config.diagnosis.tracked_checks import (
     ScriptCheck,
     asks_monitor_page,
@@ -43,9 +42,12 @@ _WHOLE_SCRIPT = re.compile(
     rf"^(?:exec\s+)?(?P<old>{_ASKS_FOR_PROCESS})(?:\s*[12&]?>\s*\S+)*$"
 )  # pidof haproxy >/dev/null
 _STOP_COMMAND = (
-    r"(?:^|[;)]|\bthen\b|\belse\b)\s*(?P<old>(?:\S*/)?(?:pkill|killall|systemctl|service)\s[\w\s.-]*\w)\s*(?:;|$)"
+    r"(?:^|[;)]|\bthen\b|\belse\b)\s*"  # the start of a command
+    r"(?P<old>(?:\S*/)?(?:(?:pkill|killall)(?:\s+-\w+)*\s+haproxy|systemctl\s+stop\s+haproxy(?:\.service)?"
+    r"|service\s+haproxy\s+stop))"
+    r"\s*(?:;|$)"  # and its end
 )
-"""Matches the command in ``BACKUP) systemctl stop haproxy ;;``."""
+"""Matches the command in ``BACKUP) systemctl stop haproxy ;;``, but none that also stops something else."""
 _IN_ONE_STEP = "Change both balancers at once: while they differ, both hold the VIP."
 _WITHOUT_WEIGHT = "If a check fails on both balancers, neither holds the VIP."
 
@@ -85,6 +87,9 @@ def stop_preempting(match: Match, _: Configuration) -> Iterator[Change]:
     """Add nopreempt, with the state that it needs, and without the weights that it disables."""
     for context in _list_balancers(match):
         instances = list_serving_instances(context)
+        for _instance, check in _find_weights(instances):
+            if not _concerns_haproxy(check, context):
+                raise NotEditable(f"nopreempt would also disable the weight of {check}, which does not check HAProxy")
         for instance in instances:
             yield from _add_nopreempt(instance)
         yield from _remove_weights(instances, context)
@@ -123,10 +128,20 @@ def _find_weights(instances: Sequence[VrrpInstance]) -> dict[tuple[str, str], Re
     return lines
 
 
+def _concerns_haproxy(name: str, context: Context) -> bool:
+    for check in list_checks(context):
+        if check.name == name and (asks_monitor_page(check, context) or "haproxy" in " ".join(check.lines)):
+            return True
+    return "haproxy" in name.lower()
+
+
 def _remove_weights(instances: Sequence[VrrpInstance], context: Context) -> Iterator[Change]:
+    """Remove the weights of HAProxy's checks. Without its weight, any other check could take the VIP down."""
     checks = {check.name: check for check in list_checks(context)}
     foreign = list_foreign_instances(context)
     for (instance, name), line in _find_weights(instances).items():
+        if not _concerns_haproxy(name, context):
+            continue
         trackers = checks[name].tracked_by if name in checks else {}
         if not line.text.startswith("weight"):  # it is set where the check is tracked, and overrides any other
             yield _set_value(line, "weight", 0)
@@ -253,28 +268,36 @@ def accept_traffic(match: Match, _: Configuration) -> Iterator[Change]:
 
 
 def _pair_with_first(match: Match) -> Iterator[tuple[VrrpInstance, VrrpInstance, Context]]:
-    """Yield each instance of the other balancers with its partner on the first, and that first balancer."""
+    """Yield each instance of the other balancers, its partner on the first, and its own balancer.
+
+    Foreign instances are included: one that its partner ignores is broken, and keeps the whole stack from starting.
+    """
     first, *others = _list_balancers(match)
     for context in others:
         for instance in context.instances:
             for model in first.instances:
                 if instance.vips & model.vips:
-                    yield instance, model, first
+                    yield instance, model, context
 
 
 @edit("Give the balancers the first one's router id, so that only one holds the VIP.")
 def align_router_id(match: Match, _: Configuration) -> Iterator[Change]:
     key = "virtual_router_id"
-    for instance, model, _first in _pair_with_first(match):
+    for instance, model, context in _pair_with_first(match):
         if instance.version != model.version or key not in instance.values or key not in model.values:
             raise NotEditable("the balancers differ in their VRRP version, or one has no router id")
-        if instance.get_value(key) != model.get_value(key):
-            yield _set_value(instance.values[key].line, key, model.get_value(key))
+        router_id = model.get_value(key)
+        if instance.get_value(key) == router_id:
+            continue
+        if any(other.get_value(key) == router_id for other in context.instances):
+            raise NotEditable(f"another instance has the router id {router_id}")
+        yield _set_value(instance.values[key].line, key, router_id)
 
 
 @edit("Give the balancers the first one's VRRP password, so that only one holds the VIP.")
 def align_password(match: Match, _: Configuration) -> Iterator[Change]:
-    for instance, model, first in _pair_with_first(match):
+    first = _list_balancers(match)[0]
+    for instance, model, _context in _pair_with_first(match):
         if instance.get_value("auth_type") != model.get_value("auth_type"):
             raise NotEditable("the balancers differ in their type of authentication")
         if instance.get_value("auth_pass") == model.get_value("auth_pass"):
@@ -282,13 +305,16 @@ def align_password(match: Match, _: Configuration) -> Iterator[Change]:
         if "auth_pass" not in instance.values:
             raise NotEditable("a balancer's password is in a file that is not in the folder")
         line = instance.values["auth_pass"].line
-        yield replace_words(line.file, line.number, r"\bauth_pass\s+[^\s${}]+", _quote_password(model, first))
+        yield replace_words(
+            line.file, line.number, r'\bauth_pass\s+(?:"[^"]*"|[^\s${}]+)', _quote_password(model, first)
+        )
 
 
 def _quote_password(instance: VrrpInstance, context: Context) -> str:
     """Return the statement that gives an instance its password, which may be the include that follows the type."""
     if "auth_pass" in instance.values:
-        return instance.values["auth_pass"].line.text
+        line, password = instance.values["auth_pass"]
+        return f'auth_pass "{password}"' if f'"{password}"' in line.text else f"auth_pass {password}"
     type_line = instance.values["auth_type"].line
     following = [number for number, text in type_line.file.bare_lines[type_line.number :] if text.strip()]
     for include in context.keepalived.unavailable_includes:
@@ -299,7 +325,9 @@ def _quote_password(instance: VrrpInstance, context: Context) -> str:
 
 @edit("Advertise from the balancer's own address.")
 def correct_source(match: Match, _: Configuration) -> Iterator[Change]:
-    yield _set_value(_find_statement(match).line, "unicast_src_ip", match.context.member.address)
+    statement = _find_statement(match)
+    if statement.outer_name not in list_foreign_instances(match.context):  # those may use another network
+        yield _set_value(statement.line, "unicast_src_ip", match.context.member.address)
 
 
 @edit(
@@ -308,7 +336,7 @@ def correct_source(match: Match, _: Configuration) -> Iterator[Change]:
 )
 def correct_peer(match: Match, _: Configuration) -> Iterator[Change]:
     context = match.context
-    for instance in context.instances:
+    for instance in list_serving_instances(context):
         partners = context.find_partners(instance)
         taken = context.stack.balancer_names.keys()
         sources = [partner.instance.expected_source(partner.address, taken) for partner in partners]

@@ -6,8 +6,8 @@ import difflib
 import re
 from collections.abc import Iterator
 
-from pytest_rmqha.config.diagnosis.edit import draft_password, edit
-from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.diagnosis.edits.passwords import draft_password
+from pytest_rmqha.config.diagnosis.rule import Match, edit
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
 from pytest_rmqha.config.editing.broker_settings import remove_setting, set_settings
 from pytest_rmqha.config.editing.changes import Change, NotEditable

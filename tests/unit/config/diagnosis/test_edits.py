@@ -186,6 +186,82 @@ def test_default_of_haproxy_is_overridden_for_amqp_only(tmp_path):
     assert "timeout client 1m" in sections[1]
 
 
+def edit_howto(tmp_path, changes, rule_id):
+    """Apply one rule to the how-to's files with these replacements, and return the copy."""
+    folder = copy_example(PRINTED, tmp_path)
+    for name, old, new in changes:
+        replace_text(folder / name, old, new)
+    workspace = open_workspace(tmp_path / "copy", "--config", folder)
+    apply_rules(workspace, rule_id)
+    return workspace
+
+
+LB1 = "lb1/keepalived.conf"
+LB2 = "lb2/keepalived.conf"
+ALSO_TRACK_NGINX = ("        check_haproxy\n", "        check_haproxy\n        check_nginx\n")
+
+
+@pytest.mark.parametrize(
+    ("rule_id", "changes", "reason"),
+    [
+        ("keepalived.preemption", [(LB1, *ALSO_TRACK_NGINX)], "weight of check_nginx"),
+        ("keepalived.peer-mismatch", [(LB2, "id 111", "id 112"), (LB2, "id 101", "id 111")], "has the router id 111"),
+        (
+            "haproxy.bind-misses-vip",
+            [("haproxy.cfg", "46:5672", "43:5672"), ("haproxy.cfg", "46:15672", "44:5672")],
+            "another bind line",
+        ),
+    ],
+)
+def test_edit_that_would_affect_something_else_is_refused(rule_id, changes, reason, tmp_path):
+    with pytest.raises(NotEditable, match=reason):
+        edit_howto(tmp_path, changes, rule_id)
+
+
+def test_weight_of_a_check_that_is_not_haproxys_stays(tmp_path):
+    changes = [(LB1, "priority 199", "priority 100"), (LB2, *ALSO_TRACK_NGINX)]
+
+    workspace = edit_howto(tmp_path, changes, "keepalived.small-weight")
+
+    assert find_instance(workspace, "lb2", "rabbitmq").tracked.weights.keys() == {"check_nginx"}
+
+
+def test_peers_of_another_service_stay(tmp_path):
+    gateway = "priority 200\n    advert_int 1\n    unicast_src_ip 198.18.40.43\n    unicast_peer {\n        198.18."
+
+    workspace = edit_howto(tmp_path, [(LB1, f"{gateway}40.44", f"{gateway}41.44")], "keepalived.wrong-unicast-peer")
+
+    assert workspace.revision == {}
+
+
+def test_password_is_copied_without_the_rest_of_its_line(tmp_path):
+    workspace = edit_howto(tmp_path, [(LB1, "hrsystem\n    }", "hrsystem }")], "keepalived.auth-mismatch")
+
+    assert (workspace.folder / LB2).read_text().count("        auth_pass hrsystem\n    }") == 2
+
+
+def test_notify_script_keeps_stopping_other_services(tmp_path):
+    folder = CASES["K25"].write(tmp_path / "stack")
+    replace_text(folder / "notify.sh", "pkill -TERM -x haproxy", "systemctl stop pgbouncer; systemctl stop haproxy")
+    workspace = open_workspace(tmp_path / "copy", "--config", folder)
+
+    apply_rules(workspace, "keepalived.notify-script-stops-haproxy")
+
+    assert "*) systemctl stop pgbouncer; true ;;" in (workspace.folder / "notify.sh").read_text()
+
+
+def test_many_queues_are_spread_over_policies_with_short_patterns(tmp_path):
+    queue = '{"name": "tenant.%d", "vhost": "hrsystem", "durable": true, "auto_delete": false}, '
+    queues = "".join(queue % number for number in range(120))
+
+    workspace = edit_howto(
+        tmp_path, [("definitions.json", '"queues": [', f'"queues": [{queues}')], "definitions.policy-misses-queue"
+    )
+
+    policies = json.loads((workspace.folder / "definitions.json").read_text())["policies"]
+    assert [policy["pattern"].count("|") + 1 for policy in policies[1:]] == [50, 50, 21]
+
+
 def test_timeouts_are_not_stretched_to_fit_an_overlong_heartbeat(tmp_path):
     folder = copy_example(FIVE_HOSTS, tmp_path)
     replace_text(folder / "rabbitmq.conf", "heartbeat = 20", "heartbeat = 580")
@@ -278,6 +354,7 @@ def test_only_decisions_change_queues_users_or_passwords():
         "definitions.classic-queue",
         "definitions.drops-messages",
         "definitions.guest-user",
+        "definitions.mirroring-removed",
         "definitions.no-permissions",
         "definitions.not-durable",
         "definitions.small-quorum",

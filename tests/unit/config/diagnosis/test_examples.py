@@ -89,7 +89,8 @@ def test_a_failure_with_any_of_its_symptoms_lists_the_rule(rule: Rule, tmp_path:
     members = load_example(rule, rule.example.before, tmp_path).values()
 
     for symptom in rule.symptoms:
-        assert rule.id in [location.rule for location in find_suspects([symptom], members, facts=FACTS)]
+        suspects = find_suspects([symptom], members, Series(rule.example.series), facts=FACTS)
+        assert rule.id in [location.rule for location in suspects]
 
 
 @each_warning_rule

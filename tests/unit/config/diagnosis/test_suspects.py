@@ -287,12 +287,14 @@ def test_setting_that_the_series_lacks_is_not_reported_as_missing(
     series: Series | None, measures: list[str], tmp_path: Path
 ) -> None:
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\nnet_ticktime = 8\n")
-    (tmp_path / "definitions.json").write_text('{"queues": [{"vhost": "/", "name": "orders"}]}')
+    (tmp_path / "definitions.json").write_text('{"policies": [{"definition": {"ha-mode": "all"}}]}')
+    (tmp_path / "plain").mkdir()
+    (tmp_path / "plain/rabbitmq.conf").write_bytes((tmp_path / "rabbitmq.conf").read_bytes())
+    (tmp_path / "plain/definitions.json").write_text('{"queues": [{"vhost": "/", "name": "orders"}]}')
+    folders = {"partition": tmp_path, "policy": tmp_path / "plain", "synchronisation": tmp_path}
 
     found = [
-        measure
-        for measure in ("partition", "policy", "synchronisation")
-        if describe_suspects(measure, tmp_path, series)
+        measure for measure, folder in folders.items() if "is not set" in describe_suspects(measure, folder, series)
     ]
     assert found == measures
 
@@ -440,7 +442,7 @@ def test_setting_in_the_section_of_another_service_counts_as_missing(tmp_path: P
 
 
 def test_suspects_come_from_the_definitions_that_the_broker_loads(tmp_path: Path) -> None:
-    policy = '{{"policies": [{{"pattern": "{}", "definition": {{"ha-params": 1}}}}]}}'
+    policy = '{{"policies": [{{"pattern": "{}", "definition": {{"ha-mode": "exactly", "ha-params": 1}}}}]}}'
     (tmp_path / "definitions.json").write_text(policy.format("^ours"))
     (tmp_path / "cluster-defs.json").write_text(policy.format("^theirs"))
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/cluster-defs.json\n")

@@ -194,3 +194,12 @@ def test_edit_that_cannot_cover_every_host_is_not_made(search, tmp_path):
 
     assert result.revision == {}
     assert "priority 255" in result.not_editable[PREEMPTION]
+
+
+def test_failed_restart_in_the_original_run_does_not_excuse_a_new_failure(search):
+    failures = (Failure("G8", ("G8",), "check", (PREEMPTION,)), Failure("V12", ("V12",), START))
+    earlier = Trial(Path("earlier"), failures=failures, passed_tests=frozenset({"G3"}), has_started=True)
+
+    result, _ = search("K27", lambda _: {"G3": ()}, earlier=earlier)
+
+    assert result.comparison.worse == ("G3",)

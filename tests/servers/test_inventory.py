@@ -80,6 +80,20 @@ REMOVE_FAILURE_HANDLER = """cd /etc/systemd/system
 rm -f page-oncall.service haproxy.service.d/page-oncall.conf
 systemctl daemon-reload
 """
+ADD_UNIT_SETTINGS = r"""cd /etc/systemd/system
+mkdir -p haproxy.service.d
+printf '[Unit]\nFailureAction=reboot\n' >haproxy.service.d/reboot.conf
+printf '[Service]\nType=exec\nEnvironmentFile=/opt/ledger.env\nExecStart=/bin/sleep 900\n' >ledger.service
+printf '[Install]\nWantedBy=multi-user.target\n' >>ledger.service
+touch /opt/ledger.env
+systemctl enable --now ledger
+rm /opt/ledger.env
+"""
+REMOVE_UNIT_SETTINGS = """cd /etc/systemd/system
+systemctl disable --now ledger
+rm -f ledger.service haproxy.service.d/reboot.conf
+systemctl daemon-reload
+"""
 
 
 @contextlib.contextmanager
@@ -209,6 +223,13 @@ def test_dry_run_names_five_things_that_only_a_restart_would_reveal(servers, col
         "setting:disk_free_limit",
     ]
     assert re.search(r"could harm other queues: .*invoices.* has transient messages", output)
+
+
+def test_dry_run_names_a_reboot_on_failure_and_a_missing_environment_file(servers, folder, rmqha):
+    with planted(servers, ["edge1"], ADD_UNIT_SETTINGS, REMOVE_UNIT_SETTINGS):
+        names = CONSENT.search(dry_run(rmqha, folder))[1]
+
+    assert names.split(",") == ["action:reboot", "service:ledger"]
 
 
 def test_dry_run_names_everything_that_was_planted(servers, rmqha, collect):

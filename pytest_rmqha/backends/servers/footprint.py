@@ -231,6 +231,9 @@ class FootprintReader:
             if dependent.is_transient:
                 description += " and CANNOT BE STARTED AGAIN, because systemd discards a transient unit"
             yield name_unit(dependent.name, description)
+        for ended in read_units(self.server.ssh, [unit, *dependents]):
+            for action in ended.host_actions:
+                yield make_affected("action", action, f"systemd ENDS EVERYTHING ON THE HOST when {ended.name} ends")
         yield from self._list_started_units(unit, dependents)
         yield from list_program_update(self.server.survey, program, processes)
 

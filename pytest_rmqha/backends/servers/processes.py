@@ -37,6 +37,8 @@ STARTED_WITH = ("Requires", "Wants", "BindsTo", "Upholds")
 """The properties that list the units which systemd starts together with a unit."""
 STARTED_AFTER = ("OnFailure", "OnSuccess")
 """The properties that list the units which systemd starts when a unit has ended."""
+HOST_ACTIONS = ("FailureAction", "SuccessAction", "StartLimitAction")
+"""The properties that can make systemd reboot or power off the host when a unit has ended."""
 SESSION_UNITS = ("user@", "getty@", "serial-getty@", "console-getty", "ssh@", "sshd@")
 """The prefixes of the units that come and go with logins."""
 EXITED = "1"  # the ExecMainCode of a process that was not ended by a signal
@@ -65,6 +67,7 @@ UNIT_PROPERTIES = (
     *STOPPED_WITH,
     *STARTED_WITH,
     *STARTED_AFTER,
+    *HOST_ACTIONS,
 )
 
 
@@ -100,6 +103,8 @@ class Unit:
     """The units that systemd starts together with it."""
     handlers: tuple[str, ...] = ()
     """The units that systemd starts when it has failed or stopped."""
+    host_actions: frozenset[str] = frozenset()
+    """What systemd may do to the host when it has failed or stopped, such as ``reboot``."""
     triggers: tuple[str, ...] = ()
     """The timers, sockets and paths that start it, provided that they are active themselves."""
     file_state: str = ""
@@ -256,6 +261,7 @@ def _parse_unit(block: str) -> Unit:
         dependents=_split_names(dependents),
         requirements=_split_names(requirements),
         handlers=_split_names(handlers),
+        host_actions=frozenset(values.get(key, "") for key in HOST_ACTIONS) - {"", "none"},
         triggers=_split_names(values.get("TriggeredBy", "")),
         file_state=file_state,
         is_loaded=values.get("LoadState") not in ("masked", "not-found"),

@@ -17,16 +17,17 @@ done
 """
 """Prints the units that the message bus asks systemd for. Some are aliases, which only an enabled unit has."""
 MISSING_FILES_SCRIPT = r"""for unit; do # the files that each unit needs
-  properties=$(systemctl show -p MainPID,ExecStartPre,ExecStart,WorkingDirectory -- "$unit") || exit 1
+  properties=$(systemctl show -p MainPID,ExecStartPre,ExecStart,WorkingDirectory,EnvironmentFiles -- "$unit") || exit 1
   pid=$(printf '%s\n' "$properties" | sed -n 's/^MainPID=//p')
   printf '%s\n' "$properties" |
-    sed -n -e 's|^Exec[A-Za-z]*={ path=\(/[^;]*\) ; .* ignore_errors=no .*|\1|p' -e 's|^WorkingDirectory=/|/|p' |
+    sed -n -e 's|^Exec[A-Za-z]*={ path=\(/[^;]*\) ; .* ignore_errors=no .*|\1|p' -e 's|^WorkingDirectory=/|/|p' \
+      -e 's|^EnvironmentFiles=\(/[^*?[]*\) (ignore_errors=no)$|\1|p' |
     while read -r path; do
       [ -e "$path" ] || [ -e "/proc/$pid/root$path" ] || printf '%s %s\n' "$unit" "$path"
     done
 done
 """
-"""Prints a unit and a path for each of its programs, and for its working directory, that does not exist.
+"""Prints a unit and a path for each of its programs, environment files and working directory that does not exist.
 
 A unit may have a root directory or mounts of its own, so a path also counts if its main process sees it. The arguments
 of a program stay on the host, because they may hold secrets.

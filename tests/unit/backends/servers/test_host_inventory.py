@@ -453,6 +453,9 @@ def test_running_service_without_its_unit_is_named(site, state):
         ("ExecStart={ path=udevadm ; argv[]=udevadm ; ignore_errors=no ; pid=7 }", None),
         ("WorkingDirectory=/absent", "/absent"),
         ("WorkingDirectory=!/absent", None),
+        ("EnvironmentFiles=/absent/my env (ignore_errors=no)", "/absent/my env"),
+        ("EnvironmentFiles=/absent/env (ignore_errors=yes)", None),
+        ("EnvironmentFiles=/absent/*.env (ignore_errors=no)", None),
     ],
 )
 def test_files_script_prints_only_the_paths_that_a_start_needs(replace_tool, line, missing):
@@ -469,6 +472,15 @@ def test_unit_that_starts_when_a_program_ends_is_named(site, setting):
     units["masked.service"] = STOPPED | {"UnitFileState": "masked", "LoadState": "masked"}
 
     assert list_unagreed(site, "haproxy", ["edge1"]) == ["service:modem", "service:page"]
+    assert list_unagreed(site, "keepalived", ["edge1"]) == []
+
+
+@pytest.mark.parametrize("setting", ["FailureAction", "SuccessAction", "StartLimitAction"])
+@pytest.mark.parametrize(("action", "names"), [("reboot-force", ["action:reboot-force"]), ("none", [])])
+def test_action_on_the_host_when_a_program_ends_is_named(site, setting, action, names):
+    site.hosts["edge1"].units["haproxy.service"][setting] = action
+
+    assert list_unagreed(site, "haproxy", ["edge1"]) == names
     assert list_unagreed(site, "keepalived", ["edge1"]) == []
 
 

@@ -6,6 +6,8 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from tests.servers.observations import count_commands, read_state
 
 SITE = "plain"
+CRASH_AGENT = "rabbitmqctl eval 'catch exit(whereis(rabbit_mgmt_agent_sup), kill).'"
+FIND_AGENT = "rabbitmqctl eval 'whereis(rabbit_mgmt_agent_sup).'"
 
 
 def test_version_is_that_of_the_running_binary(folder):
@@ -20,6 +22,27 @@ def test_plain_servers_are_safe_and_unchanged(servers, accept):
     assert run.returncode == 0 and "\nSAFE" in run.stdout
     assert "known risk: edge1: a balancer that returns takes the VIP back" in run.stdout
     assert read_state(servers) == before
+
+
+def test_management_agent_that_crashes_in_a_partition_runs_again(servers, accept):
+    brokers = ("mq2", "mq3")  # at least one of them is not the broker that pauses
+
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(accept, "--scenario=P2", "-k", "cleanly_isolated")
+        await_match(
+            lambda: "".join(servers.run(host, "nft list tables") for host in ("mq1", *brokers)),
+            lambda tables: "rmqha_" in tables,
+            what="the partition",
+            within=seconds(300),
+            every=1,
+        )
+        for host in brokers:
+            servers.run(host, CRASH_AGENT)
+
+    assert "1 passed" in running.result().stdout
+    timeline = max((servers.folder / "reports").glob("2*/timeline.jsonl")).read_text()
+    assert "its management agent had crashed, and was started again" in timeline
+    assert all(servers.run(host, FIND_AGENT).startswith("<") for host in brokers)
 
 
 def test_unnamed_cluster_is_cleaned_through_another_broker_than_the_first(servers, folder, rmqha):

@@ -138,6 +138,7 @@ class FakeSite:
         self.transient_exchanges = []
         self.counters = []
         self.blind_nodes = []
+        self.crashed_agents = []  # the answers to successive attempts to start them
         self.definitions = {"vhosts": [{"name": "/"}]}
         self.boot = {"has_url": False, "skips_unchanged": False, "files": []}
         self.strategy = "pause_minority"
@@ -181,6 +182,9 @@ class FakeSite:
         # With this interval, a second sample can follow at once.
         return format_facts({"counters": self.counters, "interval": -7000, "blind": self.blind_nodes})
 
+    def format_crashed_agents(self, *_):
+        return format_facts(self.crashed_agents.pop(0) if self.crashed_agents else [])
+
     def connect(self, name):
         host = self.hosts[name]
         answers = {
@@ -208,6 +212,7 @@ class FakeSite:
             "cluster_partition_handling": lambda *_: self.strategy,
             "rabbit_amqqueue:list()": lambda *_: format_facts(self.queues),
             "exometer_slide": self.format_counters,
+            "rabbit_mgmt_agent_sup_sup": self.format_crashed_agents,
             "load_definitions": lambda *_: format_facts(self.boot),
             "rabbit_plugins:active()": lambda *_: format_facts(host.restart_facts),
             "rabbitmqctl eval": lambda *_: format_facts(host.facts),

@@ -6,9 +6,11 @@ from collections.abc import Callable, Sequence
 
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.servers.consent import Inspection
+from pytest_rmqha.backends.servers.management_agent import restart_crashed_agents
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.traffic import read_traffic
+from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.notes import format_list
@@ -22,17 +24,26 @@ class ServerGuard:
     """Implements ``Guard``. It calls ``stop_faults`` when other clients have arrived."""
 
     def __init__(
-        self, inspection: Inspection, manager: ServiceManager, cluster: Cluster, stop_faults: Callable[[], None]
+        self,
+        inspection: Inspection,
+        manager: ServiceManager,
+        cluster: Cluster,
+        timeline: Timeline,
+        stop_faults: Callable[[], None],
     ) -> None:
         self.manager = manager
         self._policy = inspection.policy
         self._traffic = inspection.traffic
         self._cluster = cluster
+        self._timeline = timeline
         self._stop_faults = stop_faults
+        self._has_cut_links = False
 
     def before_fault(self, fault: Fault, active: Sequence[Fault]) -> None:
         if refusal := self.explain_refusal(fault, active):
             raise FaultWithheld(f"not injected: “{fault}”, because {refusal}")
+        if FaultKind.LINKS in fault.kinds:
+            self._has_cut_links = True
 
     def explain_refusal(self, fault: Fault, active: Sequence[Fault] = ()) -> str:
         """Return why the fault may not be injected in addition to the ``active`` ones, or "".
@@ -84,6 +95,14 @@ class ServerGuard:
             raise NoVerdict(f"no fault was injected, because other clients use the cluster: {format_list(signs)}")
 
     def after_scenario(self) -> None:
+        """Undo what the scenario has left behind. Raise ToolFailed if that fails, or if it did not heal a fault."""
+        self._undo_unhealed_faults()
+        if self._has_cut_links:
+            self._has_cut_links = False
+            for node in restart_crashed_agents(self._cluster.any_answering().evaluate):
+                self._timeline.add(EventKind.NOTE, node, "its management agent had crashed, and was started again")
+
+    def _undo_unhealed_faults(self) -> None:
         """Raise ToolFailed if a fault has ended without a heal: its timer or an operator ended it early."""
         armed = [server for server in self._policy.readers if server.armed]
         unhealed = []

@@ -103,7 +103,7 @@ class ServerStack(RunningStack):
         self.engine = ServerServices(manager, addresses, load_host)
         self.load_client = LoadClient(load_host, self.timeline)
         self._make_handles(servers)
-        self.guard = ServerGuard(inspection, manager, self.cluster, self._stop_faults)
+        self.guard = ServerGuard(inspection, manager, self.cluster, self.timeline, self._stop_faults)
         reports.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     def _assign_programs(self) -> dict[str, tuple[str, ...]]:

@@ -5,10 +5,12 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
+from pytest_rmqha.backends.servers import management_agent
 from pytest_rmqha.backends.servers.guard import ServerGuard
 from pytest_rmqha.backends.servers.processes import PROCESSES_SCRIPT
 from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed
 from pytest_rmqha.faults import cluster as cluster_faults
 from pytest_rmqha.faults import network, node, service
@@ -24,11 +26,11 @@ from tests.support.fake_site import OTHER_VIP, VIP, FakeSite, format_instance, m
 QUORUM = {"type": "quorum", "members": NODES, "online": NODES}
 
 
-def make_guard(site, users=("rmqha-load",), **options):
+def make_guard(site, users=("rmqha-load",), timeline=None, **options):
     inspection = site.inspect(**options)
     api = SimpleNamespace(get=lambda *_: [{"user": user} for user in users])
     broker = SimpleNamespace(api=api, evaluate=inspection.hosts[0].survey.evaluate)
-    guard = ServerGuard(inspection, None, SimpleNamespace(any_answering=lambda: broker), Mock())
+    guard = ServerGuard(inspection, None, SimpleNamespace(any_answering=lambda: broker), timeline or Timeline(), Mock())
     guard.servers = inspection.policy.servers
     return guard
 
@@ -210,6 +212,30 @@ def test_fault_that_the_scenario_did_not_heal_is_undone_and_gives_no_verdict(sit
         guard.after_scenario()
     assert server.ssh.changes[-1].startswith("systemctl start rmqha-undo-rabbitmq.service")
     assert not server.ssh.timers
+
+
+@pytest.mark.parametrize(("kind", "subjects"), [("links", ["rabbit@mq3"]), ("broker", [])])
+def test_management_agent_that_a_partition_has_crashed_is_started_again(site, monkeypatch, kind, subjects):
+    monkeypatch.setattr(management_agent, "RETRY_INTERVAL", 0)
+    timeline = Timeline()
+    guard = make_guard(site, timeline=timeline)
+    guard.before_fault(make_fault(kind, "mq2"), ())
+    site.crashed_agents = [["rabbit@mq3"], ["rabbit@mq3"]]
+
+    guard.after_scenario()
+
+    assert [event.subject for event in timeline.events] == subjects
+    assert bool(site.crashed_agents) != bool(subjects)
+
+
+def test_management_agent_that_does_not_stay_up_gives_no_verdict(site, monkeypatch):
+    monkeypatch.setattr(management_agent, "RESTART_WITHIN", seconds(0))
+    guard = make_guard(site)
+    guard.before_fault(make_fault("links", "mq2"), ())
+    site.crashed_agents = [["rabbit@mq3"]] * 5
+
+    with pytest.raises(ToolFailed, match="agent of rabbit@mq3 has crashed, and could not be started again"):
+        guard.after_scenario()
 
 
 def test_outage_of_the_brokers_reaches_the_vips_whose_check_depends_on_them(shared_site):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain
 
-from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.masking.known import exempt_names, learn
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.passwords import extract_secrets
@@ -48,6 +48,7 @@ def load_configuration(settings: Settings, topology: Topology, *, checks_layout:
     if configuration.imported is not None:
         files.append(configuration.imported)
     learn(extract_secrets(files))
+    exempt_names(configuration.vhosts)
     return configuration
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.base.masking.values import Values, join_alternatives
+from pytest_rmqha.base.masking.values import Values, is_distinctive, join_alternatives
 from pytest_rmqha.base.masking.words import MASKED, find_secrets_in_data, redact
 
 _LINE_BREAK = r"(?:\s|\\[nr])"  # real, or escaped as in JSON
@@ -34,6 +34,17 @@ def learn(values: Iterable[str]) -> None:
     combined = Values(_known.known | set(values))
     if combined.known != _known.known:
         _known = combined
+
+
+def exempt_names(names: Iterable[str]) -> None:
+    """Stop masking by value the plain words that are also one of these names. After a keyword, they stay masked.
+
+    Masking a name that the reader knows would reveal that it is a password.
+    """
+    global _known  # noqa: PLW0603
+    words = {name for name in names if not is_distinctive(name)}
+    if not words.isdisjoint(_known.known):
+        _known = Values(_known.known - words)
 
 
 def exempt_path(path: str | Path) -> None:

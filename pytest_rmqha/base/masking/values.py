@@ -79,7 +79,7 @@ class Values:
     def _distinctive_encodings(self) -> _Index:
         encodings: set[str] = set()
         for value in self.known:
-            if _is_distinctive(value):
+            if is_distinctive(value):
                 encodings.update(_encodings(value))
         return _Index(encodings)
 
@@ -87,7 +87,7 @@ class Values:
     def _word_encodings(self) -> frozenset[str]:
         encodings: set[str] = set()
         for value in self.known:
-            if not _is_distinctive(value):
+            if not is_distinctive(value):
                 encodings.update(_encodings(value))
         return frozenset(encodings)
 
@@ -95,7 +95,7 @@ class Values:
     def _distinctive_fragments(self) -> _Index:
         fragments: set[str] = set()
         for value in self.known:
-            if _is_distinctive(value):
+            if is_distinctive(value):
                 fragments.update(_base64_fragments(value))
         return _Index(fragments)
 
@@ -106,7 +106,7 @@ def join_alternatives(texts: Collection[str]) -> str:
     return "|".join(re.escape(text) for text in longest_first)
 
 
-def _is_distinctive(value: str) -> bool:
+def is_distinctive(value: str) -> bool:
     """Return whether every occurrence must be the secret: the value is long and neither a word nor a number."""
     has_letter = any(character.isalpha() for character in value)
     return len(value) >= MIN_DISTINCTIVE_LENGTH and has_letter and not value.isalpha()

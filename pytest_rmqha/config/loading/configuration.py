@@ -119,6 +119,14 @@ class Configuration:
         return len(queues)
 
     @property
+    def vhosts(self) -> set[str]:
+        """Return the names of the virtual hosts in the definitions."""
+        names = set()
+        for file in self.definitions:
+            names |= {str(vhost.get("name")) for vhost in read_definitions(file).get("vhosts", ())}
+        return names
+
+    @property
     def export(self) -> ConfigFile | None:
         """Return the user's definitions if none of the user's settings loads them."""
         for file in self.definitions:

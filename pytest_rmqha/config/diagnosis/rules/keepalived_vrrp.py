@@ -40,6 +40,7 @@ _NUMBER = re.compile(r"\d+(\.\d*)?", re.ASCII)
 """Matches ``051`` and ``1.0``."""
 _DISAGREEMENT_SYMPTOMS = (Symptom.ONE_HOLDER, Symptom.HELD_ONCE, Symptom.RETURN)
 _INCONSISTENT = "is inconsistent with the other balancer"
+_REMOVE_WEIGHTS = "remove any weight from the checks, because with nopreempt a weighted check never moves the VIP"
 _EFFECT = "so both balancers will hold the VIP"
 
 
@@ -293,7 +294,7 @@ rule(
     pattern=r"\s*state\s+MASTER",
     symptoms=[Symptom.RETURN],
     message="cancels nopreempt",
-    fix="Use state BACKUP on both balancers.",
+    fix=f"Use state BACKUP on both balancers, and {_REMOVE_WEIGHTS}.",
     edit=edits.stop_preempting,
     example=Example(
         before=keepalived_conf("state MASTER", "nopreempt"),
@@ -310,7 +311,7 @@ rule(
     unless=r"\s*nopreempt\b",
     symptoms=[Symptom.RETURN],
     message="taking the VIP back later still disconnects clients",
-    fix="Replace it with nopreempt, and use state BACKUP on both balancers.",
+    fix=f"Replace it with nopreempt, use state BACKUP on both balancers, and {_REMOVE_WEIGHTS}.",
     edit=edits.stop_preempting,
     example=Example(before=on_both_balancers("preempt_delay 10"), after=on_both_balancers("nopreempt")),
 )
@@ -320,7 +321,7 @@ rule(
     setting="nopreempt or preempt_delay",
     symptoms=[Symptom.RETURN],
     message="a returning balancer takes the VIP back, which disconnects clients",
-    fix="Add nopreempt, and use state BACKUP on both balancers.",
+    fix=f"Add nopreempt, use state BACKUP on both balancers, and {_REMOVE_WEIGHTS}.",
     edit=edits.stop_preempting,
     example=Example(before=on_both_balancers(), after=on_both_balancers("nopreempt")),
 )

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.config.diagnosis.edits.keepalived import stop_preempting
 from pytest_rmqha.config.diagnosis.examples import BALANCER_ADDRESSES, BASE_STACK, BROKERS, VIP, FileTexts
 from pytest_rmqha.config.diagnosis.rule import DECLARED, START_SCRIPTS, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES, WARNING_RULES
@@ -156,3 +157,9 @@ def test_a_warning_rule_without_a_finder_quotes_the_line(tmp_path: Path) -> None
 
     assert match.is_certain
     assert make_warning(match).text == "mode http: AMQP needs mode tcp"
+
+
+def test_advice_that_enables_nopreempt_mentions_the_weights_that_it_disables():
+    rules = [rule for rule in DECLARED if rule.edit is stop_preempting]
+    assert rules
+    assert all("weight" in rule.fix for rule in rules)

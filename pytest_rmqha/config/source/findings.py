@@ -83,9 +83,12 @@ def refuse(findings: Sequence[Finding]) -> None:
         "files that RabbitMQ, HAProxy and keepalived accept",
         "correct the errors, and check the files again with 'rmqha config check'",
     )
-    refusal.locations = tuple(_locate(error) for error in dict.fromkeys(errors))
+    refusal.locations = tuple(_locate(error, findings) for error in dict.fromkeys(errors))
     raise refusal
 
 
-def _locate(finding: Finding) -> Location:
-    return Location(finding.file, finding.line or None, finding.text + finding.citation, fix=CORRECT)
+def _locate(error: Finding, findings: Sequence[Finding]) -> Location:
+    """Return the error's location. A program knows no rule, so it gets the one that has warned of the same line."""
+    rules = [finding.rule for finding in findings if finding.rule and error.line and finding.place == error.place]
+    rule = error.rule or next(iter(rules), "")
+    return Location(error.file, error.line or None, error.text + error.citation, fix=CORRECT, rule=rule)

@@ -8,6 +8,7 @@ from enum import Enum, auto
 
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, WARNING_RULES
+from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.config.editing.changes import NotEditable
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_count
@@ -60,6 +61,8 @@ class SearchResult:
     dropped: tuple[JudgedRepair, ...]
     decisions: tuple[Repair, ...]
     """Further edits, on top of ``revision``, that only the user can decide on. No run has tested them."""
+    settled_by_decisions: tuple[Rule, ...]
+    """The rules that the remaining failures name, and that no longer match once the decisions are made."""
     not_editable: dict[str, str]
     """By rule id, why its edit could not be made."""
     gate: Trial
@@ -217,14 +220,15 @@ class Search:
                 unexplained += [failure for failure in passing if self._applied.isdisjoint(failure.rules)]
 
         remaining = [*gate.failures, *contradicted]
-        repairs = tuple(self._judge(applied) for applied in self.repairs)
         comparison = self._compare_with_original(remaining, gate) if revision else PatchEffect()
+        repairs = tuple(self._judge(applied) for applied in self.repairs)  # the comparison's run is evidence too
         decisions = self._draft_decisions(remaining) if remaining else ()
         return SearchResult(
             revision=revision,
             repairs=repairs,
             dropped=tuple(self.dropped),
             decisions=decisions,
+            settled_by_decisions=self._list_settled_rules(remaining, decisions),
             not_editable=self.not_editable,
             gate=gate,
             contradicted=tuple(contradicted),
@@ -261,6 +265,16 @@ class Search:
             drafts += [self._try(applied.rule, from_files=applied.is_from_files) for applied in self.repairs]
         self.workspace.check_out(revision)
         return tuple(draft for draft in drafts if draft is not None)
+
+    def _list_settled_rules(self, remaining: Iterable[Failure], decisions: Sequence[Repair]) -> tuple[Rule, ...]:
+        if not decisions:
+            return ()
+        settled = []
+        for rule in _find_rules({rule for failure in remaining for rule in failure.rules}):
+            matches_before = match_configuration([rule], decisions[0].files_before, self.series)
+            if matches_before and not match_configuration([rule], decisions[-1].files_after, self.series):
+                settled.append(rule)
+        return tuple(settled)
 
 
 def _find_rules(ids: Iterable[str]) -> list[Rule]:

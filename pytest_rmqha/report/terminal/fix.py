@@ -112,7 +112,7 @@ def describe_deployment(before: Configuration, after: Configuration) -> str:
 def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
     """Return the advice of the remaining failures, except what an edit or a decision has taken up."""
     drafted = [*outcome.decisions, *(judged.repair for judged in outcome.dropped)]
-    taken_up = {repair.rule.fix for repair in drafted}
+    taken_up = {repair.rule.fix for repair in drafted} | {rule.fix for rule in outcome.settled_by_decisions}
     obstacles = {rule.fix: outcome.not_editable[rule.id] for rule in ALL_RULES if rule.id in outcome.not_editable}
 
     suggestions = []

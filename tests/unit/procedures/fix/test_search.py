@@ -186,6 +186,22 @@ def test_decision_is_drafted_with_what_follows_from_it_and_never_applied(search)
     assert b"^(test_queue)$" in decided
 
 
+def test_decision_settles_another_rule_for_the_same_defect(search):
+    rules = ("rabbitmq.remote-guest", "definitions.guest-user", "haproxy.no-redispatch")
+
+    result, _ = search(PRINTED, lambda _: {"V12": rules})
+
+    assert {rule.id for rule in result.settled_by_decisions} == set(rules[:2])
+
+
+def test_edit_is_credited_if_the_comparison_shows_that_the_original_does_not_start(search):
+    rule = "haproxy.address-in-heading"
+
+    result, _ = search(PRINTED, lambda text: {START: (rule,)} if "haproxy-stats 0.0.0.0" in text else {"V12": ()})
+
+    assert list_proofs(result.repairs)[rule] is Proof.HELPED
+
+
 def test_edit_that_cannot_cover_every_host_is_not_made(search, tmp_path):
     folder = CASES["K27"].write(tmp_path / "stack")
     replace_text(folder / "lb2/keepalived.conf", "priority 100", "priority 255")

@@ -104,7 +104,7 @@ class SteadyState:
 
         ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs
         before each poll and may raise to end the wait. ``metadata`` is passed to ``problems``, and ``extend`` to
-        ``await_match``. Set ``may_end_early`` only if nobody is about to consume from a queue or to restart a broker.
+        ``await_match``. Set ``may_end_early`` only if nothing will drain a queue or restart a broker.
         """
         problems: list[Problem] = []
         within = extend_for_queues(within, self.queue_count)

@@ -169,7 +169,8 @@ def test_sigterm_tears_down_and_writes_the_reports(session: Session, pytester: p
         @pytest.mark.rmq_scenario("N2")
         def test_second(stack):
             pathlib.Path("begun").touch()
-            time.sleep(600)
+            for _ in range(6000):  # Python would not interrupt one long sleep for a signal just before it
+                time.sleep(0.1)
 
         @pytest.mark.rmq_scenario("N3")
         def test_third(stack): holds()

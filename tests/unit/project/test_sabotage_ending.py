@@ -13,14 +13,14 @@ import pytest
 from tests.sabotage.ending import Done, ended
 from tests.support.waits import WAIT_TIMEOUT, time_out_first_wait
 
+# A handler would race with the program: if the signal arrives just before time.sleep(), Python runs it only afterwards.
 TEARS_DOWN = """
-import signal, sys, time
-def stop(*_):
+import signal, sys
+signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+print("runs", flush=True)
+if signal.sigtimedwait({signal.SIGTERM}, 120):
     print("torn down", flush=True)
     sys.exit(5)
-signal.signal(signal.SIGTERM, stop)
-print("runs", flush=True)
-time.sleep(60)
 """
 IGNORES_SIGTERM = """
 import signal, time

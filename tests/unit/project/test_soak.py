@@ -129,7 +129,16 @@ def test_summary_reports_that_nothing_ran() -> None:
 
 # processes
 
-SLEEPS = "import time, sys\ntry:\n  print('up', flush=True); time.sleep(60)\nexcept KeyboardInterrupt:\n  sys.exit(2)"
+# The sleeps are short, because Python does not interrupt one for a signal that arrived just before it.
+SLEEPS = """
+import sys, time
+try:
+    print("up", flush=True)
+    for _ in range(600):
+        time.sleep(0.1)
+except KeyboardInterrupt:
+    sys.exit(2)
+"""
 
 
 def is_up(place: Path) -> bool:

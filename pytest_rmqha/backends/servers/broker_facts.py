@@ -47,8 +47,8 @@ ListPorts = fun(IsWanted) ->
   [element(6, Listener) || Listener <- rabbit_networking:node_listeners(node()), IsWanted(element(3, Listener))]
 end,
 EpmdNodes = case catch erl_epmd:names() of
-  {ok, Registered} -> [NodeName || {NodeName, _} <- Registered];
-  _ -> []
+  {ok, Registered} -> ToBinaries([NodeName || {NodeName, _} <- Registered]);
+  _ -> null
 end,
 """
 
@@ -56,7 +56,7 @@ end,
 _RESULT = """\
 #{
   pid => list_to_integer(os:getpid()),
-  erlang_nodes => ToBinaries(EpmdNodes),
+  erlang_nodes => EpmdNodes,
   ports => ListPorts(fun(_) -> true end),
   amqp_ports => ListPorts(fun(Protocol) -> lists:member(Protocol, [amqp, 'amqp/ssl']) end),
   cluster_ports => [
@@ -90,7 +90,7 @@ BROKER_FACTS = _HELPERS + _CONNECTIONS + _CLIENTS + _LOOKUPS + _RESULT
 
     identity       ["rabbit@mq1", "orders", "3.10.8", "25.2"] the node, the cluster, RabbitMQ's and Erlang's versions
     cluster_ports  [4369, 25672]                              the ports of epmd and of the distribution
-    erlang_nodes   ["rabbit", "ejabberd"]                     every Erlang node on the host
+    erlang_nodes   ["rabbit", "ejabberd"]                     every Erlang node on the host; null if epmd is silent
     enabled        ["quorum_queue"]                           the stable feature flags in that state
     clients        ["shop from 192.0.2.7"]                    one entry for each connection
 """

@@ -213,7 +213,11 @@ class FootprintReader:
         They depend on the same epmd, whose port a partition blocks and which may run in the broker's unit.
         """
         survey = self.server.survey
-        for node in survey.broker["erlang_nodes"]:
+        nodes = survey.broker["erlang_nodes"]
+        if nodes is None:
+            yield make_affected("erlang", "unknown", "epmd did not list the Erlang nodes, so there may be others")
+            return
+        for node in nodes:
             if node != survey.node.partition("@")[0] and not TOOL_NODE.match(node):
                 yield make_affected("erlang", node, "another Erlang node")
 

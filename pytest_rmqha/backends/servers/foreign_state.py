@@ -25,7 +25,11 @@ for tool in iptables ip6tables; do
   for save in $tool-save $tool-legacy-save; do
     # Without this test, the legacy tool would load its kernel modules.
     case $save in *legacy*) grep -qs . /proc/net/${tool%tables}_tables_names || continue ;; esac
-    ! command -v $save >/dev/null || $save 2>/dev/null | sed "s/^\*/*$save /"
+    command -v $save >/dev/null || continue
+    [ $tool = iptables ] || [ -e /proc/net/if_inet6 ] || continue # the kernel has no IPv6
+    # The nf_tables variant may fail on rules that nft has made. Then nft shows them.
+    rules=$($save) || $save --version | grep -q nf_tables || exit 1
+    printf '%s\n' "$rules" | sed "s/^\*/*$save /"
   done
 done
 """

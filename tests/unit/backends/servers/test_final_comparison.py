@@ -1,12 +1,14 @@
 """The final audit notices each kind of change, and tells the expected ones apart."""
 
 import copy
+import shutil
+import subprocess
 
 import pytest
 
 from pytest_rmqha.backends.adapters.management import hash_password
 from pytest_rmqha.backends.servers.comparison import compare
-from pytest_rmqha.backends.servers.foreign_state import parse_iptables, read_foreign_state
+from pytest_rmqha.backends.servers.foreign_state import IPTABLES, parse_iptables, read_foreign_state
 from tests.support.fake_servers import NODES
 from tests.support.fake_site import OTHER_VIP, VIP, format_instance, make_queue
 
@@ -185,6 +187,26 @@ def test_password_in_a_boot_file_gets_a_new_salt_at_each_import(site, password, 
     site.definitions["users"][0]["password_hash"] = hash_password(password)
 
     assert [difference.is_expected for difference in audit(inspection)] == [is_expected]
+
+
+@pytest.mark.parametrize(
+    ("program", "code"),
+    [
+        ("echo '*filter'", 0),
+        ("echo '*filter'; echo 'v1.8.9 (nf_tables)'; exit 4", 0),
+        ("echo 'v1.8.9 (legacy)'; exit 1", 1),
+    ],
+)
+def test_firewall_that_cannot_be_read_is_not_taken_for_an_empty_one(tmp_path, program, code):
+    (tmp_path / "iptables-save").write_text(f"#!/bin/sh\n{program}\n")
+    (tmp_path / "iptables-save").chmod(0o755)
+    for tool in ("grep", "sed"):
+        (tmp_path / tool).symlink_to(shutil.which(tool))
+
+    run = subprocess.run(["/bin/sh", "-c", IPTABLES], env={"PATH": str(tmp_path)}, capture_output=True, text=True)
+
+    assert run.returncode == code
+    assert ("*iptables-save filter" in run.stdout) == (code == 0)
 
 
 def test_iptables_is_read_without_its_counters_and_dates():

@@ -154,6 +154,11 @@ def test_other_erlang_node_depends_on_the_same_epmd(site):
     assert read_footprint(site, "mq1") == {"erlang:couchdb": "broker links reboot"}
 
 
+def test_epmd_that_does_not_answer_needs_consent(site):
+    site.hosts["mq1"].facts["erlang_nodes"] = None
+    assert read_footprint(site, "mq1") == {"erlang:unknown": "broker links reboot"}
+
+
 def test_address_that_no_file_explains_is_named(site):
     site.hosts["edge2"].unexplained = ["198.18.70.200"]
 

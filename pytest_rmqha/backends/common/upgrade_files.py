@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.deployment import BrokerSoftware
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.rollout.steps import list_obstacles
+from pytest_rmqha.procedures.upgrade.steps import UpgradeStep, select_broker_steps
+from pytest_rmqha.settings.image_spec import PACKAGED
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
 
@@ -17,6 +21,21 @@ def derive_settings(settings: Settings, series: Series) -> Settings:
     """Return the settings of a stack that runs this series with the files of ``--rmq-new-config``, if there are any."""
     derived = replace(settings, version=series.name, store=series.store)
     return replace_own_files(derived, settings.new_config) if settings.new_config else derived
+
+
+def find_software_at(series: Series, steps: Sequence[UpgradeStep], initial: BrokerSoftware) -> BrokerSoftware:
+    """Return how RabbitMQ is installed once the upgrade has reached this series.
+
+    A series that Debian does not package moves the servers to upstream's repository, and they stay there.
+    """
+    if initial is not BrokerSoftware.DEBIAN_PACKAGE:
+        return initial
+    for step in select_broker_steps(steps):
+        if step.after.name not in PACKAGED:
+            return BrokerSoftware.UPSTREAM_PACKAGE
+        if step.after.name == series.name:
+            break
+    return initial
 
 
 def load_files_for(settings: Settings, current: Configuration, series: Series) -> Configuration:
@@ -34,7 +53,8 @@ def load_files_for(settings: Settings, current: Configuration, series: Series) -
             "the same stack, with corrected settings and definitions",
             "copy the whole deployment, and make only the corrections in the copy",
         )
-    return files
+    software = find_software_at(series, settings.upgrade_steps, files.deployment.software)
+    return replace(files, deployment=replace(files.deployment, software=software))
 
 
 def _omit_broker_image(files: Configuration) -> Configuration:

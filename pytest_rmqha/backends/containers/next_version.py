@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.backends.common.upgrade_files import load_files_for
+from pytest_rmqha.backends.common.upgrade_files import find_software_at, load_files_for
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.protocol import Release
@@ -113,23 +113,29 @@ def list_named_images(settings: Settings) -> list[ImageSpec]:
 
 def list_preferred_images(settings: Settings, software: BrokerSoftware) -> list[ImageSpec]:
     """Return the official images that replace Debian's builds if they are available."""
-    steps = [step for step in select_broker_steps(settings.upgrade_steps) if _prefers_official(software, step)]
-    return [_specify_broker(step.after.name, official=True) for step in steps]
+    return [_specify_broker(step.after.name, official=True) for step in _list_preferring_steps(settings, software)]
 
 
 def list_broker_images(settings: Settings, software: BrokerSoftware) -> list[ImageSpec]:
     """Return the image of each step that upgrades the brokers."""
+    preferring_steps = _list_preferring_steps(settings, software)
     specs = []
     for step in select_broker_steps(settings.upgrade_steps):
-        is_preferred = _prefers_official(software, step) and image_store.is_present(official_image(step.after.name))
+        is_preferred = step in preferring_steps and image_store.is_present(official_image(step.after.name))
         official = is_preferred or software is BrokerSoftware.IMAGE
         specs.append(_specify_broker(step.after.name, step.image, official=official))
     return specs
 
 
-def _prefers_official(software: BrokerSoftware, step: UpgradeStep) -> bool:
-    has_choice = not step.image and software is not BrokerSoftware.IMAGE and step.after.name in PACKAGED
-    return has_choice and software.prefers_official_image
+def _list_preferring_steps(settings: Settings, initial: BrokerSoftware) -> list[UpgradeStep]:
+    """Return the steps that could run Debian's build, but take the official image if it is available."""
+    steps = []
+    for step in select_broker_steps(settings.upgrade_steps):
+        software = find_software_at(step.after, settings.upgrade_steps, initial)
+        has_choice = not step.image and software is not BrokerSoftware.IMAGE and step.after.name in PACKAGED
+        if has_choice and software.prefers_official_image:
+            steps.append(step)
+    return steps
 
 
 def _specify_broker(series: str, image: str | None = None, *, official: bool = False) -> ImageSpec:

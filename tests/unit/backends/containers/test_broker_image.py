@@ -6,9 +6,12 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import broker_image, project
 from pytest_rmqha.backends.containers.images import store
+from pytest_rmqha.backends.containers.next_version import list_preferred_images, resolve_upgrade
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.config.source.deployment import BrokerSoftware, Service
 from pytest_rmqha.deployment.loader import load_deployment
@@ -94,6 +97,20 @@ def test_debians_build_runs_only_if_the_pull_fails(tmp_path, monkeypatch, is_rea
 
     assert requested == [OFFICIAL]
     assert get_broker_tag(settings, topology).startswith(tag)
+
+
+@pytest.mark.parametrize(("start", "denies_transient_queues"), [("4.2", False), ("4.0", True), ("3.10", True)])
+def test_debians_defaults_end_with_the_first_series_that_it_does_not_package(tmp_path, start, denies_transient_queues):
+    write_servers(tmp_path, "build: debian", version=start)
+    settings, topology = resolve(deployment=tmp_path)
+    settings = resolve_upgrade(replace(settings, upgrade_to="4.3"), start)
+    current = load_configuration(settings, topology)
+
+    target = load_files_for(settings, current, settings.upgrade_steps[-1].after).deployment
+
+    preferred = [spec.tag for spec in list_preferred_images(settings, BrokerSoftware.DEBIAN_PACKAGE)]
+    assert broker_image.needs_upstream_default(DEBIAN, target.services["mq1"].files, target) == denies_transient_queues
+    assert (OFFICIAL in preferred) == denies_transient_queues
 
 
 def test_unknown_build_is_refused_with_its_line(tmp_path):

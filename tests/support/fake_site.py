@@ -63,7 +63,9 @@ class FakeHost:
     frontends: dict = field(default_factory=dict)
     servers: dict = field(default_factory=dict)
     facts: dict = field(default_factory=dict)
-    restart_facts: dict = field(default_factory=lambda: {"enabled_plugins": [], "running_plugins": [], "limits": []})
+    restart_facts: dict = field(
+        default_factory=lambda: {"enabled_plugins": [], "running_plugins": [], "limits": [], "added_ports": []}
+    )
     answers: dict = field(default_factory=dict)
     ruleset: str = ""
     iptables: str = ""

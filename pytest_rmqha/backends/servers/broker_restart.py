@@ -1,4 +1,4 @@
-"""Lists what a restart would change in a broker, although no file is waiting to be loaded: plugins and limits."""
+"""Lists what a restart would change in a broker, although no file is waiting to be loaded: plugins, limits, ports."""
 
 from __future__ import annotations
 
@@ -54,22 +54,43 @@ DiskLimits = [
 ],
 """
 
+# A configured listener is a port, or a tuple whose second element is one.
+# In a listener's record, element 3 is the protocol and element 6 is the port.
+_LISTENERS = """\
+ConfiguredPorts = [
+  if is_tuple(Listener) -> element(2, Listener); true -> Listener end
+  || Key <- [tcp_listeners, ssl_listeners], Listener <- application:get_env(rabbit, Key, [])
+],
+AddedPorts = [
+  element(6, Listener)
+  || Listener <- rabbit_networking:node_listeners(node()),
+     lists:member(element(3, Listener), [amqp, 'amqp/ssl']),
+     not lists:member(element(6, Listener), ConfiguredPorts)
+],
+"""
+
 _RESULT = """\
 #{
   enabled_plugins => [Name || Name <- Plugins, lists:member(Name, Enabled)],
   running_plugins => [Name || Name <- Plugins, lists:member(Name, Running)],
+  added_ports => AddedPorts,
   limits => [MemoryLimit | DiskLimits]
 }
 """
 
-RESTART_FACTS = _PLUGINS + _LIMITS + _RESULT
+RESTART_FACTS = _PLUGINS + _LIMITS + _LISTENERS + _RESULT
 """Erlang that returns the map in ``_RESULT``. A limit is in bytes, a share of the memory, or null if invalid."""
 
 
 def read_restart_changes(broker: Survey) -> list[Affected]:
     """Return what the broker's next start would change. Raise ToolFailed if it does not answer."""
     facts = query_broker(broker.evaluate, RESTART_FACTS, str(broker.ssh))
-    return [*_list_plugins(facts), *_list_limits(facts)]
+    return [*_list_plugins(facts), *_list_limits(facts), *_list_listeners(facts)]
+
+
+def _list_listeners(facts: Mapping[str, Any]) -> Iterator[Affected]:
+    for port in facts["added_ports"]:
+        yield make_affected("port", str(port), "an AMQP listener that no file sets, so a restart closes it")
 
 
 def _list_plugins(facts: Mapping[str, Any]) -> Iterator[Affected]:

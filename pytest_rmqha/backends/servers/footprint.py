@@ -31,6 +31,7 @@ from pytest_rmqha.backends.servers.processes import (
     list_requirements,
     read_connections,
     read_listeners,
+    read_private_listeners,
     read_processes,
     read_units,
 )
@@ -53,8 +54,10 @@ X11_PORTS = range(6010, 6100)
 MANAGERS = {"pacemakerd": "pacemaker", "monit": "monit"}
 """The programs that supervise other services, by the name of their process."""
 BROKER_HELPERS = frozenset({LAUNCHER, "epmd", "erl_child_setup"})
+PORT_PROGRAMS = frozenset({"inet_gethost", "memsup", "cpu_sup", "heart"})
+"""The lasting programs that Erlang starts for the broker. Its disk monitors also keep a shell, which runs df."""
 MAX_SCRIPT_AGE = 30
-"""Seconds after which a child of HAProxy or keepalived no longer counts as one of its checks or notifications."""
+"""Seconds after which a child of one of the programs no longer counts as one of its checks or notifications."""
 TOOL_NODE = re.compile(r"rabbitmqcli|rabbitmq_?prelaunch|c\d+$|epmd-starter")
 """Matches the short-lived Erlang nodes of RabbitMQ's own tools, such as ``rabbitmqcli-512-rabbit``."""
 
@@ -127,7 +130,8 @@ class FootprintReader:
         footprint = {kind: affected | managers for kind, affected in footprint.items()}
 
         # A fault of the whole host reaches all of the above, and everything else that runs there.
-        everything = self._read_rest_of_host(processes, listeners).union(*footprint.values())
+        all_listeners = [*listeners, *read_private_listeners(self.server.ssh)]
+        everything = self._read_rest_of_host(processes, all_listeners).union(*footprint.values())
         footprint[FaultKind.HOST] = everything
         footprint[FaultKind.REBOOT] = everything
         return footprint
@@ -303,7 +307,8 @@ def _belongs_to(program: str, process: Process, processes: Processes) -> bool:
         return True
     ancestors = list(list_ancestors(process, processes))
     if program == RABBITMQ:
-        is_port_program = any(ancestor.name == "erl_child_setup" for ancestor in ancestors)
+        is_expected = process.name in PORT_PROGRAMS or process.name == "sh" or process.age < MAX_SCRIPT_AGE
+        is_port_program = is_expected and any(ancestor.name == "erl_child_setup" for ancestor in ancestors)
         is_start_script = process.name in ("sh", "su", "runuser") and _has_broker_below(process, processes)
         return process.name in BROKER_HELPERS or is_port_program or is_start_script
     return process.age < MAX_SCRIPT_AGE and any(is_instance(ancestor, program) for ancestor in ancestors)

@@ -29,6 +29,14 @@ It prints no arguments, because those of another service may hold its secrets.
 """
 CGROUP = re.compile(r"/proc/(?P<pid>\d+)/cgroup:\d+:(?P<hierarchy>[^:]*):(?P<path>.*)")
 """Matches ``/proc/512/cgroup:0::/system.slice/haproxy.service``."""
+PRIVATE_LISTENERS_SCRIPT = r"""host=$(ps -o pidns=,netns= -p 1) || exit 1 # the sockets in other network namespaces
+ps -eo pidns=,netns=,pid= | awk -v host="$host" 'BEGIN {split(host, own)}
+  $1 == own[1] && $2 != own[2] && $2 != "-" && !seen[$2]++ {print $3}' |
+  while read -r pid; do
+    nsenter --target "$pid" --net ss -Hntulp || [ ! -e "/proc/$pid/ns/net" ] || exit 1
+  done
+"""
+"""Prints the listeners of processes with a network of their own, as with ``PrivateNetwork=``, except containers."""
 SOCKET_OWNER = re.compile(r",pid=(\d+),")
 """Matches in ``users:(("haproxy",pid=512,fd=7))``."""
 STOPPED_WITH = ("RequiredBy", "BoundBy", "ConsistsOf", "PropagatesStopTo")
@@ -39,6 +47,8 @@ STARTED_AFTER = ("OnFailure", "OnSuccess")
 """The properties that list the units which systemd starts when a unit has ended."""
 HOST_ACTIONS = ("FailureAction", "SuccessAction", "StartLimitAction")
 """The properties that can make systemd reboot or power off the host when a unit has ended."""
+RUNNING_TYPES = (".service", ".timer", ".socket", ".path")
+"""The types of unit that run a program, or start one later."""
 SESSION_UNITS = ("user@", "getty@", "serial-getty@", "console-getty", "ssh@", "sshd@")
 """The prefixes of the units that come and go with logins."""
 EXITED = "1"  # the ExecMainCode of a process that was not ended by a signal
@@ -57,6 +67,7 @@ UNIT_PROPERTIES = (
     "Where",
     "ActiveEnterTimestampMonotonic",
     "FragmentPath",
+    "StopWhenUnneeded",
     "ConditionResult",
     "ConditionTimestampMonotonic",
     "RemainAfterExit",
@@ -107,7 +118,9 @@ class Unit:
     """What systemd may do to the host when it has failed or stopped, such as ``reboot``."""
     triggers: tuple[str, ...] = ()
     """The timers, sockets and paths that start it, provided that they are active themselves."""
+    file_name: str = ""
     file_state: str = ""
+    stops_when_unneeded: bool = False
     is_loaded: bool = True
     active_since: int = 0  # microseconds after the boot
     mount_point: str = ""
@@ -228,7 +241,7 @@ def list_ancestors(process: Process, processes: Processes) -> Iterator[Process]:
 
 def read_units(ssh: SshConnection, names: Iterable[str]) -> list[Unit]:
     """Return the units of these names. Raise ToolFailed if systemd does not answer."""
-    wanted = sorted(names)
+    wanted = sorted(name for name in names if "@." not in name)  # systemctl refuses a template, such as getty@.service
     if not wanted:
         return []
     result = ssh.run("systemctl", "show", f"--property={','.join(UNIT_PROPERTIES)}", "--", *wanted)
@@ -263,7 +276,9 @@ def _parse_unit(block: str) -> Unit:
         handlers=_split_names(handlers),
         host_actions=frozenset(values.get(key, "") for key in HOST_ACTIONS) - {"", "none"},
         triggers=_split_names(values.get("TriggeredBy", "")),
+        file_name=values.get("FragmentPath", "").rpartition("/")[2],
         file_state=file_state,
+        stops_when_unneeded=values.get("StopWhenUnneeded") == "yes",
         is_loaded=values.get("LoadState") not in ("masked", "not-found"),
         active_since=int(values.get("ActiveEnterTimestampMonotonic") or 0),
         mount_point=values.get("Where", ""),
@@ -293,7 +308,14 @@ def _has_finished(values: Mapping[str, str]) -> bool:
 
 def list_dependents(ssh: SshConnection, name: str) -> list[str]:
     """Return the active units that stop when this one does, directly or through others."""
-    units = _follow(ssh, [name], lambda unit: unit.dependents if unit.is_active else ())
+
+    def list_stopping(unit: Unit) -> list[str]:
+        if not unit.is_active:
+            return []
+        required = read_units(ssh, [other for other in unit.requirements if other.endswith(RUNNING_TYPES)])
+        return [*unit.dependents, *(other.name for other in required if other.stops_when_unneeded)]
+
+    units = _follow(ssh, [name], list_stopping)
     return [unit.name for unit in units[1:] if unit.is_active]
 
 
@@ -316,8 +338,7 @@ def _follow(ssh: SshConnection, names: Iterable[str], get_next: Callable[[Unit],
     waiting = set(known)
     while waiting:
         following: set[str] = set()
-        # systemctl refuses a template, such as getty@.service.
-        for unit in read_units(ssh, [name for name in waiting if "@." not in name]):
+        for unit in read_units(ssh, waiting):
             units.append(unit)
             following.update(get_next(unit))
         waiting = following - known
@@ -329,14 +350,22 @@ def read_listeners(ssh: SshConnection) -> list[Socket]:
     return _read_sockets(ssh, "-l", "-p")
 
 
+def read_private_listeners(ssh: SshConnection) -> list[Socket]:
+    return _parse_sockets(ssh.must(PRIVATE_LISTENERS_SCRIPT))
+
+
 def read_connections(ssh: SshConnection, address: str) -> list[Socket]:
     """Return the established connections whose local end has this address."""
     return _read_sockets(ssh, "src", address)
 
 
 def _read_sockets(ssh: SshConnection, *selection: str) -> list[Socket]:
+    return _parse_sockets(ssh.run("ss", "-H", "-n", "-t", "-u", *selection).require(f"{ssh}: ss"))
+
+
+def _parse_sockets(output: str) -> list[Socket]:
     sockets = []
-    for line in ssh.run("ss", "-H", "-n", "-t", "-u", *selection).require(f"{ssh}: ss").splitlines():
+    for line in output.splitlines():
         # tcp LISTEN 0 128 [::1]:25 [::]:* users:(("exim4",pid=512,fd=5))
         local_end = line.split()[4]
         host, _, port = local_end.rpartition(":")

@@ -7,10 +7,12 @@ has never heard of therefore remains, and is named.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 
 from pytest_rmqha.backends.adapters.http import percent_encode
 from pytest_rmqha.backends.servers.affected import Affected, make_affected, name_unit
 from pytest_rmqha.backends.servers.processes import (
+    RUNNING_TYPES,
     SESSION_UNITS,
     SYSTEMD_PID,
     Process,
@@ -52,8 +54,6 @@ LOGIN_PROGRAMS = frozenset({"agetty", "login", "sudo", "su", "systemd", "(sd-pam
 SHELLS = frozenset({"sh", "bash", "dash", "ksh", "zsh"})
 SAME_START = 2
 """The seconds by which the ages of a shell and of the command that it was started for may differ."""
-RUNNING_TYPES = (".service", ".timer", ".socket", ".path")
-"""The types of unit that run a program, or start one later."""
 ACTIVE_UNITS = "systemctl list-units --plain --no-legend --type=service,timer,socket,path,mount --state=active"
 SYSTEM_MOUNTS = ("/run/", "/sys/", "/proc/", "/dev/", "/var/lib/docker/", "/var/lib/containers/", "/var/lib/kubelet/")
 """The system and container engines mount file systems below these folders as they need them."""
@@ -64,6 +64,14 @@ for target in default multi-user timers sockets paths; do
 done
 """
 """Prints the units with which a boot begins. systemd does not know a link that was made after its last reload."""
+PACKAGED_UNITS = r"""if command -v dpkg-query >/dev/null; then # the unit files of packages
+  files=$(dpkg-query --search '*/systemd/system/*') || exit 1
+elif command -v rpm >/dev/null; then
+  files=$(rpm -qal) || exit 1
+fi
+printf '%s\n' "$files" | sed -n 's|.*/systemd/system/\([^/]*\)$|\1|p'
+"""
+"""Prints the names of the unit files that belong to a package. It prints none if the package manager is unknown."""
 
 
 def list_effects(
@@ -84,9 +92,14 @@ def list_effects(
     if not active_units:
         raise ToolFailed(f"{ssh}: systemctl did not list its active units")
     names = busy_units.union(active_units).difference(own_units)
-    units = read_units(ssh, [name for name in names if not name.startswith(TIMER)])
-    boot_units = {unit.name: unit for unit in list_requirements(ssh, ssh.must(BOOT_UNITS).split())}
+    packaged = set(ssh.must(PACKAGED_UNITS).split())
+    units = _confirm_origin(read_units(ssh, [name for name in names if not name.startswith(TIMER)]), packaged)
+    started_at_boot = _confirm_origin(list_requirements(ssh, ssh.must(BOOT_UNITS).split()), packaged)
+    boot_units = {unit.name: unit for unit in started_at_boot}
 
+    for unit in list_stopped(_confirm_origin(list_requirements(ssh, ["reboot.target"]), packaged)):
+        if not unit.is_from_package and unit.name not in boot_units:
+            yield name_unit(unit.name, "starts when the host shuts down")
     for unit in list_stopped(boot_units.values()):
         if unit.name not in own_units and not unit.has_finished:  # such a task runs at every boot
             yield name_unit(unit.name, "is stopped, and starts at boot")
@@ -103,6 +116,15 @@ def list_effects(
         is_named_as_listener = process.pid in listening and process.name not in SYSTEM_PROGRAMS
         if process.parent not in jobs and not is_named_as_listener:
             yield _name_job(process, jobs)
+
+
+def _confirm_origin(units: Iterable[Unit], packaged_files: Collection[str]) -> list[Unit]:
+    """Return the units, of which one that was only copied into the packages' folder no longer counts as packaged."""
+    confirmed = []
+    for unit in units:
+        is_unowned = bool(packaged_files) and unit.file_name not in packaged_files
+        confirmed.append(replace(unit, is_from_package=False, is_part_of_system=False) if is_unowned else unit)
+    return confirmed
 
 
 def list_stopped(units: Iterable[Unit]) -> Iterator[Unit]:

@@ -551,6 +551,48 @@ def test_limit_that_a_restart_would_reset_is_named(site, in_force, configured, f
     assert list_unagreed(site, "broker") == (["setting:disk_free_limit"] if is_named else [])
 
 
+def test_listener_that_was_opened_at_run_time_is_named(site):
+    site.hosts["mq1"].restart_facts["added_ports"] = [5673]
+    assert list_unagreed(site, "broker") == ["port:5673"]
+
+
+def test_lasting_program_that_the_broker_has_started_is_named(site):
+    host = site.hosts["mq1"]
+    host.start(110, "sh", "rabbitmq-server.service", parent=101)
+    host.start(111, "df", "rabbitmq-server.service", parent=110, age=0)
+    host.start(112, "sampler", "rabbitmq-server.service", parent=110)
+    assert list_unagreed(site, "broker") == ["process:sampler"]
+
+
+def test_unit_that_stops_when_it_is_no_longer_needed_is_named(site):
+    host = site.hosts["mq1"]
+    host.start(900, "recorder", "recorder.service")
+    host.start(901, "exporter", "exporter.service")
+    host.units["recorder.service"]["StopWhenUnneeded"] = "yes"
+    host.units["rabbitmq-server.service"]["Wants"] = "recorder.service exporter.service"
+    assert list_unagreed(site, "broker") == ["service:recorder"]
+
+
+@pytest.mark.parametrize("target", ["reboot.target", "default.target"])
+def test_unit_in_the_folder_of_packages_belongs_to_the_system_only_if_a_package_owns_it(site, target):
+    host = site.hosts["mq1"]
+    for name in ("purge.service", "systemd-reboot.service"):
+        host.units[name] = STOPPED | {"UnitFileState": "static", "FragmentPath": f"/lib/systemd/system/{name}"}
+    host.units[target] = {"Wants": "purge.service systemd-reboot.service", "UnitFileState": "static"}
+    host.answers[reboot.PACKAGED_UNITS] = "systemd-reboot.service\n"
+    host.answers[reboot.ACTIVE_UNITS] = "ssh.service\n"
+    assert list_unagreed(site) == ["service:purge"]
+
+
+def test_service_that_listens_in_a_network_of_its_own_is_named(site):
+    host = site.hosts["mq1"]
+    host.start(900, "cache", "cache.service")
+    host.answers[processes.PRIVATE_LISTENERS_SCRIPT] = (
+        'tcp LISTEN 0 9 127.0.0.1:8611 *:* users:(("cache",pid=900,fd=3))'
+    )
+    assert list_unagreed(site) == ["service:cache"]
+
+
 def test_dry_run_names_a_durable_queue_with_transient_messages(site):
     site.queues = [make_queue(name="invoices", messages=25)]
     assert re.search(r"could harm other queues: .*invoices.* has transient messages", propose(site.inspect()).summary)

@@ -6,9 +6,10 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
+from pytest_rmqha.base.advice import Advice, Draft, end_sentence, format_advice
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.masking.known import clean
 
@@ -129,22 +130,27 @@ class FaultWithheld(UnsupportedSetting):
 class UserInputError(Exception):
     """The user supplied an unusable value. ``str()`` is the complete message, to be shown without a traceback.
 
+    ``remedy`` is a sentence, or the ``advice`` from which that is rendered: the alternatives, the likeliest first.
     ``overridable`` means that an entry in ``rmqha.yaml`` can solve the problem, so ``rmqha init`` drafts that file.
     """
 
     locations: tuple[Location, ...] = ()
     """The lines that were rejected, if the value is a configuration."""
 
-    def __init__(self, what: str, got: object, allowed: str, remedy: str, *, overridable: bool = False) -> None:
-        super().__init__(what, got, allowed, remedy)
+    def __init__(
+        self, what: str, got: object, allowed: str, remedy: str | Sequence[Advice], *, overridable: bool = False
+    ) -> None:
+        self.advice: tuple[Advice, ...] = () if isinstance(remedy, str) else tuple(remedy)
+        self.remedy = remedy if isinstance(remedy, str) else format_advice(remedy)
+        super().__init__(what, got, allowed, self.remedy)
         self.what = what
         self.got = got
         self.allowed = allowed
-        self.remedy = remedy
-        self.overridable = overridable
+        steps = [step for advice in self.advice for step in advice.steps]
+        self.overridable = overridable or any(isinstance(step, Draft) for step in steps)
 
     def __str__(self) -> str:
-        return clean(f"{self.what}: got {self.got}; expected {self.allowed}. To do: {self.remedy}.")
+        return clean(f"{self.what}: got {self.got}; expected {self.allowed}. To do: {end_sentence(self.remedy)}")
 
 
 class ConsentRequired(UserInputError):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
+from pytest_rmqha.base.advice import Advice, Step, end_sentence
 from pytest_rmqha.errors import UserInputError
 
 MAX_SHOWN = 10
@@ -42,11 +43,23 @@ class Problems:
         if not others:
             raise first
 
-        lines = [f"{first.remedy}.", "Also:"]
+        lines = [end_sentence(first.remedy), "Also:"]
         lines += [f"  - {error}" for error in others[:MAX_SHOWN]]
         omitted_count = len(others) - MAX_SHOWN
         if omitted_count > 0:
             lines.append(f"  - and {omitted_count} more")
         remedy = "\n".join(lines).removesuffix(".")  # the error adds the last full stop itself
         overridable = any(error.overridable for error in [first, *others[:MAX_SHOWN]])
-        raise UserInputError(first.what, first.got, first.allowed, remedy, overridable=overridable)
+        combined = UserInputError(first.what, first.got, first.allowed, remedy, overridable=overridable)
+        combined.advice = _combine_advice(self._errors)
+        raise combined
+
+
+def _combine_advice(errors: list[UserInputError]) -> tuple[Advice, ...]:
+    """Return the first advice of each error as one, or nothing if any error has only a sentence."""
+    steps: list[Step] = []
+    for error in errors:
+        if not error.advice:
+            return ()
+        steps += error.advice[0].steps
+    return (Advice(tuple(steps)),)

@@ -104,6 +104,7 @@ def _raise_problems(problems: Problems, draft: Deployment | None) -> None:
         if draft is None:
             raise
         refusal = ImportRefused(*error.args, overridable=error.overridable)
+        refusal.advice = error.advice
         refusal.problems = problems
         refusal.draft = draft
         raise refusal from None

@@ -1,0 +1,151 @@
+"""What to do about a refused input, as data that a test can follow. The user's message is rendered from it.
+
+A word in capitals, such as ``SERIES`` or ``HOST``, stands for a value that only the user knows. The name of a file is
+relative to the deployment's folder, except in a command, which runs in the current folder.
+"""
+
+from __future__ import annotations
+
+import shlex
+import textwrap
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from pytest_rmqha.base.masking.known import exempt_path
+
+BLOCK_INDENT = "    "
+"""Precedes each line that is meant to be copied."""
+
+
+@dataclass(frozen=True)
+class Draft:
+    """Settings to add to ``rmqha.yaml``."""
+
+    settings: Mapping[str, object]
+    file: str = "rmqha.yaml"
+
+    def __str__(self) -> str:
+        entries = [f"'{key}: {_format_value(value)}'" for key, value in self.settings.items()]
+        return f"state {' and '.join(entries)} in {self.file}"
+
+
+@dataclass(frozen=True)
+class NewFile:
+    """A file to create, to which a ``Draft`` or a ``Command`` then refers."""
+
+    file: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"create {self.file} with:\n{_format_block(self.text)}"
+
+
+@dataclass(frozen=True)
+class Edit:
+    """A replacement within one line. With ``copy_of``, the file is first created as a copy of that one."""
+
+    file: str
+    line: int
+    old: str
+    new: str
+    copy_of: str = ""
+
+    def __str__(self) -> str:
+        start = f"copy {self.copy_of} to {self.file}, and " if self.copy_of else ""
+        place = f"{self.file}:{self.line}"
+        if "\n" in self.new:
+            return f"{start}replace '{self.old}' in {place} with:\n{_format_block(self.new)}"
+        return f"{start}write {self.new} instead of {self.old} in {place}"
+
+
+@dataclass(frozen=True)
+class Command:
+    """A command line for a POSIX shell."""
+
+    line: str
+
+    def __str__(self) -> str:
+        return f"run:\n{_format_block(self.line)}"
+
+
+@dataclass(frozen=True)
+class Untestable:
+    """The statement that nothing leads to a plan. It is only for an input in which no file describes the brokers."""
+
+    reason: str
+
+    def __str__(self) -> str:
+        return f"this input cannot be tested, because {self.reason}"
+
+
+Step = Draft | NewFile | Edit | Command | Untestable
+
+
+@dataclass(frozen=True)
+class Advice:
+    """One way to a plan: the user takes all steps, and repeats the refused command unless a step replaces it.
+
+    ``when`` tells it from the alternatives, as in "if the proxy is not deployed" or "to test the brokers alone".
+    """
+
+    steps: Sequence[Step]
+    when: str = ""
+
+    def __str__(self) -> str:
+        text = f"{self.when}, " if self.when else ""
+        for number, step in enumerate(self.steps):
+            if number > 0:
+                text += "\nThen " if _ends_with_block(text) else ", and "
+            text += str(step)
+        return text
+
+
+def advise(*steps: Step, when: str = "") -> Advice:
+    return Advice(steps, when)
+
+
+def verify_command(path: Path, *options: str) -> Command:
+    """Return the command that tests a folder or a file."""
+    return Command(" ".join(["rmqha verify", quote_path(path), *options]))
+
+
+def quote_path(path: Path) -> str:
+    """Return a path for a command. It stays readable even if a part of it is also a password."""
+    shown_path = f"./{path.relative_to(Path.cwd())}" if Path.cwd() in path.parents else str(path)
+    exempt_path(shown_path)
+    return shlex.quote(shown_path)
+
+
+def format_advice(alternatives: Sequence[Advice]) -> str:
+    """Return the remedy of an error, with each alternative on a new line and without the last full stop."""
+    text = str(alternatives[0])
+    for advice in alternatives[1:]:
+        text = f"{end_sentence(text)}\nOr, {advice}"
+    return text
+
+
+def end_sentence(text: str) -> str:
+    """Add a full stop, unless the user would copy it with a command or a file's text."""
+    return text if _ends_with_block(text) else f"{text}."
+
+
+def _ends_with_block(text: str) -> bool:
+    _, newline, last_line = text.rpartition("\n")
+    return bool(newline) and last_line.startswith(BLOCK_INDENT)
+
+
+def _format_block(text: str) -> str:
+    return textwrap.indent(text.rstrip("\n"), BLOCK_INDENT)
+
+
+def _format_value(value: object) -> str:
+    """Return a value in YAML's flow style, as in ``{mq1: broker}``."""
+    if isinstance(value, Mapping):
+        entries = ", ".join(f"{_format_value(key)}: {_format_value(entry)}" for key, entry in value.items())
+        return f"{{{entries}}}"
+    if isinstance(value, list | tuple):
+        return f"[{', '.join(_format_value(item) for item in value)}]"
+    text = str(value)
+    needs_quotes = any(character in text for character in ",:#[]{}&*!|>%@'")
+    return f'"{text}"' if needs_quotes else text

@@ -18,11 +18,15 @@ ps -eo pid=,ppid=,uid=,etimes=,pidns=,comm= | sed 's/^/process /'
 grep -H -e '^0::' -e ':name=systemd:' /proc/[0-9]*/cgroup 2>/dev/null | sed 's/^/cgroup /'
 pgrep -f '^[^ ]*beam.smp .*-s rabbit boot' | sed 's/^/broker /'
 pgrep -f '^-?([^ ]*/)?(ba|da|k|z|t?c|fi)?sh( -[il]+| --login)*$' | sed 's/^/shell /'
+ps -eo pid=,tty=,stat=,comm= | awk '$3 ~ /[+]/ && $4 ~ /^(ba|z)sh$/ {print $1, $2}' | while read -r pid terminal; do
+  if stty -a -F "/dev/$terminal" 2>/dev/null | grep -q ' icanon'; then echo "busy $pid"; fi
+done
 ps -eo pid=,tty=,state= | awk '$2 != "?" {print "terminal", $1} $3 != "Z" {print "alive", $1}'
 """
 """Prints the processes and their control groups, and then the ids of some. The first word of a line says which.
 
-A ``shell`` has neither a script nor a command among its arguments.
+A ``shell`` has neither a script nor a command among its arguments. It is ``busy`` with builtins if it is in the
+foreground of a terminal in line mode, because the line editor of a prompt turns that mode off.
 A process that is not ``alive`` at the end is a zombie, or has ended meanwhile and may lack its control group.
 
 It prints no arguments, because those of another service may hold its secrets.
@@ -176,7 +180,7 @@ def read_processes(ssh: SshConnection) -> Processes:
     rows = _parse_ps(lines["process"])
     cgroups = _parse_cgroups(lines["cgroup"])
     broker_pids = {int(pid) for pid in lines["broker"]}
-    idle_shells = set(lines["shell"]).intersection(lines["terminal"])
+    idle_shells = set(lines["shell"]).intersection(lines["terminal"]).difference(lines["busy"])
     own_shells = ssh.list_own_shells()
     alive = set(lines["alive"])
     if SYSTEMD_PID not in rows:

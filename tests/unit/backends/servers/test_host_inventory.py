@@ -74,6 +74,11 @@ def test_job_is_named_after_its_first_process(site, unit):
     assert list_unagreed(site, also_affect="process:backup.sh") == []
 
 
+def test_login_shell_that_runs_a_loop_of_builtins_is_not_idle(site):
+    site.hosts["mq1"].start(900, "bash", "session-2.scope", traits=(*IDLE, "busy"))
+    assert list_unagreed(site) == ["process:bash"]
+
+
 def test_shell_that_reads_from_a_pipe_is_not_idle(site):
     site.hosts["mq1"].start(900, "bash", "session-2.scope", traits=("alive", "shell"))
     site.hosts["mq1"].start(901, "sleep", "session-2.scope", parent=900, age=3)

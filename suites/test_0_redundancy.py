@@ -1,4 +1,4 @@
-"""The promise that fails a stack which is too small for the other promises, instead of only deselecting them."""
+"""The promises that the files alone decide. A stack that is too small fails, instead of only deselecting others."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_rmqha.session.redundancy import check_session
+from pytest_rmqha.session.redundancy import check_pods, check_session
 from pytest_rmqha.session.stash import TOPOLOGY
 from pytest_rmqha.testing import NOT_TESTED, Note, experiment, judge
 
@@ -32,3 +32,16 @@ def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq
 
     if len(pytestconfig.stash[TOPOLOGY].brokers) == 2:
         rmq_note(Note(NOT_TESTED, NO_MAJORITY))
+
+
+@pytest.mark.rmq_scenario(
+    "G21",
+    title="the pods keep their data, and start again after a full stop",
+    situation="volumes and start order read",
+    traits=["pods"],
+)
+@pytest.mark.rmq_requires("kubernetes")
+@experiment(seconds=1)
+def test_pods_keep_their_data_and_start_again(pytestconfig: pytest.Config) -> None:
+    """Only the resources are read. The data must outlive a pod, and no pod may wait for one that waits for it."""
+    judge(*check_pods(pytestconfig))

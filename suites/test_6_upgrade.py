@@ -29,16 +29,19 @@ from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.session.notes import add_runbook, add_upgrade_step
 from pytest_rmqha.session.observations import OBSERVED
+from pytest_rmqha.session.stash import TOPOLOGY
 from pytest_rmqha.session.upgrade import add_checklist, list_step_names
 from pytest_rmqha.session.upgrade_script import save_script
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
     INTEGRITY_CHECKERS,
+    NOT_TESTED,
     Budgets,
     Diagnosis,
     HarnessError,
     History,
+    Note,
     Outcome,
     Verdict,
     check,
@@ -74,13 +77,16 @@ def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_no
     rehearsal = observe_rehearsal(rmq_observe, request)
     record = rehearsal.records[step_index]
 
-    save_script(request.config, rehearsal.script, rehearsal.script_output)
     report = report_step(rehearsal, step_index)
     if step_index == 0:
         completed = [other.step for other in rehearsal.records if other.is_complete]
         report = add_checklist(request.config, report, [other.step for other in rehearsal.records], completed)
     add_upgrade_step(request.node, report)
-    add_runbook(request.node, *write_runbook(rehearsal, record))
+    if orchestrator := request.config.stash[TOPOLOGY].orchestrator:
+        rmq_note(Note(NOT_TESTED, f"the way in which {orchestrator} replaces the brokers, so there is no upgrade.sh"))
+    else:
+        save_script(request.config, rehearsal.script, rehearsal.script_output)
+        add_runbook(request.node, *write_runbook(rehearsal, record))
     rmq_note(*rehearsal.notes)
 
     # A failure after the last step belongs to the upgrade as a whole.

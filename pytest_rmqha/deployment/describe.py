@@ -28,6 +28,7 @@ class Description:
     assumptions: tuple[str, ...] = ()
     substitutions: tuple[str, ...] = ()
     ignored: tuple[str, ...] = ()
+    orchestrator: str = ""
 
 
 def describe(deployment: Deployment) -> Description:
@@ -49,6 +50,7 @@ def describe(deployment: Deployment) -> Description:
         assumptions=tuple(assumptions),
         substitutions=deployment.substitutions,
         ignored=deployment.ignored,
+        orchestrator=topology.orchestrator,
     )
 
 
@@ -95,6 +97,8 @@ def format_description(description: Description) -> list[str]:
         ("RabbitMQ version", description.version),
         ("imported once the cluster has formed", description.definitions),
     ]
+    if description.orchestrator:
+        facts.append(("not tested", f"{description.orchestrator} itself (scheduling, volumes, the Service)"))
     facts += [("assumed", text) for text in description.assumptions]
     facts += [("substituted", text) for text in description.substitutions]
     facts.append(("ignored", format_list(description.ignored, MAX_IGNORED)))

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 from pytest_rmqha.config.rabbitmq.erlang_terms import LIST, ErlangSyntaxError, parse_terms
 from pytest_rmqha.config.rabbitmq.plugins import WITH_MANAGEMENT
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.config_file import GENERATED, ConfigFile
 
 MANAGEMENT_PLUGIN = "rabbitmq_management"
 PLUGINS_FILE = "enabled_plugins"
@@ -20,7 +20,7 @@ def make_file(target: str, text: str, mode: int = 0o644, name: str = "") -> Conf
         if target.endswith("/"):
             name += "/"
     content = text.encode(errors="surrogateescape")
-    return ConfigFile(name=name, origin=Path("(generated)", name), target=target, content=content, mode=mode)
+    return ConfigFile(name=name, origin=GENERATED / name, target=target, content=content, mode=mode)
 
 
 def make_plugins_file(target: str, original: ConfigFile | None, extra_plugins: Iterable[str] = ()) -> ConfigFile | None:

@@ -15,6 +15,7 @@ from pytest_rmqha.deployment.compose.choices import format_command
 from pytest_rmqha.deployment.compose.project import import_compose_project
 from pytest_rmqha.deployment.declared import import_config_folder, import_reference
 from pytest_rmqha.deployment.importer import Importer, Source
+from pytest_rmqha.deployment.kubernetes.search import import_manifest_file, import_manifests, names_resource
 from pytest_rmqha.deployment.listing import search_folder
 from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles, read_overrides
 from pytest_rmqha.deployment.servers.archives import format_unpack_command
@@ -22,7 +23,30 @@ from pytest_rmqha.deployment.servers.importer import import_servers
 from pytest_rmqha.deployment.unsupported import explain_cluster
 from pytest_rmqha.errors import UserInputError
 
-IMPORTERS: tuple[Importer, ...] = (import_reference, import_config_folder, import_compose_project, import_servers)
+
+def _import_servers_or_manifests(source: Source) -> Deployment:
+    """Prefer the files of servers if they name the brokers. Other such files may be those of a ConfigMap."""
+    if not source.is_copy:
+        return import_servers(source)
+    if names_resource(source) and (manifests := import_manifests(source)):
+        return manifests
+    try:
+        servers = import_servers(source)
+    except UserInputError:
+        if manifests := import_manifests(source):
+            return manifests
+        raise
+    names_brokers = len(servers.topology.brokers) > 1 or StatedRole.BROKER in source.overrides.roles.values()
+    return servers if names_brokers else import_manifests(source) or servers
+
+
+IMPORTERS: tuple[Importer, ...] = (
+    import_reference,
+    import_config_folder,
+    import_manifest_file,
+    import_compose_project,
+    _import_servers_or_manifests,
+)
 """The first that recognises a source imports it. The last takes any folder, and explains what it lacks."""
 
 
@@ -54,7 +78,7 @@ def load_deployment(folder: Path, *, is_copy: bool = True) -> Deployment:
 
 def _explain_unusable_path(given_path: Path) -> UserInputError:
     path = given_path.absolute()
-    expected = "a folder or a Compose file"
+    expected = "a folder, a Compose file or a file of Kubernetes resources"
     remedy = "name the folder that holds the files"
     if not path.exists():
         return UserInputError("deployment", f"{given_path}, which does not exist", expected, remedy)

@@ -1,4 +1,4 @@
-"""Explains why a folder cannot be tested as it is: it holds templates, Kubernetes resources, or no broker."""
+"""Explains why a folder cannot be tested as it is: it holds templates or no broker."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.deployment import kubernetes
+from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.listing import Listing, read_head
 from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.errors import UserInputError
@@ -36,10 +36,6 @@ _PLACEHOLDER = re.compile(
     re.MULTILINE,
 )
 """Recognises a template that has the name of a rendered file."""
-_KUBERNETES_KIND = re.compile(
-    r"^kind:\s*[\"']?(?:RabbitmqCluster|StatefulSet|Deployment|HelmRelease|Kustomization)\b", re.MULTILINE
-)
-"""Matches ``kind: StatefulSet``, also in a Helm template that is not valid YAML."""
 _SEARCHED_FILE_NAME = re.compile(
     r"(?i)[^.]*|.*\.(?:ya?ml|conf|config|env|(?:ba)?sh|ps1|bat|cmd|tf|pp|rb|sls|md|adoc|rst|j2|erb|tpl)"
 )
@@ -50,8 +46,7 @@ _SIGN_OF_CLUSTER = re.compile(
     r"|classic_config\.nodes\.\w+\s*=|peer_discovery_backend\s*="  # rabbitmq.conf
     r"|cluster_nodes\W+\w+@"  # {cluster_nodes, {['rabbit@mq1'
     r"|CLUSTER_WITH"  # a variable of third-party images
-    r"|--scale[ =]\S*(?:rabbit|mq)"  # docker compose up --scale rabbit=3
-    r"|kind:\s*RabbitmqCluster)",
+    r"|--scale[ =]\S*(?:rabbit|mq))",  # docker compose up --scale rabbit=3
     re.MULTILINE,
 )
 
@@ -61,13 +56,7 @@ def reject_templates(layout: Layout) -> None:
     templates = _find_unrendered_templates(layout)
     if not templates:
         return
-    folder = layout.listing.folder
-    is_helm_chart = any(name.endswith("Chart.yaml") for name in layout.listing.files)
-    if is_helm_chart:
-        error = _explain_kubernetes(folder, layout.list_loose_files())
-        if error is not None:
-            raise error
-    raise _explain_templates(folder, templates)
+    raise _explain_templates(layout.listing.folder, templates)
 
 
 def _find_unrendered_templates(layout: Layout) -> list[str]:
@@ -119,9 +108,6 @@ def explain_missing_brokers(layout: Layout) -> UserInputError:
     """Return the error for a folder in which no broker was found, with the most specific reason that applies."""
     folder = layout.listing.folder
     files = layout.list_loose_files()
-    if error := _explain_kubernetes(folder, files):
-        return error
-
     templates = [name for name in files if _RELATED_TEMPLATE.search(name)]
     if templates:
         return _explain_templates(folder, templates)
@@ -142,7 +128,8 @@ def _explain_unrelated_files(listing: Listing) -> UserInputError:
     top_level = sorted({name.partition("/")[0] for name in listing.files})
     got = f"nothing recognisable ({format_list(top_level, MAX_NAMES_SHOWN)})" if top_level else "an empty folder"
     expected = (
-        "a Compose file with RabbitMQ, or files from servers such as rabbitmq.conf, haproxy.cfg and keepalived.conf"
+        "a Compose file or Kubernetes resources with RabbitMQ, "
+        "or files from servers such as rabbitmq.conf, haproxy.cfg and keepalived.conf"
     )
     remedy = f"name the folder that holds them, or copy them from each server ({_FETCH_COMMAND})"
     return UserInputError(f"deployment {listing.folder}", got, expected, remedy)
@@ -150,7 +137,7 @@ def _explain_unrelated_files(listing: Listing) -> UserInputError:
 
 def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
     """Return the error for files that describe a cluster in a form that no importer reads, if there are any."""
-    if error := _explain_kubernetes(folder, files):
+    if error := explain_other_cluster(folder):
         return error
     names = [name for name, path in files.items() if _describes_cluster(path)]
     if not names:
@@ -170,22 +157,3 @@ def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError |
 
 def _describes_cluster(path: Path) -> bool:
     return bool(_SEARCHED_FILE_NAME.fullmatch(path.name) and _SIGN_OF_CLUSTER.search(read_head(path)))
-
-
-def _explain_kubernetes(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
-    names = [name for name, path in files.items() if _is_kubernetes_file(name, path)]
-    if not names:
-        return None
-    expected = "files from servers or a Compose project, because Kubernetes is not tested"
-    remedy = kubernetes.format_advice([read_head(files[name]) for name in names])
-    return UserInputError(f"deployment {folder}", f"Kubernetes resources ({format_list(names)})", expected, remedy)
-
-
-def _is_kubernetes_file(name: str, path: Path) -> bool:
-    """Return whether the file is a Helm chart, or a resource that mentions RabbitMQ."""
-    if name.endswith("Chart.yaml"):
-        return True
-    if not name.endswith((".yaml", ".yml")):
-        return False
-    head = read_head(path)
-    return _KUBERNETES_KIND.search(head) is not None and "rabbit" in head.lower()

@@ -90,6 +90,8 @@ class Topology:
     """The AMQP port of a proxy other than HAProxy."""
     is_sealed: bool = False
     """Whether the machine has no route to the stack."""
+    orchestrator: str = ""
+    """What schedules the real members, such as "Kubernetes". A copy runs without it."""
 
     @property
     def hosts(self) -> tuple[HostSpec, ...]:

@@ -63,6 +63,8 @@ def describe_caveats(words: Words, manifest: Manifest) -> list[str]:
     sentences = []
     if _tolerates_single_broker(manifest):
         sentences.append(words("single_broker"))
+    if manifest.deployment and manifest.deployment.orchestrator:
+        sentences.append(words("orchestrator_untested", name=manifest.deployment.orchestrator))
     counts = [words.count(f"n_{kind}", number) for kind, number in count_caveats(manifest).items()]
     if counts:
         sentences.append(words("caveats", counts=words("comma").join(counts)))

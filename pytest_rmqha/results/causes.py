@@ -32,10 +32,11 @@ class Severity(IntEnum):
 
 
 _CHECKS_BY_SEVERITY = {
-    Severity.LOSS: (LOSS, APPLICATION_LOSS),
+    Severity.LOSS: (LOSS, APPLICATION_LOSS, "pods_keep_their_data"),
     Severity.INCONSISTENCY: (*SAFETY_CHECKS, "members_are_whole", "one_holder_is_left"),
     Severity.OUTAGE: (
         "enough_brokers_remain",
+        "pods_start_after_a_full_stop",
         "connections_through_the_vip",
         "its_clients_are_served",
         "its_clients_move",

@@ -66,6 +66,8 @@ class Trait(StrEnum):
     """It performs the steps of an upgrade. One scenario has this trait."""
     REDUNDANCY = auto()
     """It fails a deployment that cannot lose a broker. One scenario has this trait."""
+    PODS = auto()
+    """It judges the volumes and the start order in Kubernetes resources. One scenario has this trait."""
     SINGLE_BROKER = auto()
     """Its result shows that the stack had only one broker."""
     POWER_CUT = auto()

@@ -87,6 +87,10 @@ def _require_vip(topology: Topology, _series: str) -> str:
     return "" if topology.vip else f"requires a VIP ({topology.name} has none)"
 
 
+def _require_orchestrator(topology: Topology, _series: str) -> str:
+    return "" if topology.orchestrator else f"requires Kubernetes resources ({topology.name} has none)"
+
+
 def _require_proxy(topology: Topology, _series: str) -> str:
     return "" if topology.balancers else f"requires a proxy ({topology.name} has none)"
 
@@ -179,6 +183,7 @@ CAPABILITIES: Mapping[str, Lack] = {
     "balancers": _require(1, CountedMember.BALANCER),
     "two_balancers": _require(2, CountedMember.BALANCER),
     "vip": _require_vip,
+    "kubernetes": _require_orchestrator,
     "haproxy": _require_haproxy,
     "proxy_amqp": _require_proxy,
     "no_vip_pair": _require_no_vip_pair,

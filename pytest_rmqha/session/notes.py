@@ -117,6 +117,8 @@ def known_risks(configuration: Configuration, series: Series) -> list[Note]:
     risks = []
     if configuration.deployment.skipped_setup:
         risks.append(Note(KNOWN_RISK, NOT_APPLIED, configuration.deployment.skipped_setup))
+    if configuration.deployment.orchestration:
+        risks += configuration.deployment.orchestration.risks
     if not series.has_mirrors or len(configuration.brokers) < 3:  # a partial partition takes three brokers
         return risks
 

@@ -1,4 +1,4 @@
-"""Applies the check of redundancy to a session, for its promise and for the plan."""
+"""Applies the checks that need only the files to a session, for their promises and for the plan."""
 
 from __future__ import annotations
 
@@ -25,12 +25,20 @@ def check_session(config: pytest.Config) -> Verdict:
     return check_redundancy(files, series, stash[AGREEMENT].lossy_queues)
 
 
+def check_pods(config: pytest.Config) -> tuple[Verdict, ...]:
+    """Return the verdicts on the volumes and the start order of a deployment that has pods."""
+    orchestration = load_gate_files(config.stash[SETTINGS], config.stash[CONFIGURATION]).deployment.orchestration
+    return orchestration.verdicts if orchestration else ()
+
+
 def predict_failure(config: pytest.Config) -> str:
-    """Return the last line of the plan if the stack cannot be SAFE whichever tests are selected, or else ""."""
+    """Return the last lines of the plan if the stack cannot be SAFE whichever tests are selected, or else ""."""
     if CONFIGURATION not in config.stash or config.stash[SETTINGS].subject == SINGLE_BROKER:
         return ""
-    verdict = check_session(config)
-    if verdict.outcome is not Outcome.BROKEN:
-        return ""
-    suspects = format_locations(verdict.locations)
-    return f"This stack is NOT SAFE ({find_only_id(Trait.REDUNDANCY)}): {verdict.reason}{suspects}. {verdict.fix}"
+    verdicts = [(Trait.REDUNDANCY, check_session(config)), *((Trait.PODS, verdict) for verdict in check_pods(config))]
+    lines = []
+    for trait, verdict in verdicts:
+        if verdict.outcome is Outcome.BROKEN:
+            suspects = format_locations(verdict.locations)
+            lines.append(f"This stack is NOT SAFE ({find_only_id(trait)}): {verdict.reason}{suspects}. {verdict.fix}")
+    return "\n".join(lines)

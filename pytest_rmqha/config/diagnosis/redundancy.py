@@ -6,6 +6,7 @@ This is decided from the files, because a stack that is too small cannot run the
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
@@ -38,18 +39,25 @@ def check_redundancy(files: Configuration, series: Series, lossy: Sequence[Lossy
     hosts = [host for host in files.topology.hosts if host.address in broker_addresses]
     if len(hosts) == 1:
         layout = "the deployment has only one broker" if len(brokers) == 1 else f"all brokers run on {hosts[0].name}"
-        return _fail(f"{layout}, whose loss stops every client", ADD_BROKERS)
+        return _fail(f"{layout}, whose loss stops every client", ADD_BROKERS, _locate_replicas(files))
 
     for host in hosts:
         remaining = [broker.service for broker in brokers if broker.address != host.address]
         if reasons := _find_stop_reasons(files, remaining, series, lossy):
             loss = f"losing {host.name} leaves {len(remaining)} of {len(brokers)} brokers"
             remedy = _choose_fix(files, remaining)
-            locations = [reason.location for reason in reasons if reason.location]
+            locations = _locate_replicas(files) if remedy == ADD_BROKERS else []
+            locations += [reason.location for reason in reasons if reason.location]
             return _fail(f"{loss}, {reasons[0].clause}", remedy, locations)
 
     layout = f"{format_count(len(brokers), 'broker')} on {len(hosts)} hosts"
     return Verdict(Outcome.HELD, CHECKER, f"{layout}; enough of them remain when any one host is lost")
+
+
+def _locate_replicas(files: Configuration) -> list[Location]:
+    """Return the line that sets the number of brokers, if one does."""
+    orchestration = files.deployment.orchestration
+    return [replace(orchestration.replicas, fix=ADD_BROKERS)] if orchestration else []
 
 
 def _find_stop_reasons(

@@ -22,9 +22,11 @@ def set_settings(settings: BrokerSettings, values: Mapping[str, object]) -> list
     missing = {}
     for key, value in values.items():
         setting = settings.values.get(key)
-        if setting is None:
+        if setting is not None and setting.value == str(value):
+            continue
+        if setting is None or setting.file.is_generated:  # a default of the operator, which a later line overrides
             missing[key] = value
-        elif setting.value != str(value):
+        else:
             splices.append(_replace_value(setting, str(value)))
     if missing:
         splices.append(_add_settings(settings, missing))
@@ -55,7 +57,7 @@ def _replace_value(setting: BrokerSetting, value: str) -> Splice:
 
 
 def _add_settings(settings: BrokerSettings, values: Mapping[str, object]) -> Splice:
-    main_files = [file for file in settings.files if is_settings_file(file)]
+    main_files = [file for file in settings.files if is_settings_file(file) and not file.is_generated]
     for file in main_files:
         if not _is_in_terms(file):
             return append_lines(file, [f"{key} = {value}" for key, value in values.items()])

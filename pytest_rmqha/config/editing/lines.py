@@ -32,7 +32,7 @@ class _WrittenLine(NamedTuple):
 
 
 def _find_line(file: ConfigFile, number: int) -> _WrittenLine:
-    part, number_in_part = file.place(number)
+    part, number_in_part = file.find_part(number)
     source = decode(part.content)
     if not 0 < number_in_part <= len(source.lines):
         raise NotEditable(f"the setting is on no line of {part.short_origin}")
@@ -84,7 +84,7 @@ def insert_after(file: ConfigFile, number: int, lines: Sequence[str], indent: st
 def insert_before(file: ConfigFile, number: int, lines: Sequence[str]) -> Splice:
     """Add lines with a line's indentation above it, and above the comment that describes it."""
     line = _find_line(file, number)
-    _, number_in_part = file.place(number)
+    _, number_in_part = file.find_part(number)
     start = line.span.start
     for earlier_number in range(number_in_part - 1, 0, -1):
         earlier = _find_line(line.file, earlier_number)

@@ -100,11 +100,11 @@ class Configuration:
     @property
     def definitions(self) -> list[ConfigFile]:
         """Return each definitions file that reaches the cluster, in import order."""
-        by_origin = {}
+        by_place = {}
         for broker in self.brokers.values():
             for file in find_imported_definitions(broker):
-                by_origin[file.origin] = file
-        files = list(by_origin.values())
+                by_place[file.where(0)] = file  # one file of resources can hold several
+        files = list(by_place.values())
         if self.imported is not None:
             files.append(self.imported)
         return files

@@ -111,7 +111,7 @@ def find_settings(members: Mapping[str, Files], pattern: str) -> list[BrokerSett
     for files in members.values():
         for setting in read_settings(files).values.values():
             if re.fullmatch(pattern, setting.key):
-                by_position[setting.file.origin, setting.line] = setting
+                by_position[setting.file.origin, setting.file.where(0), setting.line] = setting
     return list(by_position.values())
 
 

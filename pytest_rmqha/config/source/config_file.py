@@ -15,6 +15,8 @@ from pytest_rmqha.config.source.comments import get_comment_stripper
 from pytest_rmqha.config.source.limits import refuse_excessive_definitions, refuse_large_file
 from pytest_rmqha.errors import UserInputError
 
+GENERATED = Path("(generated)")
+"""The folder of a file that the run makes itself."""
 BROKER_TARGETS: Mapping[str, str] = {
     "rabbitmq.conf": "/etc/rabbitmq/rabbitmq.conf",
     "rabbitmq.config": "/etc/rabbitmq/rabbitmq.config",
@@ -49,6 +51,10 @@ class ConfigFile:
         return "/".join(self.origin.parts[-2:])
 
     @property
+    def is_generated(self) -> bool:
+        return self.origin.parent == GENERATED
+
+    @property
     def is_executable(self) -> bool:
         return bool(self.mode & stat.S_IXUSR)
 
@@ -77,6 +83,10 @@ class ConfigFile:
 
     def place(self, line: int) -> tuple[ConfigFile, int]:
         """Return the source file and line number that correspond to ``line``."""
+        return self, line
+
+    def find_part(self, line: int) -> tuple[ConfigFile, int]:
+        """Return the file whose content has this line, and the line's number in that."""
         return self, line
 
     def where(self, line: int) -> str:
@@ -109,6 +119,9 @@ class JoinedFiles(ConfigFile):
         return [line for part in self.parts for line in part.lines]
 
     def place(self, line: int) -> tuple[ConfigFile, int]:
+        return self.find_part(line)
+
+    def find_part(self, line: int) -> tuple[ConfigFile, int]:
         if not line:
             return self.parts[0], 0
         for part in self.parts:

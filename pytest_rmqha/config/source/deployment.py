@@ -8,7 +8,10 @@ from enum import Enum, StrEnum, auto
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.model.notes import Note
 from pytest_rmqha.model.topology import Topology
 
 
@@ -86,6 +89,16 @@ class BrokerSoftware(Enum):
 
 
 @dataclass(frozen=True)
+class Orchestration:
+    """What the resources of an orchestrator decide about availability. A copy has no pods to show it."""
+
+    replicas: Location
+    """The line that sets the number of brokers."""
+    verdicts: tuple[Verdict, ...]
+    risks: tuple[Note, ...]
+
+
+@dataclass(frozen=True)
 class Deployment:
     """Everything needed to run a private copy of a stack, and to say how the copy differs from it."""
 
@@ -134,6 +147,7 @@ class Deployment:
     """Whether reference files fill the gaps. They depend on the series, so all files are read once that is known."""
     layers: tuple[Path, ...] = ()
     """The folders from which those files were then read. A later one wins."""
+    orchestration: Orchestration | None = None
 
     @property
     def own_folder(self) -> Path | None:

@@ -68,9 +68,9 @@ def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes
     management_images = [image for image in images if "management" in image]
     image = management_images[0] if management_images else images[0]
     if not is_official(image):
-        return BrokerImageChoice(image, stated_version or _read_version(image))
+        return BrokerImageChoice(image, stated_version or read_version(image))
 
-    image, version = _choose_management_image(image, stated_version, notes)
+    image, version = choose_management_image(image, stated_version, notes)
     for broker in brokers:
         if broker.image != image:
             reason = "" if "management" in broker.image else ", because the checks read the management API"
@@ -81,7 +81,7 @@ def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes
 def _reject_mixed_images(brokers: Sequence[Candidate], stated_version: str) -> None:
     service_by_image = {broker.image: broker.name for broker in brokers}
     if all(is_official(image) for image in service_by_image):
-        series = {parse_version(_read_version(image)) for image in service_by_image}
+        series = {parse_version(read_version(image)) for image in service_by_image}
         are_mixed = len(series) > 1 and not stated_version
     else:
         are_mixed = len(service_by_image) > 1
@@ -92,13 +92,13 @@ def _reject_mixed_images(brokers: Sequence[Candidate], stated_version: str) -> N
         raise UserInputError("images of the brokers", got, expected, remedy)
 
 
-def _choose_management_image(official_image: str, stated_version: str, notes: Notes) -> BrokerImageChoice:
+def choose_management_image(official_image: str, stated_version: str, notes: Notes) -> BrokerImageChoice:
     """Return the image's variant with the management plugin and of the stated version, and its version."""
     repository, tag = split_image(official_image)
     tag_parts = _OFFICIAL_TAG.fullmatch(tag)
     assert tag_parts is not None
     number = tag_parts["number"] or ""
-    version = _read_version(official_image)
+    version = read_version(official_image)
 
     is_floating_tag = "." not in number  # "4" or "latest"
     tag_has_stated_version = number == stated_version or number.startswith(f"{stated_version}.")
@@ -116,7 +116,7 @@ def _choose_management_image(official_image: str, stated_version: str, notes: No
     return BrokerImageChoice(f"{repository}:{new_tag}", version)
 
 
-def _read_version(image: str) -> str:
+def read_version(image: str) -> str:
     """Return the RabbitMQ version of an image, or ""."""
     tag = split_image(image).tag
     match = _PINNED_VERSION.match(tag)

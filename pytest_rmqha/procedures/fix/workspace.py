@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pytest_rmqha.config.editing.changes import Change, MakeExecutable, NotEditable, Splice, decode
+from pytest_rmqha.config.editing.derived import DerivedFile
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 
@@ -64,7 +65,7 @@ class Workspace:
     def apply(self, changes: Iterable[Change]) -> None:
         """Make changes that do not overlap. Raise NotEditable if one concerns a file that is not the user's."""
         changes_by_name: dict[str, list[Change]] = {}
-        for change in changes:
+        for change in _move_to_sources(changes):
             changes_by_name.setdefault(self.find_name(change), []).append(change)
 
         revision = dict(self.revision)
@@ -78,6 +79,20 @@ class Workspace:
         if not path.is_relative_to(self.folder) or not path.is_file():
             raise NotEditable(f"{change.file.name} is not a file of your folder")
         return path.relative_to(self.folder).as_posix()
+
+
+def _move_to_sources(changes: Iterable[Change]) -> Iterator[Change]:
+    """Replace the changes to each derived file with those to the files that it comes from."""
+    splices_by_file: dict[DerivedFile, list[Splice]] = {}
+    for change in changes:
+        if not isinstance(change.file, DerivedFile):
+            yield change
+        elif isinstance(change, Splice):
+            splices_by_file.setdefault(change.file, []).append(change)
+        else:
+            raise NotEditable(f"the mode of {change.file.name} is set in {change.file.short_origin}")
+    for file, splices in splices_by_file.items():
+        yield from file.write_back(decode(file.content).apply(splices))
 
 
 def _change_file(state: FileState, changes: Collection[Change]) -> FileState:

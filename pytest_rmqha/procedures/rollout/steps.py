@@ -259,5 +259,6 @@ def _locate_changes(old: Iterable[ConfigFile], new: Iterable[ConfigFile]) -> Ite
         for index, line in enumerate(file.lines):
             if index >= len(old_lines) or line != old_lines[index]:
                 text = "the first line that this step changes"  # the line itself may be a secret
-                yield Location(str(file.origin), index + 1, text, fix=REVISE_CHANGE)
+                source, number = file.place(index + 1)
+                yield Location(str(source.origin), number, text, fix=REVISE_CHANGE)
                 break

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.config.source.findings import Finding
 
 
@@ -20,7 +21,8 @@ def omit_lines(configuration: Configuration, errors: Collection[Finding]) -> Con
             return file.content
         lines = []
         for number, line in enumerate(file.content.splitlines(keepends=True), 1):
-            is_rejected = (str(file.origin), number) in places
+            source, number_in_source = file.place(number)
+            is_rejected = (str(source.origin), number_in_source) in places
             lines.append(b"# " + line if is_rejected else line)
         return b"".join(lines)
 
@@ -45,4 +47,6 @@ def _replace_content(file: ConfigFile, content: bytes) -> ConfigFile:
     """Return the file with this content. A changed file is always copied, even if the image has the original."""
     if content == file.content:
         return file
+    if not isinstance(file, ImageFile):
+        return replace(file, content=content)
     return ConfigFile(name=file.name, origin=file.origin, target=file.target, content=content, mode=file.mode)

@@ -31,6 +31,7 @@ TEXTS: Mapping[str, str] = {
     "n_demonstrations": "{n} demonstrations",
     "n_demonstrations_one": "{n} demonstration",
     "single_broker": "High availability was not tested, because the stack has one broker.",
+    "orchestrator_untested": "{name} itself (scheduling, volumes, the Service) was not tested.",
     "caveats": "The report lists what was assumed or not tested: {counts}.",
     "n_known_risk": "{n} known risks",
     "n_known_risk_one": "{n} known risk",

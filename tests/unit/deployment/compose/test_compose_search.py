@@ -138,7 +138,6 @@ def test_reports_are_never_read(tmp_path, marker):
 @pytest.mark.parametrize(
     ("files", "named"),
     [
-        ({"k8s/mq.yaml": "kind: RabbitmqCluster\n"}, "Kubernetes resources (k8s/mq.yaml)"),
         ({"up.sh": "docker exec b rabbitmqctl join_cluster rabbit@a\n"}, "form a cluster (up.sh)"),
         ({"roles/rabbitmq.conf.j2": PEERS}, "templates (roles/rabbitmq.conf.j2)"),
     ],

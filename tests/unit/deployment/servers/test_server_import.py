@@ -299,8 +299,6 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ({"rabbitmq.conf": "heartbeat = 5"}, "no file that names a broker.*roles:"),
         ({**BALANCER_PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "templates.*ansible GROUP .* -m template"),
         ({"haproxy.cfg": "listen a\n server <%= @name %>:5672"}, "templates .haproxy.cfg.*rsync"),
-        ({"mq.yaml": "kind: RabbitmqCluster\n"}, "Kubernetes is not tested.*rabbitmq.conf"),
-        ({"Chart.yaml": "name: a", "files/rabbitmq.conf": "a = {{ .Values.a }}"}, "Kubernetes is not tested"),
         ({"rabbitmq.conf": DISCOVERY, "keepalived.conf": make_keepalived()}, "keepalived on a host without"),
         (
             {**BALANCER_PAIR, "lb2/keepalived.conf": make_keepalived(vip=f"{NET}.99 dev ens4")},
@@ -344,32 +342,6 @@ def test_advice_renders_the_broker_settings(tmp_path: Path, name: str) -> None:
 
     assert f'src=mq/{name}.j2 dest="rendered/{{{{ inventory_hostname }}}}/{name}"' in str(caught.value)
     assert "version: SERIES" in str(caught.value)
-
-
-OPERATOR = "kind: RabbitmqCluster\nspec: "
-STATEFUL_SET = "kind: StatefulSet\nspec: {replicas: 2, template: {spec: {containers: [{image: rabbitmq}]}}}"
-CLIENT = "kind: Deployment\nspec: {replicas: 7, template: {spec: {containers: [{image: shop, args: [rabbitmq]}]}}}"
-
-
-@pytest.mark.parametrize(
-    ("text", "count"),
-    [
-        (OPERATOR + "{replicas: 1}", 1),
-        (OPERATOR + "{}", 1),
-        (f"{CLIENT}\n---\n{OPERATOR}{{replicas: 5}}", 5),
-        (STATEFUL_SET, 2),
-        (OPERATOR + "\n  replicas: {{ .Values.size }}", 0),
-        (f"{OPERATOR}{{replicas: 1}}\n---\n{OPERATOR}{{replicas: 3}}", 0),
-    ],
-)
-def test_advice_for_kubernetes_keeps_the_replicas(tmp_path: Path, text: str, count: int) -> None:
-    with pytest.raises(UserInputError) as caught:
-        write_and_load(tmp_path, {"mq.yaml": text})
-
-    message = str(caught.value)
-    assert message.count(": broker") == (count or 1)
-    assert ("for each replica" in message) == (count == 0)
-    assert ("cluster_partition_handling = pause_minority" in message) == (OPERATOR in text)
 
 
 @pytest.mark.parametrize("vip", [{}, {"lb/etc/keepalived/keepalived.conf": make_keepalived()}])

@@ -1,0 +1,26 @@
+"""Files that exist only inside the user's own, such as a rabbitmq.conf in a ConfigMap."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from pytest_rmqha.config.editing.changes import Splice
+from pytest_rmqha.config.source.config_file import ConfigFile
+
+SourceLine = tuple[ConfigFile, int]
+
+
+@dataclass(frozen=True)
+class DerivedFile(ConfigFile):
+    """A file that an importer has extracted or assembled. Messages name its source, and edits are made there."""
+
+    source_digests: tuple[str, ...]
+    """Makes two files unequal if their sources differ, so that no cache returns the lines of an earlier version."""
+    source_lines: Sequence[SourceLine] = field(compare=False, repr=False)
+    """The source of the whole file, followed by that of each line."""
+    write_back: Callable[[bytes], list[Splice]] = field(compare=False, repr=False)
+    """Returns the changes to the sources that give this file a new content, or raises NotEditable."""
+
+    def place(self, line: int) -> SourceLine:
+        return self.source_lines[line if line < len(self.source_lines) else 0]

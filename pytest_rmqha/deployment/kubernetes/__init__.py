@@ -1,0 +1,1 @@
+"""Imports Kubernetes resources from their files. Nothing here contacts a Kubernetes cluster."""

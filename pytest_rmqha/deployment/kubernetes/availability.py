@@ -1,0 +1,188 @@
+"""Judges what only the resources can show, because the copy has no pods: their volumes, start order and placement."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import PurePosixPath
+
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.config.rabbitmq.broker_environment import find_node_folder, get_variable
+from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.config.source.deployment import Orchestration
+from pytest_rmqha.deployment.kubernetes.values import Value
+from pytest_rmqha.deployment.kubernetes.volumes import find_mount
+from pytest_rmqha.deployment.kubernetes.workload import STATEFUL_SET, Workload
+from pytest_rmqha.model.notes import KNOWN_RISK, Note
+
+KEEPS_DATA = "pods_keep_their_data"
+STARTS_AGAIN = "pods_start_after_a_full_stop"
+OPERATOR_VOLUME = "persistence"
+OPERATOR_DATA = PurePosixPath("/var/lib/rabbitmq/mnesia")
+EPHEMERAL_VOLUMES = ("emptyDir", "ephemeral")
+LOSES_MESSAGES = "so pods that are replaced together lose every message"
+USE_CLAIM = "Mount a volume from volumeClaimTemplates at /var/lib/rabbitmq. An existing cluster must be created again."
+USE_PARALLEL = (
+    "Set podManagementPolicy: Parallel. The field cannot be changed in place: delete the StatefulSet with "
+    "--cascade=orphan, which keeps its pods, and apply it again."
+)
+PORTS_OPEN_DURING_BOOT = ("4369", "25672")
+_NEEDS_BOOT = re.compile(
+    r"\b(?:check_(?:running|port_connectivity|port_listener|protocol_listener|virtual_hosts|alarms|local_alarms)"
+    r"|node_health_check|await_startup|cluster_status|status|list_\w+)\b|\bapi/"
+)
+"""Matches a command that fails while a broker waits for its peers, such as ``rabbitmq-diagnostics check_running``."""
+_ONLY_PINGS = re.compile(
+    r"(?:(?:/usr)?(?:/bin/)?(?:ba)?sh -e?c )?\S*rabbitmq(?:ctl|-diagnostics)(?: -[-\w]+)* ping(?: -[-\w]+)*"
+)
+"""Matches ``rabbitmq-diagnostics -q ping``, which succeeds as soon as Erlang runs."""
+_FORCES_BOOT = re.compile(r"force_boot|force_load")
+
+
+def inspect_pods(workload: Workload, files: MemberFiles, node_names: Mapping[str, str]) -> Orchestration:
+    """Return the findings. ``files`` are those of the first pod, and ``node_names`` has that of each pod."""
+    return Orchestration(
+        replicas=workload.replicas.locate(),
+        verdicts=(_check_data(workload, files, node_names), _check_start_order(workload)),
+        risks=tuple(_list_risks(workload, files, node_names)),
+    )
+
+
+def _fail(checker: str, reason: str, value: Value, fix: str, outcome: Outcome = Outcome.BROKEN) -> Verdict:
+    return Verdict(outcome, checker, reason, locations=(value.locate(fix=fix),), fix=fix)
+
+
+def _list_data_folders(files: MemberFiles, node_names: Mapping[str, str]) -> list[PurePosixPath]:
+    folders = [find_node_folder(files, files.environment, next(iter(node_names.values())))]
+    for variable in ("QUORUM_DIR", "STREAM_DIR"):
+        if folder := get_variable(variable, files, files.environment).value:
+            folders.append(PurePosixPath(folder))
+    return folders
+
+
+def _check_data(workload: Workload, files: MemberFiles, node_names: Mapping[str, str]) -> Verdict:
+    for folder in _list_data_folders(files, node_names):
+        if failure := _check_folder(workload, folder):
+            return failure
+
+    # A broker looks for its data in a folder that is named after its node.
+    pod_name, node_name = next(iter(node_names.items()))
+    name_setting = workload.container["env"].find_item("RABBITMQ_NODENAME")
+    if files.address in node_name and name_setting is not None:
+        reason = f"a node is named after its pod's address, which changes, {LOSES_MESSAGES}"
+        fix = "Name each node after its pod, and find the peers with cluster_formation.k8s.address_type = hostname."
+        return _fail(KEEPS_DATA, reason, name_setting["name"], fix)
+    has_stable_pods = workload.is_operated or workload.resource.kind == STATEFUL_SET
+    if not has_stable_pods and pod_name in node_name and not workload.pod["hostname"]:
+        reason = f"a new pod of a Deployment has a new node name and ignores the old data, {LOSES_MESSAGES}"
+        return _fail(KEEPS_DATA, reason, workload.resource.body["kind"], "Run the brokers as a StatefulSet.")
+    return Verdict(Outcome.HELD, KEEPS_DATA, "each pod keeps its data in a volume that outlives it")
+
+
+def _check_folder(workload: Workload, folder: PurePosixPath) -> Verdict | None:
+    mount = find_mount(workload.container, folder)
+    volume_name = mount.volume if mount else ""
+    is_in_operators_volume = workload.is_operated and folder.is_relative_to(OPERATOR_DATA)
+    if is_in_operators_volume and (mount is None or not mount.path.is_relative_to(OPERATOR_DATA)):
+        volume_name = OPERATOR_VOLUME
+    if not volume_name:
+        reason = f"no volume holds {folder}, {LOSES_MESSAGES}"
+        return _fail(KEEPS_DATA, reason, workload.container["volumeMounts"], USE_CLAIM)
+
+    if workload.controller["volumeClaimTemplates"].items and _has_claim(workload, volume_name):
+        return None  # a claim takes the place of a volume with the same name
+    storage = workload.resource.spec["persistence"]["storage"]
+    if workload.is_operated and volume_name == OPERATOR_VOLUME and storage and storage.read_bytes() == 0:
+        fix = "Request storage, such as 10Gi. The operator cannot add it to an existing cluster, so create a new one."
+        return _fail(KEEPS_DATA, f"each pod keeps its data in an emptyDir, {LOSES_MESSAGES}", storage, fix)
+
+    volume = workload.pod["volumes"].find_item(volume_name)
+    if volume is None and mount is not None and volume_name != OPERATOR_VOLUME:
+        raise mount.value["name"].reject("the name of a volume or of a claim template, or the pod cannot start")
+    if volume is not None and _is_ephemeral(volume):
+        kind = next((key for key in EPHEMERAL_VOLUMES if volume[key].is_written), "name")
+        return _fail(
+            KEEPS_DATA,
+            f"each pod keeps {folder} in a volume that ends with it, {LOSES_MESSAGES}",
+            volume[kind],
+            USE_CLAIM,
+        )
+    return None
+
+
+def _has_claim(workload: Workload, name: str) -> bool:
+    return any(claim["metadata"]["name"].text == name for claim in workload.controller["volumeClaimTemplates"].items)
+
+
+def _is_ephemeral(volume: Value) -> bool:
+    """Return whether a volume ends with its pod. One that states no source is an emptyDir."""
+    return volume.entries.keys() <= {"name", *EPHEMERAL_VOLUMES}
+
+
+def _check_start_order(workload: Workload) -> Verdict:
+    """Fail if the first pod waits for its peers, while Kubernetes starts those only once the first is ready."""
+    policy = workload.controller["podManagementPolicy"]
+    default_policy = "OrderedReady" if workload.resource.kind == STATEFUL_SET else "Parallel"
+    if (policy.text or default_policy) == "Parallel" or len(workload.pod_names) == 1:
+        return Verdict(Outcome.HELD, STARTS_AGAIN, "no pod waits for another to be ready")
+    if _forces_boot(workload):
+        return Verdict(Outcome.HELD, STARTS_AGAIN, "the first pod is forced to boot without its peers")
+
+    reason = "after a full stop, the first pod waits for peers that start only when it is ready"
+    if workload.is_operated:  # the operator's probes need a running broker
+        return _fail(STARTS_AGAIN, reason, policy, "Remove this line, and create the StatefulSet again.")
+    probes = [workload.container[key] for key in ("readinessProbe", "startupProbe") if workload.container[key]]
+    needs = {probe: _needs_running_broker(probe, workload.container) for probe in probes}
+    for probe, need in needs.items():
+        if need:
+            return _fail(STARTS_AGAIN, reason, probe, USE_PARALLEL)
+    for probe, need in needs.items():
+        if need is None:
+            doubt = (
+                "the pods start in order, and it is unknown whether a probe passes while a broker waits for its peers"
+            )
+            return _fail(STARTS_AGAIN, doubt, probe, USE_PARALLEL, Outcome.UNDECIDED)
+    return Verdict(Outcome.HELD, STARTS_AGAIN, "a pod is ready while its broker still waits for its peers")
+
+
+def _needs_running_broker(probe: Value, container: Value) -> bool | None:
+    """Return whether the probe fails until the broker has booted, or None if that is unknown."""
+    if port := probe["tcpSocket"]["port"] or probe["httpGet"]["port"]:
+        named_port = container["ports"].find_item(port.text)
+        number = named_port["containerPort"].text if named_port else port.text
+        return number not in PORTS_OPEN_DURING_BOOT
+    command = " ".join(" ".join(probe["exec"]["command"].texts).split())
+    if _ONLY_PINGS.fullmatch(command):
+        return False
+    return True if _NEEDS_BOOT.search(command) and "||" not in command else None
+
+
+def _forces_boot(workload: Workload) -> bool:
+    for container in (*workload.pod["initContainers"].items, workload.container):
+        if _FORCES_BOOT.search(" ".join([*container["command"].texts, *container["args"].texts])):
+            return True
+    return False
+
+
+def _list_risks(workload: Workload, files: MemberFiles, node_names: Mapping[str, str]) -> Iterator[Note]:
+    names = (str(workload.resource),)
+    affinity = workload.pod["affinity"] or workload.resource.spec["affinity"]
+    has_anti_affinity = any(terms.items for terms in affinity["podAntiAffinity"].entries.values())
+    is_spread = has_anti_affinity or bool(workload.pod["topologySpreadConstraints"].items)
+    if len(node_names) > 1 and not is_spread:
+        text = (
+            "nothing spreads the pods over nodes, so the loss of one node can stop a majority of the brokers. "
+            "Add a podAntiAffinity on kubernetes.io/hostname"
+        )
+        yield Note(KNOWN_RISK, text, names)
+    if _forces_boot(workload):
+        text = (
+            "a pod forces its broker to boot, which the copy does not do, and which can discard its peers' newer data"
+        )
+        yield Note(KNOWN_RISK, text, names)
+
+    for folder in _list_data_folders(files, node_names):
+        mount = find_mount(workload.container, folder)
+        volume = workload.pod["volumes"].find_item(mount.volume) if mount else None
+        if volume is not None and volume["hostPath"]:
+            yield Note(KNOWN_RISK, "the data is in a hostPath, so a pod that moves to another node starts empty", names)

@@ -1,0 +1,156 @@
+"""Assembles the files of a broker's copy: those that its pod would have, and what replaces Kubernetes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import PurePosixPath
+
+from pytest_rmqha.config.lint.peers import BACKEND, NODES
+from pytest_rmqha.config.loading.origin import LOAD_KEYS
+from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME, get_variable
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, MemberFiles, find_file_at
+from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
+from pytest_rmqha.deployment.kubernetes.commands import follow_commands
+from pytest_rmqha.deployment.kubernetes.references import SECRET, References
+from pytest_rmqha.deployment.kubernetes.values import Value
+from pytest_rmqha.deployment.kubernetes.volumes import Volumes, list_mounts
+from pytest_rmqha.deployment.kubernetes.workload import Workload
+from pytest_rmqha.errors import UserInputError
+
+SETTINGS_FOLDER = PurePosixPath("/etc/rabbitmq")
+DROP_INS = SETTINGS_FOLDER / "conf.d"
+PEERS_FILE = str(DROP_INS / "zz-rmqha-peers.conf")
+PATH_VARIABLES = {
+    "rabbitmq.conf": "CONFIG_FILE",
+    "advanced.config": "ADVANCED_CONFIG_FILE",
+    PLUGINS_FILE: "ENABLED_PLUGINS_FILE",
+}
+"""The variable that can move each main file."""
+COPY_FROM_POD = (
+    "copy /etc/rabbitmq from a running pod into a ConfigMap that is mounted there, and test a copy of the resources "
+    "without that command"
+)
+
+
+class PodFiles:
+    """The files that every pod of a workload has when its broker starts."""
+
+    def __init__(self, workload: Workload, references: References) -> None:
+        self._workload = workload
+        self._references = references
+        self._notes = references.notes
+        self._volumes = Volumes(workload, references)
+        self._mounts = list_mounts(workload.container)
+        self._unknown_commands: list[tuple[Value, str]] = []
+        for container in (*workload.pod["initContainers"].items, workload.container):
+            self._follow(container)
+
+    @property
+    def hidden_folders(self) -> tuple[str, ...]:
+        """The folders of settings in which a volume hides the image's own files."""
+        paths = [mount.path for mount in self._mounts if mount.path in (SETTINGS_FOLDER, DROP_INS)]
+        return tuple(str(path) for path in paths[:1])
+
+    def _follow(self, container: Value) -> None:
+        shared_volumes = {mount.volume for mount in self._mounts} & {mount.volume for mount in list_mounts(container)}
+        if not shared_volumes and container is not self._workload.container:
+            return
+        if program := follow_commands(container, self._volumes):
+            self._unknown_commands.append((container, program))
+
+    def list_files(self, variables: Mapping[str, str]) -> list[ConfigFile]:
+        """Return the files of a broker with these variables. Raise UserInputError if its settings are unknown."""
+        by_target = {file.target: file for file in self._workload.files}
+        for path, file in self._volumes.list_visible(self._workload.container).items():
+            if path.name != ".erlang.cookie":  # the run generates the cookie
+                by_target[str(path)] = file
+
+        main_paths = _find_main_paths(list(by_target.values()), variables)
+        files = list(self._select_read_files(by_target, main_paths))
+        settings = read_settings(MemberFiles(files, environment=variables))
+        definitions = [settings.values[key].value for key in LOAD_KEYS if key in settings.values]
+        needed_paths = [PurePosixPath(path) for path in (*main_paths.values(), *definitions)]
+        self._check_commands(needed_paths)
+        self._check_missing_secrets([path for path in needed_paths if str(path) not in by_target])
+        return [*self._enable_management(files, main_paths[PLUGINS_FILE]), *self._list_folders(files)]
+
+    def _select_read_files(
+        self, files: Mapping[str, ConfigFile], main_paths: Mapping[str, str]
+    ) -> Iterator[ConfigFile]:
+        """Name each main file by what it is to the broker, because the parsers find it by that name."""
+        names = {path: name for name, path in main_paths.items()}
+        for target, file in files.items():
+            if target in names:
+                yield replace(file, name=names[target])
+            elif file.name not in main_paths:
+                yield file
+            elif not any(file.content == files[path].content for path in names if path in files):
+                self._notes.assume(f"The brokers do not read {target}, because they look for {main_paths[file.name]}.")
+
+    def _check_commands(self, needed_paths: Sequence[PurePosixPath]) -> None:
+        """Refuse a command with an unknown effect if it may write the broker's settings."""
+        setting_volumes = set()
+        for mount in self._mounts:
+            if mount.path.is_relative_to(SETTINGS_FOLDER) or any(
+                path.is_relative_to(mount.path) for path in needed_paths
+            ):
+                setting_volumes.add(mount.volume)
+
+        for container, program in self._unknown_commands:
+            name = container["name"].text
+            volumes = {mount.volume for mount in list_mounts(container)}
+            if container is self._workload.container or not setting_volumes.isdisjoint(volumes):
+                place = (container["command"] or container["args"]).position
+                expected = "commands that only copy files, because the settings that others produce are unknown"
+                raise UserInputError(f"command of the container {name} in {place}", program, expected, COPY_FROM_POD)
+            self._notes.substitute(f"The init container {name} does not run, so the copy lacks whatever it writes.")
+
+    def _check_missing_secrets(self, absent_paths: Sequence[PurePosixPath]) -> None:
+        """Refuse a missing Secret that may hold settings or definitions. Others hold passwords and certificates."""
+        for volume, name in self._volumes.missing_secrets.items():
+            for mount in self._mounts:
+                if mount.volume == volume and any(path.is_relative_to(mount.path) for path in absent_paths):
+                    raise self._references.explain_missing(SECRET, name)
+                if mount.volume == volume and any(mount.path.is_relative_to(path) for path in absent_paths):
+                    raise self._references.explain_missing(SECRET, name)
+            self._references.note_substituted_secret(name)
+
+    def _enable_management(self, files: list[ConfigFile], target: str) -> list[ConfigFile]:
+        original = find_file_at(files, target)
+        has_images_list = target == BROKER_TARGETS[PLUGINS_FILE] and str(SETTINGS_FOLDER) not in self.hidden_folders
+        generated = None if original is None and has_images_list else make_plugins_file(target, original)
+        if generated is None:
+            return files
+        self._notes.substitute("The management plugin is enabled; the tests need it.")
+        return [*(file for file in files if file is not original), generated]
+
+    def _list_folders(self, files: Sequence[ConfigFile]) -> Iterator[ConfigFile]:
+        """Yield a writable folder for each further volume, such as one for data or logs."""
+        for mount in self._mounts:
+            volume = self._workload.pod["volumes"].find_item(mount.volume)
+            is_read_only = volume is not None and any(volume[key] for key in ("configMap", "secret", "projected"))
+            is_in_image = any(mount.path.is_relative_to(folder) for folder in (BROKER_HOME, SETTINGS_FOLDER))
+            if not is_read_only and not is_in_image and find_file_at(files, str(mount.path)) is None:
+                yield make_file(f"{mount.path}/", "", 0o777)
+
+
+def _find_main_paths(files: Sequence[ConfigFile], variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the path from which the broker reads each main file."""
+    paths = {}
+    for name, variable in PATH_VARIABLES.items():
+        path = get_variable(variable, files, variables).value or BROKER_TARGETS[name]
+        suffix = PurePosixPath(name).suffix
+        if variable == "CONFIG_FILE" and path.endswith(".config"):
+            paths["rabbitmq.config"] = path
+        else:
+            paths[name] = path if path.endswith(suffix) else path + suffix  # RabbitMQ adds a missing suffix
+    return paths
+
+
+def list_peers(node_names: Sequence[str]) -> ConfigFile:
+    """Return the settings that replace peer discovery through Kubernetes. They are read last, and so take effect."""
+    lines = [f"{BACKEND} = classic_config\n"]
+    lines += [f"{NODES}{number} = {node}\n" for number, node in enumerate(node_names, 1)]
+    return make_file(PEERS_FILE, "".join(lines))

@@ -1,0 +1,253 @@
+"""Imports a RabbitmqCluster, or a StatefulSet of the official image, as brokers without a proxy."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from pytest_rmqha.base.advice import Untestable, advise
+from pytest_rmqha.config.lint.peers import BACKEND, NODES, get_backend_name
+from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable, resolve_node_name
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles, read_file
+from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.deployment.compose.broker_image import (
+    BrokerImageChoice,
+    choose_management_image,
+    is_official,
+    read_version,
+)
+from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
+from pytest_rmqha.deployment.discovery import find_peers, uses_node_list
+from pytest_rmqha.deployment.importer import Source
+from pytest_rmqha.deployment.kubernetes import rendering, topology
+from pytest_rmqha.deployment.kubernetes.availability import inspect_pods
+from pytest_rmqha.deployment.kubernetes.broker_files import PEERS_FILE, PodFiles, list_peers
+from pytest_rmqha.deployment.kubernetes.cluster_operator import read_operated_workload
+from pytest_rmqha.deployment.kubernetes.references import References
+from pytest_rmqha.deployment.kubernetes.resources import Manifests, Resource
+from pytest_rmqha.deployment.kubernetes.selection import choose_cluster, find_clusters
+from pytest_rmqha.deployment.kubernetes.variables import read_variables
+from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_KIND, Workload, read_plain_workload
+from pytest_rmqha.deployment.network import GATEWAY_OCTET, AddressPool
+from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.expectations.series import SERIES
+from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BrokerSpec, HostSpec, Topology
+
+KUBERNETES = "Kubernetes"
+COOKIE = "RABBITMQ_ERLANG_COOKIE"
+NEWEST_SERIES = list(SERIES)[-1]
+KEYS_WITHOUT_EFFECT = ("compose", "hosts", "vip", "entry_port", "build")
+_SETS_DEFINITIONS = re.compile(
+    r"set_(?:operator_)?policy|import_definitions|rabbitmqadmin|api/(?:policies|definitions)"
+)
+"""Matches in ``rabbitmqctl set_policy ha-all``."""
+
+
+def import_kubernetes(source: Source, manifests: Manifests, clusters: Sequence[Resource]) -> Deployment:
+    """Return the copy of one of the clusters. Raise UserInputError if it cannot be tested."""
+    if source.file is None:
+        rendering.reject_kustomized(manifests, [cluster.path for cluster in clusters])
+    _reject_keys_without_effect(source.overrides)
+    resource = choose_cluster(clusters, source.overrides, source.folder)
+
+    references = References(manifests, resource, Notes(), used_paths={resource.path})
+    if resource.kind == OPERATOR_KIND:
+        workload = read_operated_workload(resource, references)
+    else:
+        workload = read_plain_workload(resource)
+    return _build_deployment(source, workload, references)
+
+
+def _reject_keys_without_effect(overrides: Overrides) -> None:
+    for key in KEYS_WITHOUT_EFFECT:
+        if getattr(overrides, key):
+            expected = "only version, roles, definitions, feature_flags and store beside Kubernetes resources"
+            raise UserInputError(f"key in {overrides.locate(key)}", key, expected, "remove it")
+
+
+def _build_deployment(source: Source, workload: Workload, references: References) -> Deployment:
+    notes = references.notes
+    image_notes = Notes()
+    image = _choose_image(workload, source.overrides.version, image_notes)
+    pool = AddressPool({})
+    gateway = pool.take(GATEWAY_OCTET)
+    pod_files = PodFiles(workload, references)
+    pods = {name: _read_pod(workload, name, pool.take(), pod_files, references) for name in workload.pod_names}
+    node_names = {name: resolve_node_name(files, name, files.environment) for name, files in pods.items()}
+
+    first_pod = pods[workload.pod_names[0]]
+    _reject_unreachable_services(workload, first_pod)
+    joined_by = _replace_discovery(pods, node_names, notes)
+    resources = topology.find_topology(references)
+    imported = _read_definitions(source, resources, references)
+    _note_omissions(workload, resources, references)
+
+    return Deployment(
+        folder=source.folder,
+        topology=Topology(
+            name=workload.resource.name,
+            brokers=tuple(_build_broker(name, files) for name, files in pods.items()),
+            balancers=(),
+            vip=None,
+            subnet=str(pool.subnet),
+            gateway=gateway,
+            network="stack",
+            images=(("broker", image.image),),
+            declared_hosts=tuple(_build_host(workload, name, pods[name], node_names[name]) for name in pods),
+            joined_by=joined_by,
+            is_sealed=True,
+            orchestrator=KUBERNETES,
+        ),
+        services={name: _build_service(image.image, files, pod_files.hidden_folders) for name, files in pods.items()},
+        imported=imported,
+        version=image.version,
+        assumptions=image_notes.assumptions + notes.assumptions,
+        substitutions=image_notes.substitutions + notes.substitutions,
+        image_notes={"broker": image_notes.assumptions + image_notes.substitutions},
+        ignored=tuple(_list_ignored(workload, references)),
+        skipped_setup=()
+        if source.overrides.definitions
+        else tuple(_list_skipped_setup(workload, resources, references)),
+        main_file=workload.resource.path,
+        orchestration=inspect_pods(workload, first_pod, node_names),
+    )
+
+
+def _choose_image(workload: Workload, stated_version: str, notes: Notes) -> BrokerImageChoice:
+    image = workload.image
+    if BITNAMI.search(image):
+        if not workload.is_operated:
+            advice = [advise(Untestable(rendering.BITNAMI_REASON))]
+            what = f"image in {workload.container['image'].position}"
+            raise UserInputError(what, image, "the official image, or one that is built on it", advice)
+        image = f"rabbitmq:{read_version(image) or NEWEST_SERIES}-management"  # the operator writes all settings
+        notes.substitute(f"{image} replaces {workload.image}.")
+    if not image:
+        image = f"rabbitmq:{stated_version or NEWEST_SERIES}-management"
+        if not stated_version:
+            notes.assume(f"The operator chooses the image, taken to be {image}. State 'version:' in {FILE_NAME}.")
+    if not is_official(image):
+        return BrokerImageChoice(image, stated_version or read_version(image))
+
+    choice = choose_management_image(image, stated_version, notes)
+    if choice.image != image:
+        reason = "" if "management" in image else ", because the checks read the management API"
+        notes.substitute(f"{choice.image} replaces {image}{reason}.")
+    return choice
+
+
+def _read_pod(workload: Workload, name: str, address: str, pod_files: PodFiles, references: References) -> MemberFiles:
+    """Return the files and the variables of one broker."""
+    variables = read_variables(workload, name, address, references)
+    variables.pop(COOKIE, None)  # the run generates the cookie
+    files = pod_files.list_files(variables)
+
+    has_long_name = get_variable("USE_LONGNAME", files, variables).value.strip().lower() in YES
+    stated_name = get_variable("NODENAME", files, variables).value
+    if has_long_name and "@" not in stated_name:  # a pod's resolver knows its domain, but that of the copy does not
+        variables["RABBITMQ_NODENAME"] = f"{stated_name or 'rabbit'}@{workload.list_dns_names(name)[-1]}"
+    return MemberFiles(files, host=name, address=address, environment=variables, is_broker=True)
+
+
+def _reject_unreachable_services(workload: Workload, files: MemberFiles) -> None:
+    """Raise UserInputError if the brokers cannot boot in the copy's sealed IPv4 network."""
+    url = read_settings(files).values.get("definitions.https.url")
+    if url is not None:
+        remedy = f"download the file, name it under 'definitions:' in {FILE_NAME}, and test a copy without these lines"
+        expected = "definitions in the folder, because the copy reaches no other host"
+        raise UserInputError(f"definitions in {url.file.where(url.line)}", "a URL", expected, remedy)
+
+    arguments = get_variable("SERVER_ADDITIONAL_ERL_ARGS", files, files.environment)
+    if "inet6_" in arguments.value:
+        what = f"Erlang distribution of {workload.resource}"
+        remedy = "test a copy of the resource without -proto_dist and erlangInetConfig"
+        raise UserInputError(what, f"IPv6 ({arguments.place})", "IPv4, which is all that the copy has", remedy)
+
+
+def _replace_discovery(pods: Mapping[str, MemberFiles], node_names: Mapping[str, str], notes: Notes) -> str:
+    """List the peers in each broker's files, unless they do that themselves. Return how the cluster forms."""
+    first_pod = next(iter(pods.values()))
+    backend = read_settings(first_pod).values.get(BACKEND)
+    if backend is None or uses_node_list(first_pod):
+        if find_peers(first_pod) or len(pods) == 1:
+            return BY_DISCOVERY
+        notes.assume("The pods have no peer discovery, so the brokers are joined with rabbitmqctl join_cluster.")
+        return BY_OPERATOR
+
+    notes.substitute(f"A list of the nodes replaces peer discovery by {get_backend_name(backend)}.")
+    for files in pods.values():
+        files.append(list_peers(list(node_names.values())))
+    effective = read_settings(first_pod).values
+    if any(key not in effective or effective[key].file.target != PEERS_FILE for key in (BACKEND, f"{NODES}1")):
+        what = f"peer discovery in {backend.file.where(backend.line)}"
+        remedy = "move the cluster_formation settings to rabbitmq.conf"
+        raise UserInputError(what, "Erlang terms", "settings that a file in conf.d can replace", remedy)
+    return BY_DISCOVERY
+
+
+def _read_definitions(source: Source, resources: Sequence[Resource], references: References) -> ConfigFile | None:
+    """Return the export that rmqha.yaml names, which has all that the resources declare, or else their definitions."""
+    if not source.overrides.definitions:
+        return topology.assemble_definitions(resources, references)
+    file = read_file(source.folder / source.overrides.definitions, target="")
+    references.used_paths.add(file.origin)
+    if resources:
+        references.notes.substitute(f"{source.overrides.definitions} replaces the topology operator's resources.")
+    return Export(name="definitions.json", origin=file.origin, target="", content=file.content, mode=file.mode)
+
+
+def _note_omissions(workload: Workload, resources: Sequence[Resource], references: References) -> None:
+    notes = references.notes
+    notes.substitute("Clients connect to a list of the brokers, instead of the Service.")
+    notes.substitute("The copy has no probes, lifecycle hooks or resource limits.")
+    if any(resource.kind in topology.ACCOUNT_KINDS for resource in resources):
+        notes.substitute("The topology operator's users and permissions are left out.")
+    for path in references.manifests.templates:
+        notes.assume(f"{_name(path, references)} is a template, so its resources are not read.")
+    for chart in rendering.find_broker_charts(references.manifests):
+        notes.assume(f"The Helm chart in {_name(chart, references)} is not what deploys {workload.resource}.")
+
+
+def _name(path: Path, references: References) -> str:
+    return str(path.relative_to(references.manifests.folder))
+
+
+def _list_skipped_setup(workload: Workload, resources: Sequence[Resource], references: References) -> Iterator[str]:
+    """Yield what sets policies or definitions in Kubernetes, but not in the copy."""
+    yield from (str(resource) for resource in resources if resource.kind in topology.UNREAD_KINDS)
+    hook = workload.container["lifecycle"]["postStart"]
+    if _SETS_DEFINITIONS.search(" ".join(hook["exec"]["command"].texts)):
+        yield f"the postStart hook in {_name(hook.file.origin, references)}"
+    for job in references.manifests.find(["Job"], mentioning="rabbit"):
+        for container in job.spec["template"]["spec"]["containers"].items:
+            if _SETS_DEFINITIONS.search(" ".join([*container["command"].texts, *container["args"].texts])):
+                yield str(job)
+
+
+def _list_ignored(workload: Workload, references: References) -> Iterator[str]:
+    for container in workload.pod["containers"].items:
+        if container is not workload.container:
+            yield f"container {container['name'].text}"
+    for cluster in find_clusters(references.manifests):
+        if cluster.body is not workload.resource.body:
+            yield f"{cluster} in {_name(cluster.path, references)}"
+
+
+def _build_broker(name: str, files: MemberFiles) -> BrokerSpec:
+    return BrokerSpec(service=name, hostname=name, address=files.address, environment=tuple(files.environment.items()))
+
+
+def _build_host(workload: Workload, name: str, files: MemberFiles, node_name: str) -> HostSpec:
+    aliases = dict.fromkeys([*workload.list_dns_names(name), node_name.partition("@")[2]])
+    return HostSpec(
+        name, files.address, aliases=tuple(alias for alias in aliases if alias not in (name, files.address))
+    )
+
+
+def _build_service(image: str, files: MemberFiles, hidden_folders: tuple[str, ...]) -> Service:
+    settings = {"environment": dict(files.environment)}
+    return Service(image=image, settings=settings, files=tuple(files), hidden=hidden_folders, restart="always")

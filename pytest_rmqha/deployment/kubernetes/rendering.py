@@ -1,0 +1,136 @@
+"""Refuses Helm charts and kustomizations, with the commands that render them into resources."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import yaml
+
+from pytest_rmqha.base.advice import Advice, Command, Untestable, advise, quote_path, verify_command
+from pytest_rmqha.config.source.yaml_reader import parse_nodes
+from pytest_rmqha.deployment.kubernetes.resources import CHART_FILE, YAML_SUFFIXES, Manifests
+from pytest_rmqha.deployment.listing import read_head
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
+
+MAX_ALTERNATIVES = 8
+RENDERED_FOLDER = "rmqha-rendered"
+KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+INCLUDING_KEYS = ("resources", "bases", "components")
+KEYS_WITHOUT_EFFECT = ("apiVersion", "kind", "metadata", "namespace", "labels", "commonLabels", "commonAnnotations")
+"""These change nothing that a run tests."""
+BITNAMI_REASON = "Bitnami's image builds its settings with scripts of its own, so no file states them"
+_BROKER_TEMPLATE = re.compile(r"kind:\s*[\"']?(?:RabbitmqCluster|StatefulSet|Deployment)\b")
+_MENTIONS_BROKER_IMAGE = re.compile(
+    r"RabbitmqCluster|(?:image|repository|name):\s*[\"']?(?:\S*/)?rabbitmq(?:[:@\"'\s]|$)"
+)
+"""Matches ``repository: rabbitmq`` in a chart's values, or ``image: rabbitmq:4.1`` in a template."""
+_BROKER_DEPENDENCY = re.compile(r"name:\s*[\"']?rabbitmq(?:-ha)?[\"']?\s*$", re.MULTILINE)
+"""Matches ``- name: rabbitmq`` among a chart's dependencies."""
+
+
+def reject_kustomized(manifests: Manifests, paths: Sequence[Path]) -> None:
+    """Raise UserInputError if a kustomization changes the resources in these files before they are applied."""
+    kustomizations = {
+        path.parent: _read_kustomization(path) for path in manifests.paths if path.name in KUSTOMIZATION_FILES
+    }
+    included = {folder: set(_list_included(folder, kustomizations)) for folder in kustomizations}
+    nested = set().union(*included.values())
+
+    roots = []
+    for folder, parts in included.items():
+        has_brokers = not parts.isdisjoint(paths) or _has_patch(folder, kustomizations[folder], paths)
+        changes_them = any(_has_effect(kustomizations[part]) for part in (folder, *parts) if part in kustomizations)
+        if folder not in nested and has_brokers and changes_them:
+            roots.append(folder)
+    if roots:
+        advice = [_advise_rendering(manifests, root, f"kubectl kustomize {quote_path(root)}") for root in roots]
+        raise _explain(manifests, "a kustomization", roots, advice)
+
+
+def _read_kustomization(path: Path) -> dict[str, yaml.Node]:
+    try:
+        root = parse_nodes(read_head(path))
+    except yaml.YAMLError:
+        return {}
+    return {str(key.value): value for key, value in root.value} if isinstance(root, yaml.MappingNode) else {}
+
+
+def _has_effect(kustomization: dict[str, yaml.Node]) -> bool:
+    return not kustomization.keys() <= {*KEYS_WITHOUT_EFFECT, "resources", "bases"}
+
+
+def _has_patch(folder: Path, kustomization: dict[str, yaml.Node], paths: Sequence[Path]) -> bool:
+    """Return whether one of the files is a patch for a base that is not in the folder."""
+    has_patches = any(key.startswith("patches") for key in kustomization)
+    return has_patches and any(path.parent == folder for path in paths)
+
+
+def _list_included(root: Path, kustomizations: dict[Path, dict[str, yaml.Node]]) -> Iterator[Path]:
+    """Yield the files and folders that a kustomization includes, directly or through others."""
+    waiting = [root]
+    visited = {root}
+    while waiting:
+        folder = waiting.pop()
+        for key in INCLUDING_KEYS:
+            entries = kustomizations.get(folder, {}).get(key)
+            for entry in entries.value if isinstance(entries, yaml.SequenceNode) else ():
+                path = Path(os.path.normpath(folder / str(entry.value)))
+                if path not in visited:
+                    visited.add(path)
+                    waiting.append(path)
+                    yield path
+
+
+def find_broker_charts(manifests: Manifests) -> list[Path]:
+    """Return the charts that may run brokers, without their subcharts."""
+    charts = []
+    for chart in manifests.charts:
+        if not any(other in chart.parents for other in manifests.charts):
+            texts = [
+                read_head(path) for path in manifests.paths if chart in path.parents and path.suffix in YAML_SUFFIXES
+            ]
+            has_workload = any(_BROKER_TEMPLATE.search(text) for text in texts)
+            names_broker = any(_MENTIONS_BROKER_IMAGE.search(text) for text in texts)
+            if (has_workload and names_broker) or _read_dependencies(chart):
+                charts.append(chart)
+    return charts
+
+
+def _read_dependencies(chart: Path) -> str:
+    """Return the text that lists the chart's dependencies, if RabbitMQ is among them."""
+    for name in (CHART_FILE, "requirements.yaml"):
+        _, _, dependencies = read_head(chart / name).partition("dependencies:")
+        if _BROKER_DEPENDENCY.search(dependencies):
+            return dependencies
+    return ""
+
+
+def explain_charts(manifests: Manifests, charts: Sequence[Path]) -> UserInputError:
+    advice = []
+    for chart in charts:
+        dependencies = _read_dependencies(chart)
+        if "bitnami" in dependencies or "bitnami/rabbitmq" in read_head(chart / "values.yaml"):
+            continue
+        command = f"helm template rabbitmq {quote_path(chart)}"
+        if dependencies:
+            command += " --dependency-update"
+        advice.append(_advise_rendering(manifests, chart, command, "with your own release name and --values, "))
+    return _explain(manifests, "a Helm chart", charts, advice or [advise(Untestable(BITNAMI_REASON))])
+
+
+def _advise_rendering(manifests: Manifests, source: Path, command: str, condition: str = "") -> Advice:
+    name = source.relative_to(manifests.folder)
+    folder = manifests.folder / RENDERED_FOLDER
+    render = Command(f"mkdir -p {quote_path(folder)} && {command} > {quote_path(folder / 'resources.yaml')}")
+    subject = "it" if source == manifests.folder else name
+    return advise(render, verify_command(folder), when=f"{condition}to test {subject}")
+
+
+def _explain(manifests: Manifests, kind: str, folders: Sequence[Path], advice: Sequence[Advice]) -> UserInputError:
+    names = format_list([folder.relative_to(manifests.folder) for folder in folders], MAX_ALTERNATIVES)
+    expected = "the resources as they are applied"
+    return UserInputError(f"deployment {manifests.folder}", f"{kind} ({names})", expected, advice[:MAX_ALTERNATIVES])

@@ -1,0 +1,162 @@
+"""Finds the Kubernetes resources in a folder. A file is parsed only once something in it is looked for."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+import yaml
+
+from pytest_rmqha.config.source.config_file import ConfigFile, read_file
+from pytest_rmqha.config.source.limits import MAX_SETTINGS_MEGABYTES, MEGABYTE
+from pytest_rmqha.config.source.yaml_reader import YamlReader, get_line
+from pytest_rmqha.deployment.kubernetes.values import Value
+from pytest_rmqha.deployment.listing import read_head, search_folder
+from pytest_rmqha.errors import UserInputError
+
+YAML_SUFFIXES = (".yaml", ".yml")
+CHART_FILE = "Chart.yaml"
+_TEMPLATE_ACTION = re.compile(r"^[^#\n]*(?:\{\{|\{%)", re.MULTILINE)
+"""Matches ``{{ .Values.size }}`` or ``{% if tls %}`` outside a comment."""
+
+
+@dataclass(frozen=True)
+class Resource:
+    """An object with an ``apiVersion`` and a ``kind``."""
+
+    body: Value
+
+    @property
+    def kind(self) -> str:
+        return self.body["kind"].text
+
+    @property
+    def group(self) -> str:
+        """The API group, such as ``rabbitmq.com``. That of the core resources is empty."""
+        return self.body["apiVersion"].text.rpartition("/")[0]
+
+    @property
+    def name(self) -> str:
+        return self.body["metadata"]["name"].text
+
+    @property
+    def namespace(self) -> str:
+        return self.body["metadata"]["namespace"].text
+
+    @property
+    def spec(self) -> Value:
+        return self.body["spec"]
+
+    @property
+    def path(self) -> Path:
+        return self.body.file.origin
+
+    def may_be_in(self, namespace: str) -> bool:
+        """Return False only if both namespaces are stated and differ. Otherwise kubectl supplies one."""
+        return not self.namespace or not namespace or self.namespace == namespace
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+
+class _ManifestReader(YamlReader):
+    def read(self, file: ConfigFile) -> Iterator[Resource]:
+        """Yield the resources at any depth, because a List or a playbook wraps them."""
+        waiting = list(reversed(self._parse_documents(file.text)))
+        visited = set()
+        while waiting:
+            node = waiting.pop()
+            if id(node) in visited:
+                continue
+            visited.add(id(node))
+            if isinstance(node, yaml.SequenceNode):
+                waiting += reversed(node.value)
+            elif isinstance(node, yaml.MappingNode):
+                body = Value(file, node, get_line(node))
+                if _is_resource(body):
+                    yield Resource(body)
+                else:
+                    waiting += [value for _, value in reversed(node.value)]
+
+
+def _is_resource(body: Value) -> bool:
+    has_type = all(isinstance(body[key].node, yaml.ScalarNode) for key in ("apiVersion", "kind"))
+    return has_type and isinstance(body["metadata"].node, yaml.MappingNode) and not body["kind"].text.endswith("List")
+
+
+class Manifests:
+    """The YAML files of a folder that may hold resources, except those of Helm charts."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.templates: list[Path] = []
+        """The files that were looked into, but must be rendered before they can be read."""
+        self._resources: dict[Path, list[Resource]] = {}
+
+    @cached_property
+    def paths(self) -> list[Path]:
+        """All files of the folder, without links that lead out of it."""
+        paths, _ = search_folder(self.folder)
+        return [path for path in paths if Path(os.path.realpath(path)).is_relative_to(self.folder)]
+
+    @cached_property
+    def charts(self) -> list[Path]:
+        return [path.parent for path in self.paths if path.name == CHART_FILE]
+
+    @cached_property
+    def _files(self) -> dict[Path, str]:
+        """The text of each file with resources."""
+        chart_folders = {chart / name for chart in self.charts for name in ("templates", "charts", "values.yaml")}
+        texts = {}
+        for path in self.paths:
+            is_in_chart = not chart_folders.isdisjoint([path, *path.parents])
+            if path.suffix.lower() in YAML_SUFFIXES and not is_in_chart and "apiVersion" in read_head(path):
+                texts[path] = read_file(path, target="").text
+        return texts
+
+    def find(self, kinds: Collection[str], mentioning: str, paths: Sequence[Path] | None = None) -> list[Resource]:
+        """Return the resources of these kinds, from the files that have this word in any letter case."""
+        has_kind = re.compile(rf"""\bkind["']?\s*:\s*["']?(?:{"|".join(kinds)})\b""")
+        resources = []
+        for path in self._files if paths is None else paths:
+            text = self._files.get(path, "")
+            if has_kind.search(text) and mentioning.lower() in text.lower():
+                resources += [resource for resource in self._read(path) if resource.kind in kinds]
+        return resources
+
+    def _read(self, path: Path) -> list[Resource]:
+        if path not in self._resources:
+            self._resources[path] = self._parse(path)
+        return self._resources[path]
+
+    def _parse(self, path: Path) -> list[Resource]:
+        file = read_file(path, target="")
+        if len(file.content) > MAX_SETTINGS_MEGABYTES * MEGABYTE:
+            got = f"{len(file.content) / MEGABYTE:.1f} MB"
+            remedy = "move the resources of RabbitMQ into a folder of their own, and name that folder"
+            raise UserInputError(f"manifest {path}", got, f"at most {MAX_SETTINGS_MEGABYTES} MB", remedy)
+        try:
+            resources = list(_ManifestReader(str(path)).read(file))
+            for resource in resources:
+                _ = resource.name, resource.namespace  # YAML takes an unquoted {{ name }} for a mapping
+        except UserInputError:
+            if not _TEMPLATE_ACTION.search(file.text):
+                raise
+            self.templates.append(path)
+            return []
+        return resources
+
+
+def find_nearest(resources: Sequence[Resource], origin: Path) -> list[Resource]:
+    """Return the resources whose files are nearest to a file. Copies for other environments lie further away."""
+
+    def measure_nearness(resource: Resource) -> tuple[int, int]:
+        common_depth = len(Path(os.path.commonpath([resource.path, origin])).parts)
+        return common_depth, -len(resource.path.parts)
+
+    best = max((measure_nearness(resource) for resource in resources), default=None)
+    return [resource for resource in resources if measure_nearness(resource) == best]

@@ -1,0 +1,69 @@
+"""Decides whether a source is Kubernetes resources. These are the importers that ``loader.IMPORTERS`` lists."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.importer import Source
+from pytest_rmqha.deployment.kubernetes import rendering
+from pytest_rmqha.deployment.kubernetes.importer import import_kubernetes
+from pytest_rmqha.deployment.kubernetes.resources import Manifests
+from pytest_rmqha.deployment.kubernetes.selection import advise_on_clusters, count_stated_replicas, find_clusters
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
+
+
+def import_manifest_file(source: Source) -> Deployment | None:
+    """Import the cluster in the named file. The resources that it refers to may be anywhere in its folder."""
+    if source.file is None:
+        return None
+    manifests = Manifests(source.folder)
+    clusters = find_clusters(manifests, source.file)
+    if not clusters and manifests.templates:
+        raise _explain_templates(manifests)
+    return import_kubernetes(source, manifests, clusters) if clusters else None
+
+
+def import_manifests(source: Source) -> Deployment | None:
+    """Import the cluster in a folder. Raise UserInputError if it has one that must be rendered first."""
+    manifests = Manifests(source.folder)
+    if clusters := find_clusters(manifests):
+        return import_kubernetes(source, manifests, clusters)
+    if error := _explain_unrendered(manifests):
+        raise error
+    return None
+
+
+def names_resource(source: Source) -> bool:
+    """Return whether ``roles`` in rmqha.yaml selects among Kubernetes resources, rather than among hosts."""
+    if not source.overrides.roles:
+        return False
+    return any(cluster.name in source.overrides.roles for cluster in find_clusters(Manifests(source.folder)))
+
+
+def explain_other_cluster(folder: Path) -> UserInputError | None:
+    """Return the error for a folder with one broker of another kind, whose Kubernetes resources may run more."""
+    manifests = Manifests(folder)
+    clusters = [cluster for cluster in find_clusters(manifests) if count_stated_replicas(cluster) != 1]
+    if not clusters:
+        return _explain_unrendered(manifests)
+    try:
+        rendering.reject_kustomized(manifests, [cluster.path for cluster in clusters])
+    except UserInputError as error:
+        return error
+    got = f"Kubernetes resources ({format_list([cluster.path.relative_to(folder) for cluster in clusters])})"
+    return UserInputError(f"deployment {folder}", got, "one deployment", advise_on_clusters(clusters, folder))
+
+
+def _explain_unrendered(manifests: Manifests) -> UserInputError | None:
+    if charts := rendering.find_broker_charts(manifests):
+        return rendering.explain_charts(manifests, charts)
+    return _explain_templates(manifests) if manifests.templates else None
+
+
+def _explain_templates(manifests: Manifests) -> UserInputError:
+    names = format_list([path.relative_to(manifests.folder) for path in manifests.templates])
+    remedy = "render them into a new folder as your deployment tool does, and name that folder"
+    got = f"templates of Kubernetes resources ({names})"
+    return UserInputError(f"deployment {manifests.folder}", got, "the resources as they are applied", remedy)

@@ -1,0 +1,118 @@
+"""Describes the pods of a resource that runs brokers, be it a StatefulSet, a Deployment or the operator's."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.compose.candidate import split_image
+from pytest_rmqha.deployment.kubernetes.resources import Resource
+from pytest_rmqha.deployment.kubernetes.values import Value
+
+OPERATOR_KIND = "RabbitmqCluster"
+STATEFUL_SET = "StatefulSet"
+WORKLOAD_KINDS = (OPERATOR_KIND, STATEFUL_SET, "Deployment")
+DEFAULT_NAMESPACE = "default"
+CLUSTER_DOMAIN = "svc.cluster.local"
+MAX_REPLICAS = 15
+AMQP_PORT = "5672"
+_BROKER_REPOSITORY = re.compile(r"(?:.*/)?rabbitmq(?:[-_](?:server|management))?")
+"""Matches ``registry.example/tools/rabbitmq``, but not ``rabbitmq-exporter``."""
+_DNS_LABEL = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
+"""Matches ``bus-2``. The operator appends ten characters, and a label may have 63."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Workload:
+    """The pods of one cluster. For the operator, the values are those of ``override``, and may be absent."""
+
+    resource: Resource
+    pod_prefix: str
+    service_name: str
+    """The headless Service, which gives each pod its name in DNS."""
+    replicas: Value
+    image: str
+    controller: Value
+    """The ``spec`` of the StatefulSet or the Deployment."""
+    container: Value
+    """The broker's container."""
+    variables: Mapping[str, str] = field(default_factory=dict)
+    """Those that the operator sets, before the container's own. They may refer to ``$(MY_POD_NAME)``."""
+    files: tuple[ConfigFile, ...] = ()
+    """Those that the operator generates."""
+
+    @property
+    def is_operated(self) -> bool:
+        return self.resource.kind == OPERATOR_KIND
+
+    @property
+    def pod(self) -> Value:
+        return self.controller["template"]["spec"]
+
+    @property
+    def namespace(self) -> str:
+        return self.resource.namespace or DEFAULT_NAMESPACE
+
+    @property
+    def pod_names(self) -> list[str]:
+        return [f"{self.pod_prefix}-{ordinal}" for ordinal in range(count_replicas(self.replicas))]
+
+    def list_dns_names(self, pod_name: str) -> list[str]:
+        """Return the names by which the other pods find this one, the fully qualified one last."""
+        in_namespace = f"{pod_name}.{self.service_name}.{self.namespace}"
+        return [
+            f"{pod_name}.{self.service_name}",
+            in_namespace,
+            f"{in_namespace}.svc",
+            f"{in_namespace}.{CLUSTER_DOMAIN}",
+        ]
+
+
+def count_replicas(replicas: Value) -> int:
+    count = replicas.read_integer(default=1)  # the default of both Kubernetes and the operator
+    if not 1 <= count <= MAX_REPLICAS:
+        raise replicas.reject(f"1 to {MAX_REPLICAS}", "state the number of brokers that run in production")
+    return count
+
+
+def read_label(value: Value, default: str = "") -> str:
+    """Return a name that becomes part of host names."""
+    name = value.text or default
+    if not _DNS_LABEL.fullmatch(name):
+        raise value.reject("a name of at most 53 lower-case letters, digits and hyphens, without a placeholder")
+    return name
+
+
+def runs_brokers(resource: Resource) -> bool:
+    if resource.kind == OPERATOR_KIND:
+        return resource.group == "rabbitmq.com"
+    return find_broker_container(resource) is not None
+
+
+def find_broker_container(resource: Resource) -> Value | None:
+    """Return the container with RabbitMQ's image, or with an image of the user's that also opens the AMQP port."""
+    for container in resource.spec["template"]["spec"]["containers"].items:
+        repository = split_image(container["image"].text).repository
+        has_amqp_port = any(port["containerPort"].text == AMQP_PORT for port in container["ports"].items)
+        if _BROKER_REPOSITORY.fullmatch(repository) or (has_amqp_port and "rabbit" in repository.lower()):
+            return container
+    return None
+
+
+def read_plain_workload(resource: Resource) -> Workload:
+    """Describe a StatefulSet or a Deployment that ``runs_brokers``."""
+    container = find_broker_container(resource)
+    assert container is not None
+    name = read_label(resource.body["metadata"]["name"])
+    read_label(resource.body["metadata"]["namespace"], DEFAULT_NAMESPACE)
+    return Workload(
+        resource=resource,
+        pod_prefix=name,
+        service_name=read_label(resource.spec["serviceName"], name),
+        replicas=resource.spec["replicas"],
+        image=container["image"].text,
+        controller=resource.spec,
+        container=container,
+    )

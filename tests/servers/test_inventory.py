@@ -94,6 +94,22 @@ systemctl disable --now ledger
 rm -f ledger.service haproxy.service.d/reboot.conf
 systemctl daemon-reload
 """
+CALL_LISTENER = """rabbitmqctl eval 'rabbit_networking:{}({{"127.0.0.1", 5673}}{}).'"""
+ADD_HOOKS = r"""cd /lib/systemd/system
+mkdir -p shutdown.target.wants /etc/systemd/system/keepalived.service.d
+printf '[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nExecStart=/bin/true\n' >purge.service
+ln -s ../purge.service shutdown.target.wants/
+cd /etc/systemd/system
+printf '[Service]\nExecStopPost=/bin/true\n' >keepalived.service.d/hook.conf
+printf '[Unit]\nStopWhenUnneeded=yes\n[Service]\nExecStart=/bin/sleep 900\n' >recorder.service
+printf '[Install]\nWantedBy=haproxy.service\n' >>recorder.service
+systemctl enable --now recorder
+"""
+REMOVE_HOOKS = """systemctl disable --now recorder
+rm -f /lib/systemd/system/purge.service /lib/systemd/system/shutdown.target.wants/purge.service
+rm -f /etc/systemd/system/recorder.service /etc/systemd/system/keepalived.service.d/hook.conf
+systemctl daemon-reload
+"""
 
 
 @contextlib.contextmanager
@@ -230,6 +246,28 @@ def test_dry_run_names_a_reboot_on_failure_and_a_missing_environment_file(server
         names = CONSENT.search(dry_run(rmqha, folder))[1]
 
     assert names.split(",") == ["action:reboot", "service:ledger"]
+
+
+def test_dry_run_names_hooks_and_run_time_state(servers, folder, rmqha):
+    with (
+        planted(servers, ["mq1"], "rabbitmqctl trace_on -p orders", "rabbitmqctl trace_off -p orders"),
+        planted(
+            servers,
+            ["mq2"],
+            CALL_LISTENER.format("start_tcp_listener", ", 2"),
+            CALL_LISTENER.format("stop_tcp_listener", ""),
+        ),
+        planted(servers, ["edge1"], ADD_HOOKS, REMOVE_HOOKS),
+    ):
+        names = CONSENT.search(dry_run(rmqha, folder))[1]
+
+    assert names.split(",") == [
+        "hook:keepalived",
+        "port:5673",
+        "service:purge",
+        "service:recorder",
+        "setting:trace_vhosts",
+    ]
 
 
 def test_dry_run_names_everything_that_was_planted(servers, rmqha, collect):

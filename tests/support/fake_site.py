@@ -64,7 +64,13 @@ class FakeHost:
     servers: dict = field(default_factory=dict)
     facts: dict = field(default_factory=dict)
     restart_facts: dict = field(
-        default_factory=lambda: {"enabled_plugins": [], "running_plugins": [], "limits": [], "added_ports": []}
+        default_factory=lambda: {
+            "enabled_plugins": [],
+            "running_plugins": [],
+            "limits": [],
+            "added_ports": [],
+            "traced_vhosts": [],
+        }
     )
     answers: dict = field(default_factory=dict)
     ruleset: str = ""

@@ -1,4 +1,4 @@
-"""Lists what a restart would change in a broker, although no file is waiting to be loaded: plugins, limits, ports."""
+"""Lists what a restart would change in a broker, although no file is waiting to be loaded: its run-time state."""
 
 from __future__ import annotations
 
@@ -74,6 +74,7 @@ _RESULT = """\
   enabled_plugins => [Name || Name <- Plugins, lists:member(Name, Enabled)],
   running_plugins => [Name || Name <- Plugins, lists:member(Name, Running)],
   added_ports => AddedPorts,
+  traced_vhosts => application:get_env(rabbit, trace_vhosts, []),
   limits => [MemoryLimit | DiskLimits]
 }
 """
@@ -85,7 +86,13 @@ RESTART_FACTS = _PLUGINS + _LIMITS + _LISTENERS + _RESULT
 def read_restart_changes(broker: Survey) -> list[Affected]:
     """Return what the broker's next start would change. Raise ToolFailed if it does not answer."""
     facts = query_broker(broker.evaluate, RESTART_FACTS, str(broker.ssh))
-    return [*_list_plugins(facts), *_list_limits(facts), *_list_listeners(facts)]
+    return [*_list_plugins(facts), *_list_limits(facts), *_list_listeners(facts), *_list_traces(facts)]
+
+
+def _list_traces(facts: Mapping[str, Any]) -> Iterator[Affected]:
+    if vhosts := facts["traced_vhosts"]:
+        description = f"traces {', '.join(map(str, vhosts))}; a restart ends that, unless a file sets it"
+        yield make_affected("setting", "trace_vhosts", description)
 
 
 def _list_listeners(facts: Mapping[str, Any]) -> Iterator[Affected]:

@@ -75,6 +75,12 @@ for address in $further; do
 done
 """
 """Prints the further addresses of an interface that neither DHCP nor a file of the network configuration has added."""
+STOP_HOOKS_SCRIPT = r"""paths=$(systemctl show --value -p DropInPaths -- "$1") || exit 1
+for path in $paths; do
+  grep -lE '^[[:space:]]*ExecStop(Post)?[[:space:]]*=[[:space:]]*[^[:space:]]' "$path" || [ $? = 1 ] || exit 1
+done
+"""
+"""Prints the drop-ins of a unit that add a command to its stop. It omits the commands, which may hold secrets."""
 
 
 Footprint = Mapping[FaultKind, frozenset[Affected]]
@@ -242,6 +248,8 @@ class FootprintReader:
         for ended in read_units(self.server.ssh, [unit, *dependents]):
             for action in ended.host_actions:
                 yield make_affected("action", action, f"systemd ENDS EVERYTHING ON THE HOST when {ended.name} ends")
+        for path in self.server.ssh.must(STOP_HOOKS_SCRIPT, unit).split():
+            yield make_affected("hook", program, f"{path} runs a command of unknown effect when {unit} stops")
         yield from self._list_started_units(unit, dependents)
         yield from list_program_update(self.server.survey, program, processes)
 

@@ -561,6 +561,19 @@ def test_listener_that_was_opened_at_run_time_is_named(site):
     assert list_unagreed(site, "broker") == ["port:5673"]
 
 
+def test_firehose_tracer_is_named(site):
+    site.hosts["mq1"].restart_facts["traced_vhosts"] = ["orders"]
+    assert list_unagreed(site, "broker") == ["setting:trace_vhosts"]
+
+
+def test_command_that_a_drop_in_adds_to_the_stop_is_named(site):
+    site.hosts["edge1"].answers[footprint.STOP_HOOKS_SCRIPT] = lambda *command: (
+        "/etc/a.conf" * ("haproxy" in command[-1])
+    )
+    assert list_unagreed(site, "haproxy", ["edge1"]) == ["hook:haproxy"]
+    assert list_unagreed(site, "keepalived", ["edge1"]) == []
+
+
 def test_lasting_program_that_the_broker_has_started_is_named(site):
     host = site.hosts["mq1"]
     host.start(110, "sh", "rabbitmq-server.service", parent=101)

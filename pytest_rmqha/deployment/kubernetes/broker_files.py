@@ -111,9 +111,7 @@ class PodFiles:
         """Refuse a missing Secret that may hold settings or definitions. Others hold passwords and certificates."""
         for volume, name in self._volumes.missing_secrets.items():
             for mount in self._mounts:
-                if mount.volume == volume and any(path.is_relative_to(mount.path) for path in absent_paths):
-                    raise self._references.explain_missing(SECRET, name)
-                if mount.volume == volume and any(mount.path.is_relative_to(path) for path in absent_paths):
+                if mount.volume == volume and _may_hold_settings(mount.path, absent_paths):
                     raise self._references.explain_missing(SECRET, name)
             self._references.note_substituted_secret(name)
 
@@ -134,6 +132,12 @@ class PodFiles:
             is_in_image = any(mount.path.is_relative_to(folder) for folder in (BROKER_HOME, SETTINGS_FOLDER))
             if not is_read_only and not is_in_image and find_file_at(files, str(mount.path)) is None:
                 yield make_file(f"{mount.path}/", "", 0o777)
+
+
+def _may_hold_settings(mount_path: PurePosixPath, absent_paths: Sequence[PurePosixPath]) -> bool:
+    if mount_path.is_relative_to(DROP_INS):
+        return "user" not in mount_path.name  # as in 11-default_user.conf
+    return any(path.is_relative_to(mount_path) or mount_path.is_relative_to(path) for path in absent_paths)
 
 
 def _find_main_paths(files: Sequence[ConfigFile], variables: Mapping[str, str]) -> dict[str, str]:

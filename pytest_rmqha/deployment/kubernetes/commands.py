@@ -82,9 +82,8 @@ def _follow(words: Sequence[str], container: Value, volumes: Volumes) -> bool:
         *sources, destination = operands
         if not all(path.startswith("/") and "$" not in path for path in operands):
             return False
-        for source in sources:
-            volumes.copy(container, source, destination)
-        return True
+        copied = [volumes.copy(container, source, destination) for source in sources]
+        return all(copied)
     if program in BROKER_PROGRAMS:
         return all(posixpath.basename(word) in BROKER_PROGRAMS for word in words)
     return program in WITHOUT_EFFECT and not has_shell_syntax

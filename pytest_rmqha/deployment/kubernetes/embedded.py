@@ -15,7 +15,7 @@ from pytest_rmqha.config.editing.derived import DerivedFile
 from pytest_rmqha.config.source.limits import refuse_excessive_definitions
 from pytest_rmqha.config.source.yaml_reader import get_line
 from pytest_rmqha.deployment.kubernetes.values import Value
-from pytest_rmqha.deployment.kubernetes.yaml_edits import INDENT, add_lines, require_unshared
+from pytest_rmqha.deployment.kubernetes.yaml_edits import INDENT, add_lines, require_own_node
 from pytest_rmqha.errors import UserInputError
 
 LITERAL_STYLE = "|"
@@ -73,7 +73,7 @@ def _write_block(value: Value, content: bytes) -> list[Splice]:
         return [add_lines(value.parent, [f"{value.key}: {LITERAL_STYLE}", *(INDENT + line for line in new_lines)])]
     if not _is_literal_block(value) or not value.text.strip():
         raise NotEditable(f"{value.key} in {value.file.short_origin}:{value.line} is not a block of text after '|'")
-    require_unshared(value)
+    require_own_node(value)
     return _replace_lines(value, value.text.splitlines(), new_lines)
 
 

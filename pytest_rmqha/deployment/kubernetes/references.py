@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from pytest_rmqha.base.advice import Command, advise, quote_path
 from pytest_rmqha.config.editing.derived import DerivedFile
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS
 from pytest_rmqha.deployment.kubernetes.embedded import decode_base64, extract_file
 from pytest_rmqha.deployment.kubernetes.resources import Manifests, Resource, find_nearest
 from pytest_rmqha.deployment.kubernetes.values import Value
@@ -66,13 +69,32 @@ class References:
     def note_substituted_secret(self, name: Value) -> None:
         self.notes.substitute(f"The Secret {name.text} is not in the folder, so the copy has substitutes for it.")
 
-    def explain_missing(self, kind: str, name: Value) -> UserInputError:
-        """Return the error for a resource without which the brokers would have other settings."""
-        command = ["kubectl", "get", kind.lower(), name.text, "--output=yaml"]
+    def explain_missing(self, kind: str, name: Value, keys: Collection[str] = ()) -> UserInputError:
+        """Return the error for a resource without which the brokers would have other settings.
+
+        ``keys`` are those that the pod needs, as far as they are known.
+        """
+        file = quote_path(self.owner.path.parent / f"{kind.lower()}-{name.text}.yaml".replace("/", "-"))
+        options = ["--output=yaml"]
         if self.owner.namespace:
-            command.append(f"--namespace={self.owner.namespace}")
-        file = self.owner.path.parent / f"{kind.lower()}-{name.text}.yaml".replace("/", "-")
-        remedy = f"add it, or name a folder that holds it too. To save it from your cluster, run: {shlex.join(command)}"
-        remedy += f" > {shlex.quote(str(file))}"
+            options.append(f"--namespace={self.owner.namespace}")
+
+        advice = []
+        if sources := self._find_loose_files(keys):
+            create = ["create", "configmap"] if kind == CONFIG_MAP else ["create", "secret", "generic"]
+            from_files = " ".join(f"--from-file={quote_path(path)}" for path in sources)
+            command = shlex.join(["kubectl", *create, "--dry-run=client", *options])
+            when = f"if it is made from {format_list([path.name for path in sources])}"
+            advice.append(advise(Command(f"{command} {from_files} -- {shlex.quote(name.text)} > {file}"), when=when))
+        command = shlex.join(["kubectl", "get", kind.lower(), *options, "--", name.text])
+        advice.append(advise(Command(f"{command} > {file}"), when="to save it from your cluster"))
         expected = f"a {kind} in {self.manifests.folder}, because it holds settings of the brokers"
-        return UserInputError(f"{kind} in {name.position}", name.text, expected, remedy)
+        return UserInputError(f"{kind} in {name.position}", name.text, expected, advice)
+
+    def _find_loose_files(self, keys: Collection[str]) -> list[Path]:
+        """Return the files near the resource that have the names of these keys, or else of a broker's main files."""
+        files: dict[str, Path] = {}
+        for path in self.manifests.paths:
+            if path.name in (keys or BROKER_TARGETS) and path.is_relative_to(self.owner.path.parent):
+                files.setdefault(path.name, path)
+        return list(files.values()) if files.keys() >= set(keys) else []

@@ -118,16 +118,16 @@ def explain_charts(manifests: Manifests, charts: Sequence[Path]) -> UserInputErr
         command = f"helm template rabbitmq {quote_path(chart)}"
         if dependencies:
             command += " --dependency-update"
-        advice.append(_advise_rendering(manifests, chart, command, "with your own release name and --values, "))
+        advice.append(_advise_rendering(manifests, chart, command, " (add your own release name and --values)"))
     return _explain(manifests, "a Helm chart", charts, advice or [advise(Untestable(BITNAMI_REASON))])
 
 
-def _advise_rendering(manifests: Manifests, source: Path, command: str, condition: str = "") -> Advice:
+def _advise_rendering(manifests: Manifests, source: Path, command: str, hint: str = "") -> Advice:
     name = source.relative_to(manifests.folder)
     folder = manifests.folder / RENDERED_FOLDER
     render = Command(f"mkdir -p {quote_path(folder)} && {command} > {quote_path(folder / 'resources.yaml')}")
     subject = "it" if source == manifests.folder else name
-    return advise(render, verify_command(folder), when=f"{condition}to test {subject}")
+    return advise(render, verify_command(folder), when=f"to test {subject}{hint}")
 
 
 def _explain(manifests: Manifests, kind: str, folders: Sequence[Path], advice: Sequence[Advice]) -> UserInputError:

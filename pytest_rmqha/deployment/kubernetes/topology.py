@@ -12,11 +12,12 @@ from typing import Any
 from pytest_rmqha.config.editing.changes import NotEditable, Splice
 from pytest_rmqha.config.editing.derived import DerivedFile, SourceLine
 from pytest_rmqha.config.editing.lines import append_lines
-from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
+from pytest_rmqha.config.source.config_file import Export
 from pytest_rmqha.config.source.limits import refuse_excessive_definitions
 from pytest_rmqha.deployment.kubernetes import yaml_edits
 from pytest_rmqha.deployment.kubernetes.references import References
 from pytest_rmqha.deployment.kubernetes.resources import Resource, find_nearest
+from pytest_rmqha.deployment.kubernetes.selection import find_clusters
 from pytest_rmqha.deployment.kubernetes.values import Value
 
 GROUP = "rabbitmq.com"
@@ -26,7 +27,7 @@ UNREAD_KINDS = ("OperatorPolicy", "Shovel", "Federation", "SuperStream", "Schema
 ACCOUNT_KINDS = ("User", "Permission", "TopicPermission")
 _NOT_IN_NAME = re.compile(r"[^a-z0-9]+")
 
-Path = tuple[str, ...]
+KeyPath = tuple[str, ...]
 REQUIRED = object()
 
 
@@ -35,7 +36,7 @@ class _Field:
     """A key of a resource's ``spec``, the path of its value in the definitions, and the operator's default."""
 
     key: str
-    path: Path
+    path: KeyPath
     default: Any = None
 
 
@@ -68,6 +69,11 @@ FIELDS = {
 
 
 @dataclass(frozen=True)
+class _Definitions(DerivedFile, Export):
+    """Like the operator, a run declares these once the cluster has formed."""
+
+
+@dataclass(frozen=True)
 class _Entry:
     """An entry of the definitions, and the resource that it comes from."""
 
@@ -75,7 +81,7 @@ class _Entry:
     kind: str
     body: dict[str, Any]
 
-    def find_value(self, path: Path) -> Value:
+    def find_value(self, path: KeyPath) -> Value:
         """Return the value of the resource that stands at a path of the entry. It may be absent."""
         spec = self.resource.spec
         if self.kind != self.resource.kind:  # a vhost that is only mentioned
@@ -95,9 +101,13 @@ class _Entry:
 def find_topology(references: References) -> list[Resource]:
     """Return the topology operator's resources for the cluster, each of them once."""
     owner = references.owner
+    # A file with another cluster of this name is for another environment.
+    other_files = {other.path for other in find_clusters(references.manifests) if other.name == owner.name}
+    other_files.discard(owner.path)
+
     by_name: dict[tuple[str, str], list[Resource]] = {}
     for resource in references.manifests.find([*SECTIONS, *UNREAD_KINDS, *ACCOUNT_KINDS], mentioning=GROUP):
-        if resource.group == GROUP and _refers_to(resource, owner):
+        if resource.group == GROUP and resource.path not in other_files and _refers_to(resource, owner):
             by_name.setdefault((resource.kind, resource.name), []).append(resource)
 
     resources = []
@@ -128,8 +138,8 @@ def assemble_definitions(resources: Sequence[Resource], references: References) 
     content = "".join(f"{text}\n" for text, _ in lines).encode()
     origin = entries[0].resource.path
     refuse_excessive_definitions(origin, content)
-    return DerivedFile(
-        name=TOPOLOGY_FILE,
+    return _Definitions(
+        name="definitions.json",
         origin=origin,
         target="",
         content=content,
@@ -206,7 +216,7 @@ def _format_definitions(entries: Sequence[_Entry]) -> Iterator[tuple[str, Source
 
 
 def _format_object(
-    entry: _Entry, path: Path, members: Mapping[str, Any], prefix: str, suffix: str
+    entry: _Entry, path: KeyPath, members: Mapping[str, Any], prefix: str, suffix: str
 ) -> Iterator[tuple[str, SourceLine]]:
     file = entry.resource.body.file
     place = (file, entry.find_value(path).line)
@@ -239,7 +249,7 @@ def _write_back(entries: Sequence[_Entry], content: bytes) -> list[Splice]:
     return splices
 
 
-def _change_object(entry: _Entry, path: Path, old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[Splice]:
+def _change_object(entry: _Entry, path: KeyPath, old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[Splice]:
     additions: dict[Value, dict[str, Any]] = {}
     for key in dict.fromkeys([*old, *new]):
         value = entry.find_value((*path, key))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fnmatch
 import posixpath
 import re
 from collections.abc import Iterator
@@ -15,6 +14,8 @@ from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.workload import Workload
 
 EXECUTABLE = 0o100
+SETTINGS_ENDINGS = ("/rabbitmq", "/conf.d", ".conf", ".config", ".json")
+"""The endings of the paths to which a pod copies settings or definitions."""
 _OCTAL_MODE = re.compile(r"0o[0-7]+")
 """Matches ``0o755``, which PyYAML takes for text."""
 _ROOT_FILE_SYSTEM = ""
@@ -67,22 +68,35 @@ class Volumes:
                     visible[mount.path / path.relative_to(mount.sub_path)] = file
         return {path: replace(file, name=path.name, target=str(path)) for path, file in visible.items()}
 
-    def copy(self, container: Value, source: str, destination: str) -> None:
-        """Do what ``cp -r`` does in a container. ``source`` may have wildcards."""
-        is_folder = destination.endswith("/") or source.endswith("/.") or self._is_folder(container, destination)
-        pattern = posixpath.normpath(source)
+    def copy(self, container: Value, source: str, destination: str) -> bool:
+        """Do what ``cp -r`` does in a container, and return whether the source is known. It may have wildcards."""
+        pattern = PurePosixPath(posixpath.normpath(source))
+        copies_content = source.endswith("/.")
+        keeps_name = not copies_content and ("*" in source or self._is_folder(container, destination))
+        is_known = False
         for path, file in self.list_visible(container).items():
-            for matched in (path, *path.parents):
-                if len(matched.parts) == len(PurePosixPath(pattern).parts) and fnmatch.fnmatchcase(
-                    str(matched), pattern
-                ):
-                    keeps_name = (is_folder or "*" in source) and not source.endswith("/.")
-                    root = matched.parent if keeps_name else matched
-                    self._write(container, PurePosixPath(destination, path.relative_to(root)), file)
+            matched = PurePosixPath(*path.parts[: len(pattern.parts)])
+            if matched.match(str(pattern)):
+                root = matched.parent if keeps_name else matched
+                self._write(container, PurePosixPath(destination, path.relative_to(root)), file)
+                is_known = True
+
+        mount = find_mount(container, pattern)
+        if mount is not None and mount.volume in self.missing_secrets:
+            if destination.rstrip("/").endswith(SETTINGS_ENDINGS):
+                raise self._references.explain_missing(SECRET, self.missing_secrets[mount.volume])
+            return True  # certificates, which the run generates
+        return is_known
+
+    def _list_needed_keys(self, volume: Value, source: Value) -> list[str]:
+        if source["items"]:
+            return [entry["key"].text for entry in source["items"].items]
+        mounts = [mount for mount in list_mounts(self._workload.container) if mount.volume == volume["name"].text]
+        return [mount.sub_path.name for mount in mounts if mount.sub_path.name]
 
     def _is_folder(self, container: Value, path: str) -> bool:
         folders = {"/etc/rabbitmq", "/etc/rabbitmq/conf.d", *(str(mount.path) for mount in list_mounts(container))}
-        return posixpath.normpath(path) in folders
+        return path.endswith("/") or posixpath.normpath(path) in folders
 
     def _write(self, container: Value, path: PurePosixPath, file: ConfigFile) -> None:
         if mount := find_mount(container, path):
@@ -110,7 +124,7 @@ class Volumes:
             if source["optional"].is_true:
                 self._references.notes.assume(f"The optional {kind} {name.text} does not exist.")
             elif kind == CONFIG_MAP:
-                raise self._references.explain_missing(kind, name)
+                raise self._references.explain_missing(kind, name, self._list_needed_keys(volume, source))
             else:
                 self.missing_secrets[volume["name"].text] = name
             return

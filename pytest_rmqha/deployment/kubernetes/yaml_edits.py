@@ -36,7 +36,7 @@ def format_block(members: Mapping[str, object]) -> list[str]:
 
 
 def replace_value(value: Value, new_value: object) -> Splice:
-    node = _require_own_node(value)
+    node = require_own_node(value)
     if node.start_mark.line != node.end_mark.line:
         raise NotEditable(f"{_name(value)} is not on one line")
     return Splice(
@@ -45,7 +45,7 @@ def replace_value(value: Value, new_value: object) -> Splice:
 
 
 def remove_member(value: Value) -> Splice:
-    node = _require_own_node(value)
+    node = require_own_node(value)
     assert value.parent is not None
     is_on_own_line = node.end_mark.line + 1 == value.line and not _is_flow_mapping(value.parent)
     if not is_on_own_line:
@@ -56,7 +56,7 @@ def remove_member(value: Value) -> Splice:
 def add_members(mapping: Value, members: Mapping[str, object]) -> Splice:
     if not _is_flow_mapping(mapping):
         return add_lines(mapping, format_block(members))
-    node = _require_own_node(mapping)
+    node = require_own_node(mapping)
     inside = _find_offset(mapping, node.start_mark) + 1
     text = ", ".join(f"{format_scalar(key)}: {format_scalar(value)}" for key, value in members.items())
     return Splice(mapping.file, inside, inside, f"{text}, " if mapping.entries else text)
@@ -68,7 +68,7 @@ def add_lines(mapping: Value, lines: Sequence[str]) -> Splice:
         assert mapping.parent is not None
         return add_lines(mapping.parent, [f"{mapping.key}:", *(INDENT + line for line in lines)])
 
-    node = _require_own_node(mapping)
+    node = require_own_node(mapping)
     if not mapping.entries or _is_flow_mapping(mapping):
         raise NotEditable(f"{_name(mapping)} is not a mapping with one key on each line")
     first_key, _ = node.value[0]
@@ -82,7 +82,7 @@ def _is_flow_mapping(value: Value) -> bool:
     return isinstance(value.node, yaml.MappingNode) and bool(value.node.flow_style)
 
 
-def _require_own_node(value: Value) -> yaml.Node:
+def require_own_node(value: Value) -> yaml.Node:
     """Return the value's node. Raise NotEditable if an anchor shares it, because the edit would reach others too."""
     ancestor: Value | None = value
     while ancestor is not None and ancestor.node is not None:
@@ -108,8 +108,3 @@ def _find_offset(value: Value, mark: yaml.Mark) -> int:
 
 def _name(value: Value) -> str:
     return f"{value.key} in {value.file.short_origin}:{value.line}"
-
-
-def require_unshared(value: Value) -> None:
-    """Raise NotEditable if an anchor shares the value."""
-    _require_own_node(value)

@@ -1,0 +1,87 @@
+"""The volumes, the start order and the placement of the pods are judged from the resources."""
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
+from pytest_rmqha.model.expectations.series import Series
+from tests.support.kubernetes_folders import copy_resources, load, quote
+
+ORDERED = ("  podManagementPolicy: Parallel\n", "")
+PROBE = "tcpSocket: {port: 5672}"
+CLAIM = ("    - metadata:\n        name: data\n", "    - metadata:\n        name: unused\n")
+NODE_NAME = "$(POD_NAME).orders-nodes.$(POD_NAMESPACE).svc.cluster.local"
+
+
+def inspect(tmp_path, example, *replacements):
+    folder = copy_resources(tmp_path, example, *replacements)
+    orchestration = load(folder).deployment.orchestration
+    failures = [verdict for verdict in orchestration.verdicts if verdict.outcome is not Outcome.HELD]
+    return [(verdict.outcome, quote(folder, verdict.locations[0])) for verdict in failures], orchestration.risks
+
+
+def add_volume(text):
+    return "      volumes:\n", f"      volumes:\n        - {text}\n"
+
+
+@pytest.mark.parametrize("example", ["operator", "statefulset"])
+def test_sound_resources_have_no_finding(tmp_path, example):
+    assert inspect(tmp_path, example) == ([], ())
+
+
+def test_two_replicas_fail_at_their_line(tmp_path):
+    folder = copy_resources(tmp_path, "operator", ("replicas: 3", "replicas: 2"))
+    verdict = check_redundancy(load(folder), Series("4.3"))
+    assert (verdict.outcome, quote(folder, verdict.locations[0])) == (Outcome.BROKEN, "replicas: 2")
+
+
+@pytest.mark.parametrize(
+    ("example", "replacements", "line"),
+    [
+        ("operator", [("20Gi", '"0"')], 'storage: "0"'),
+        ("operator", [("20Gi", "0Gi")], "storage: 0Gi"),
+        ("statefulset", [CLAIM, add_volume("{name: data, emptyDir: {}}")], "- {name: data, emptyDir: {}}"),
+        ("statefulset", [CLAIM, add_volume("{name: data}")], "- {name: data}"),
+        ("statefulset", [("mountPath: /var/lib/rabbitmq}", "mountPath: /data}")], "volumeMounts:"),
+        ("statefulset", [("kind: StatefulSet", "kind: Deployment")], "kind: Deployment"),
+        (
+            "statefulset",
+            [(NODE_NAME, "$(POD_NAME)"), ("fieldPath: metadata.name}", "fieldPath: status.podIP}")],
+            "- name: RABBITMQ_NODENAME",
+        ),
+    ],
+)
+def test_data_that_ends_with_its_pod_fails(tmp_path, example, replacements, line):
+    failures, _ = inspect(tmp_path, example, *replacements)
+    assert failures == [(Outcome.BROKEN, line)]
+
+
+@pytest.mark.parametrize(
+    ("probe", "outcome"),
+    [
+        (PROBE, Outcome.BROKEN),
+        ("httpGet: {port: 15672, path: /}", Outcome.BROKEN),
+        ("exec: {command: [rabbitmq-diagnostics, check_running]}", Outcome.BROKEN),
+        ("exec: {command: [sh, -c, 'rabbitmq-diagnostics -q ping && rabbitmqctl await_startup']}", Outcome.BROKEN),
+        ("exec: {command: [/scripts/ready]}", Outcome.UNDECIDED),
+        ("exec: {command: [rabbitmq-diagnostics, -q, ping]}", None),
+        ("tcpSocket: {port: 25672}", None),
+    ],
+)
+def test_ordered_start_fails_with_a_probe_that_needs_a_running_broker(tmp_path, probe, outcome):
+    failures, _ = inspect(tmp_path, "statefulset", ORDERED, (PROBE, probe))
+    assert failures == ([(outcome, "readinessProbe:")] if outcome else [])
+
+
+@pytest.mark.parametrize(
+    ("example", "replacements", "risk"),
+    [
+        ("operator", [("podAntiAffinity", "podAffinity")], "nothing spreads the pods"),
+        ("statefulset", [("topologySpreadConstraints", "tolerations")], "nothing spreads the pods"),
+        ("statefulset", [CLAIM, add_volume("{name: data, hostPath: {path: /srv}}")], "hostPath"),
+    ],
+)
+def test_known_risk_is_no_failure(tmp_path, example, replacements, risk):
+    failures, [note] = inspect(tmp_path, example, *replacements)
+    assert failures == []
+    assert risk in note.text

@@ -1,0 +1,97 @@
+"""Which resources of a folder are tested, and what must be rendered first."""
+
+import shutil
+import textwrap
+
+import pytest
+
+from pytest_rmqha.base.advice import Untestable
+from tests.support.kubernetes_folders import copy_resources, load, refuse
+
+CHART = "apiVersion: v2\nname: bus\nversion: 0.1.0\n"
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    return folder
+
+
+def list_commands(error):
+    return [step.line for advice in error.advice for step in advice.steps]
+
+
+@pytest.mark.parametrize(
+    "wrapper", ["apiVersion: v1\nkind: List\nmetadata: {}\nitems:\n  -\n", "- k8s:\n   definition:\n"]
+)
+def test_resource_is_found_in_a_list_or_a_playbook(tmp_path, wrapper):
+    path = copy_resources(tmp_path, "operator") / "cluster.yaml"
+    path.write_text(wrapper + textwrap.indent(path.read_text(), "    "))
+    assert len(load(path.parent).brokers) == 3
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_file_from_windows_reads_like_a_clean_one(tmp_path, encoding):
+    folder = copy_resources(tmp_path, "statefulset")
+    expected = [file.content for file in load(folder).brokers["orders-0"]]
+    for path in folder.iterdir():
+        path.write_text(path.read_text(), encoding=encoding, newline="\r\n")
+    assert [file.content for file in load(folder).brokers["orders-0"]] == expected
+
+
+def test_each_of_several_clusters_has_a_command_and_its_own_resources(tmp_path):
+    production = copy_resources(tmp_path, "statefulset")
+    staging = shutil.copytree(production, tmp_path / "staging")
+    (staging / "settings.yaml").write_text((staging / "settings.yaml").read_text().replace("= 20", "= 30"))
+
+    commands = list_commands(refuse(tmp_path))
+
+    assert commands == [f"rmqha verify {folder}/brokers.yaml" for folder in (production, staging)]
+    assert b"heartbeat = 30" in b"".join(file.content for file in load(staging / "brokers.yaml").brokers["orders-0"])
+
+
+def test_role_selects_one_of_two_clusters_in_a_file(tmp_path):
+    path = copy_resources(tmp_path, "operator") / "cluster.yaml"
+    path.write_text(path.read_text() + "---\n" + path.read_text().replace("name: orders", "name: billing"))
+    assert refuse(path.parent).advice[1].steps[0].settings == {"roles": {"billing": "broker"}}
+
+    (path.parent / "rmqha.yaml").write_text("roles: {billing: broker}")
+
+    assert next(iter(load(path.parent).brokers)) == "billing-server-0"
+    assert load(path.parent).deployment.ignored == ("RabbitmqCluster orders in cluster.yaml",)
+
+
+def test_one_broker_of_compose_does_not_stand_for_the_resources(tmp_path):
+    folder = copy_resources(tmp_path, "operator")
+    write(tmp_path, {"compose.yaml": "services: {mq: {image: 'rabbitmq:4.3-management'}}"})
+    assert f"rmqha verify {folder}/cluster.yaml" in str(refuse(tmp_path))
+
+
+def test_kustomization_must_be_rendered_only_if_it_changes_the_resources(tmp_path):
+    base = copy_resources(tmp_path, "operator")
+    write(base, {"kustomization.yaml": "resources: [cluster.yaml, topology.yaml]\n"})
+    assert len(load(tmp_path).brokers) == 3
+
+    write(tmp_path, {"prod/kustomization.yaml": "resources: [../stack]\npatches: [{path: size.yaml}]\n"})
+
+    render, verify = list_commands(refuse(tmp_path))
+    assert f"kubectl kustomize {tmp_path}/prod > {tmp_path}/rmqha-rendered/resources.yaml" in render
+    assert verify == f"rmqha verify {tmp_path}/rmqha-rendered"
+
+
+def test_hidden_chart_is_named_with_the_command_that_renders_it(tmp_path):
+    template = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: {{ .Release.Name }}}\nimage: rabbitmq:4.1\n"
+    write(tmp_path, {".deploy/Chart.yaml": CHART, ".deploy/templates/bus.yaml": template})
+    assert f"helm template rabbitmq {tmp_path}/.deploy >" in list_commands(refuse(tmp_path))[0]
+
+
+def test_bitnamis_chart_is_not_rendered_in_vain(tmp_path):
+    dependency = "dependencies:\n  - name: rabbitmq\n    repository: oci://registry.invalid/bitnamicharts\n"
+    [advice] = refuse(write(tmp_path, {"Chart.yaml": CHART + dependency})).advice
+    assert isinstance(advice.steps[0], Untestable)
+
+
+def test_template_is_not_read_as_a_resource(tmp_path):
+    folder = copy_resources(tmp_path, "operator", ("name: orders\n  namespace", "name: {{ name }}\n  namespace"))
+    assert "templates of Kubernetes resources (cluster.yaml)" in str(refuse(folder))

@@ -1,0 +1,121 @@
+"""A StatefulSet gives its copy the files and variables that its pods would have."""
+
+import base64
+
+import pytest
+
+from pytest_rmqha.base.masking.known import masked
+from tests.support.kubernetes_folders import copy_resources, load, read_first_broker, refuse
+
+COMMAND = '"cp /settings/* /etc/rabbitmq/"'
+MOUNT = "            - {name: data, mountPath: /var/lib/rabbitmq}\n"
+VOLUMES = "      volumes:\n"
+
+
+def test_pods_get_their_names_files_and_substitutes(tmp_path):
+    files = load(copy_resources(tmp_path, "statefulset"))
+    service = files.deployment.services["orders-1"]
+
+    assert files.node_names["orders-1"] == "rabbit@orders-1.orders-nodes.default.svc.cluster.local"
+    assert "orders-1.orders-nodes.default.svc.cluster.local" in files.topology.hosts[1].aliases
+    assert {file.target for file in service.files} == {
+        "/etc/rabbitmq/rabbitmq.conf",
+        "/etc/rabbitmq/enabled_plugins",
+        "/etc/rabbitmq/conf.d/zz-rmqha-peers.conf",
+    }
+    assert service.hidden == ("/etc/rabbitmq",)
+    assert service.settings["environment"]["RABBITMQ_DEFAULT_PASS"] == "rmqha-substitute"
+    assert "RABBITMQ_ERLANG_COOKIE" not in service.settings["environment"]
+    assert any("orders-secrets is not in the folder" in text for text in files.deployment.substitutions)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "cp -Lr /settings/. /etc/rabbitmq",
+        "set -e; cp /settings/rabbitmq.conf /etc/rabbitmq && echo '' >> /etc/rabbitmq/rabbitmq.conf && ls -l /etc",
+        "cat /settings/rabbitmq.conf > /etc/rabbitmq/rabbitmq.conf\\nchown 999 /etc/rabbitmq/*",
+    ],
+)
+def test_copied_settings_are_found(tmp_path, script):
+    folder = copy_resources(tmp_path, "statefulset", (COMMAND, f'"{script}"'))
+    assert read_first_broker(folder)["heartbeat"].value == "20"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "envsubst < /settings/rabbitmq.conf > /etc/rabbitmq/rabbitmq.conf",
+        "cp /settings/* /etc/rabbitmq; echo heartbeat=0 >> /etc/rabbitmq/rabbitmq.conf",
+        "cp /settings/* /etc/rabbitmq; sed -i s/20/0/ /etc/rabbitmq/rabbitmq.conf",
+        "cp /in-the-image/rabbitmq.conf /etc/rabbitmq/",
+        "cp /settings/$STAGE.conf /etc/rabbitmq/rabbitmq.conf",
+    ],
+)
+def test_command_that_may_write_other_settings_is_refused(tmp_path, script):
+    folder = copy_resources(tmp_path, "statefulset", (COMMAND, f'"{script}"'))
+    assert "command of the container copy-settings in" in str(refuse(folder))
+
+
+def test_settings_are_read_only_where_the_broker_looks_for_them(tmp_path):
+    folder = copy_resources(
+        tmp_path,
+        "statefulset",
+        (COMMAND, '"true"'),
+        (MOUNT, f"{MOUNT}            - {{name: settings, mountPath: /conf}}\n"),
+    )
+    assert "heartbeat" not in read_first_broker(folder)
+    assert any("do not read /conf/rabbitmq.conf" in text for text in load(folder).deployment.assumptions)
+
+    brokers = folder / "brokers.yaml"
+    variable = "            - {name: RABBITMQ_CONFIG_FILE, value: /conf/rabbitmq}\n"
+    brokers.write_text(brokers.read_text().replace("          env:\n", f"          env:\n{variable}"))
+    assert read_first_broker(folder)["heartbeat"].value == "20"
+
+
+def test_secret_in_the_folder_is_used_and_masked(tmp_path):
+    folder = copy_resources(tmp_path, "statefulset")
+    encoded = base64.b64encode(b"violet-harbour-42").decode()
+    (folder / "secret.yaml").write_text(
+        f"apiVersion: v1\nkind: Secret\nmetadata: {{name: orders-secrets}}\ndata: {{password: {encoded}}}\n"
+        "stringData: {cookie: abcdefghijklmnop}\n"
+    )
+
+    environment = dict(load(folder).topology.brokers[0].environment)
+
+    assert environment["RABBITMQ_DEFAULT_PASS"] == "violet-harbour-42"
+    assert masked(f"a violet-harbour-42 b {encoded}") == "a *** b ***"
+
+
+def test_missing_config_map_is_refused_with_the_command_that_makes_it(tmp_path):
+    folder = copy_resources(tmp_path, "statefulset")
+    (folder / "settings.yaml").unlink()
+    (folder / "rabbitmq.conf").write_text("heartbeat = 20\n")
+
+    from_files, from_cluster = refuse(folder).advice
+
+    assert f"--from-file={folder}/rabbitmq.conf" in from_files.steps[0].line
+    assert from_cluster.steps[0].line.startswith("kubectl get configmap")
+
+
+@pytest.mark.parametrize(
+    ("path", "is_refused"),
+    [("/etc/rabbitmq/advanced.config", True), ("/etc/rabbitmq/conf.d/20-more.conf", True), ("/etc/tls", False)],
+)
+def test_missing_secret_is_refused_only_if_it_may_hold_settings(tmp_path, path, is_refused):
+    folder = copy_resources(
+        tmp_path,
+        "statefulset",
+        (MOUNT, f"{MOUNT}            - {{name: more, mountPath: {path}}}\n"),
+        (VOLUMES, f"{VOLUMES}        - {{name: more, secret: {{secretName: more}}}}\n"),
+    )
+    if is_refused:
+        assert refuse(folder).got == "more"
+    else:
+        assert any("The Secret more is not in the folder" in text for text in load(folder).deployment.substitutions)
+
+
+def test_hook_that_sets_a_policy_is_named(tmp_path):
+    hook = "          lifecycle: {postStart: {exec: {command: [rabbitmqctl, set_policy, ha, ., x]}}}\n"
+    folder = copy_resources(tmp_path, "statefulset", ("          env:\n", f"{hook}          env:\n"))
+    assert load(folder).deployment.skipped_setup == ("the postStart hook in brokers.yaml",)

@@ -21,13 +21,13 @@ pgrep -f '^-?([^ ]*/)?(ba|da|k|z|t?c|fi)?sh( -[il]+| --login)*$' | sed 's/^/shel
 ps -eo pid=,tty=,stat=,comm= | awk '$3 ~ /[+]/ && $4 ~ /^(ba|z)sh$/ {print $1, $2}' | while read -r pid terminal; do
   if stty -a -F "/dev/$terminal" 2>/dev/null | grep -q ' icanon'; then echo "busy $pid"; fi
 done
-ps -eo pid=,tty=,state= | awk '$2 != "?" {print "terminal", $1} $3 != "Z" {print "alive", $1}'
+ps -eo pid=,tty=,state=,nlwp= | awk '$2 != "?" {print "terminal", $1} $3 != "Z" || $4 > 1 {print "alive", $1}'
 """
 """Prints the processes and their control groups, and then the ids of some. The first word of a line says which.
 
 A ``shell`` has neither a script nor a command among its arguments. It is ``busy`` with builtins if it is in the
 foreground of a terminal in line mode, because the line editor of a prompt turns that mode off.
-A process that is not ``alive`` at the end is a zombie, or has ended meanwhile and may lack its control group.
+A process that is not ``alive`` at the end is a zombie without threads, or has ended meanwhile.
 
 It prints no arguments, because those of another service may hold its secrets.
 """

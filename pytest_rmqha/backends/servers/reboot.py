@@ -106,6 +106,9 @@ def list_effects(
     for unit in boot_units.values():
         if unit.file_state == "masked-runtime" and not unit.is_active and unit.name not in own_units:
             yield name_unit(unit.name, "is masked only until the next boot, which starts it")
+        is_wanted_mount = bool(unit.mount_point) and unit.is_loaded and not unit.has_unmet_condition
+        if is_wanted_mount and not unit.is_active and not unit.is_from_package:
+            yield _name_mount(unit, "is not mounted, and the next boot mounts it")
     on_demand = find_started_on_demand(ssh, units, boot_units)
     yield from _list_ended_units([unit for unit in units if unit.name not in on_demand], boot_units, busy_units)
     yield from _list_broken_services(ssh, units, busy_units)
@@ -151,10 +154,14 @@ def _list_ended_units(
         if unit.mount_point:
             is_of_system = unit.active_since <= booted_at or unit.mount_point.startswith(SYSTEM_MOUNTS)
             if not is_of_system:
-                yield Affected(f"mount:{percent_encode(unit.mount_point, keep='/')}", "is not mounted at boot")
+                yield _name_mount(unit, "is not mounted at boot")
         # The system leaves many finished units active, such as the checks of its file systems.
         elif unit.name in busy_units or not unit.is_part_of_system:
             yield name_unit(unit.name, "does not start at boot")
+
+
+def _name_mount(unit: Unit, description: str) -> Affected:
+    return Affected(f"mount:{percent_encode(unit.mount_point, keep='/')}", description)
 
 
 def _list_broken_services(ssh: SshConnection, units: Iterable[Unit], busy_units: Collection[str]) -> Iterator[Affected]:

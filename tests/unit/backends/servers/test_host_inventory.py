@@ -118,6 +118,11 @@ def test_file_system_that_was_mounted_by_hand_is_named(site):
     assert list_unagreed(site) == ["mount:/mnt/my%20keys"]
 
 
+def test_file_system_that_only_the_next_boot_mounts_is_named(site):
+    site.hosts["mq1"].units["srv-exports.mount"] = STOPPED | {"Where": "/srv/exports"}
+    assert list_unagreed(site) == ["mount:/srv/exports"]
+
+
 def test_task_that_a_heal_would_repeat_is_named(site):
     host = site.hosts["mq1"]
     host.start(900, "java", "worker.service")

@@ -29,6 +29,12 @@ RUN set -eu \
  && chmod 755 /usr/local/bin/docker-entrypoint.sh \
  && echo '[rabbitmq_prometheus].' > /etc/rabbitmq/enabled_plugins \
  && chown rabbitmq:rabbitmq /etc/rabbitmq/enabled_plugins
+# Debian's 4.3 is patched to permit transient queues. Upstream's default goes where no mount can hide it.
+RUN case $RABBITMQ_VERSION in 4.3*) \
+      sed -i 's/^\t{env, \[$/&{permit_deprecated_features, #{transient_nonexcl_queues => false}},/' \
+        /opt/rabbitmq/plugins/rabbit-*/ebin/rabbit.app \
+      && grep -q transient_nonexcl_queues /opt/rabbitmq/plugins/rabbit-*/ebin/rabbit.app ;; \
+    esac
 COPY --chown=rabbitmq:rabbitmq 10-defaults.conf 20-management_agent.disable_metrics_collector.conf /etc/rabbitmq/conf.d/
 ENV HOME=/var/lib/rabbitmq LANG=C.UTF-8 LANGUAGE=C.UTF-8 LC_ALL=C.UTF-8 RUNNING_UNDER_SYSTEMD=true
 VOLUME /var/lib/rabbitmq

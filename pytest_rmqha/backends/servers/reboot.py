@@ -100,15 +100,7 @@ def list_effects(
     for unit in list_stopped(_confirm_origin(list_requirements(ssh, ["reboot.target"]), packaged)):
         if not unit.is_from_package and unit.name not in boot_units:
             yield name_unit(unit.name, "starts when the host shuts down")
-    for unit in list_stopped(boot_units.values()):
-        if unit.name not in own_units and not unit.has_finished:  # such a task runs at every boot
-            yield name_unit(unit.name, "is stopped, and starts at boot")
-    for unit in boot_units.values():
-        if unit.file_state == "masked-runtime" and not unit.is_active and unit.name not in own_units:
-            yield name_unit(unit.name, "is masked only until the next boot, which starts it")
-        is_wanted_mount = bool(unit.mount_point) and unit.is_loaded and not unit.has_unmet_condition
-        if is_wanted_mount and not unit.is_active and not unit.is_from_package:
-            yield _name_mount(unit, "is not mounted, and the next boot mounts it")
+    yield from _list_started_at_boot(boot_units, own_units)
     on_demand = find_started_on_demand(ssh, units, boot_units)
     yield from _list_ended_units([unit for unit in units if unit.name not in on_demand], boot_units, busy_units)
     yield from _list_broken_services(ssh, units, busy_units)
@@ -119,6 +111,18 @@ def list_effects(
         is_named_as_listener = process.pid in listening and process.name not in SYSTEM_PROGRAMS
         if process.parent not in jobs and not is_named_as_listener:
             yield _name_job(process, jobs)
+
+
+def _list_started_at_boot(boot_units: Mapping[str, Unit], own_units: Collection[str]) -> Iterator[Affected]:
+    for unit in list_stopped(boot_units.values()):
+        if unit.name not in own_units and not unit.has_finished:  # such a task runs at every boot
+            yield name_unit(unit.name, "is stopped, and starts at boot")
+    for unit in boot_units.values():
+        if unit.file_state == "masked-runtime" and not unit.is_active and unit.name not in own_units:
+            yield name_unit(unit.name, "is masked only until the next boot, which starts it")
+        is_wanted_mount = bool(unit.mount_point) and unit.is_loaded and not unit.has_unmet_condition
+        if is_wanted_mount and not unit.is_active and not unit.is_from_package:
+            yield _name_mount(unit, "is not mounted, and the next boot mounts it")
 
 
 def _confirm_origin(units: Iterable[Unit], packaged_files: Collection[str]) -> list[Unit]:

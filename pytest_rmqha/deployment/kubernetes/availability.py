@@ -10,6 +10,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.rabbitmq.broker_environment import find_node_folder, get_variable
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Orchestration
+from pytest_rmqha.deployment.kubernetes.commands import list_command_lines
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import find_mount
 from pytest_rmqha.deployment.kubernetes.workload import STATEFUL_SET, Workload
@@ -32,11 +33,12 @@ _NEEDS_BOOT = re.compile(
     r"|node_health_check|await_startup|cluster_status|status|list_\w+)\b|\bapi/"
 )
 """Matches a command that fails while a broker waits for its peers, such as ``rabbitmq-diagnostics check_running``."""
-_ONLY_PINGS = re.compile(
-    r"(?:(?:/usr)?(?:/bin/)?(?:ba)?sh -e?c )?\S*rabbitmq(?:ctl|-diagnostics)(?: -[-\w]+)* ping(?: -[-\w]+)*"
-)
+_OPTIONS = r"(?: -[-\w=]+(?: \d+)?)*"
+_ONLY_PINGS = re.compile(rf"(?:\S*sh -e?c )?\S*rabbitmq(?:ctl|-diagnostics){_OPTIONS} ping{_OPTIONS}")
 """Matches ``rabbitmq-diagnostics -q ping``, which succeeds as soon as Erlang runs."""
-_FORCES_BOOT = re.compile(r"force_boot|force_load")
+_FORCES_BOOT = re.compile(r"rabbitmqctl force_boot|touch \S*force_load")
+_DELETES_DATA = re.compile(r"\brm -\w*[rR].* \S*(?:/mnesia(?:/\S*)?|/\*)(?: |$)|rabbitmqctl (?:force_)?reset")
+"""Matches ``rm -rf /var/lib/rabbitmq/mnesia``, but not the removal of ``lost+found``."""
 
 
 def inspect_pods(workload: Workload, files: MemberFiles, node_names: Mapping[str, str]) -> Orchestration:
@@ -64,6 +66,10 @@ def _check_data(workload: Workload, files: MemberFiles, node_names: Mapping[str,
     for folder in _list_data_folders(files, node_names):
         if failure := _check_folder(workload, folder):
             return failure
+
+    if command := _find_command(workload, _DELETES_DATA):
+        doubt = "a command may delete the broker's data whenever a pod starts"
+        return _fail(KEEPS_DATA, doubt, command, "Remove that command.", Outcome.UNDECIDED)
 
     # A broker looks for its data in a folder that is named after its node.
     pod_name, node_name = next(iter(node_names.items()))
@@ -125,7 +131,7 @@ def _check_start_order(workload: Workload) -> Verdict:
     default_policy = "OrderedReady" if workload.resource.kind == STATEFUL_SET else "Parallel"
     if (policy.text or default_policy) == "Parallel" or len(workload.pod_names) == 1:
         return Verdict(Outcome.HELD, STARTS_AGAIN, "no pod waits for another to be ready")
-    if _forces_boot(workload):
+    if _find_command(workload, _FORCES_BOOT):
         return Verdict(Outcome.HELD, STARTS_AGAIN, "the first pod is forced to boot without its peers")
 
     reason = "after a full stop, the first pod waits for peers that start only when it is ready"
@@ -133,13 +139,17 @@ def _check_start_order(workload: Workload) -> Verdict:
         return _fail(STARTS_AGAIN, reason, policy, "Remove this line, and create the StatefulSet again.")
     probes = [workload.container[key] for key in ("readinessProbe", "startupProbe") if workload.container[key]]
     needs = {probe: _needs_running_broker(probe, workload.container) for probe in probes}
+    hook = workload.container["lifecycle"]["postStart"]
+    hook_command = " ".join(hook["exec"]["command"].texts)
+    if _NEEDS_BOOT.search(hook_command):  # a pod is not ready before this hook has ended, which a time-out may ensure
+        needs[hook] = None
     for probe, need in needs.items():
         if need:
             return _fail(STARTS_AGAIN, reason, probe, USE_PARALLEL)
     for probe, need in needs.items():
         if need is None:
             doubt = (
-                "the pods start in order, and it is unknown whether a probe passes while a broker waits for its peers"
+                "the pods start in order, and it is unknown whether one gets ready while its broker waits for its peers"
             )
             return _fail(STARTS_AGAIN, doubt, probe, USE_PARALLEL, Outcome.UNDECIDED)
     return Verdict(Outcome.HELD, STARTS_AGAIN, "a pod is ready while its broker still waits for its peers")
@@ -157,25 +167,44 @@ def _needs_running_broker(probe: Value, container: Value) -> bool | None:
     return True if _NEEDS_BOOT.search(command) and "||" not in command else None
 
 
-def _forces_boot(workload: Workload) -> bool:
+def _find_command(workload: Workload, pattern: re.Pattern[str]) -> Value | None:
+    """Return the command of the broker's container or of an init container that has this pattern."""
     for container in (*workload.pod["initContainers"].items, workload.container):
-        if _FORCES_BOOT.search(" ".join([*container["command"].texts, *container["args"].texts])):
-            return True
-    return False
+        if any(pattern.search(line) for line in list_command_lines(container)):
+            return container["command"] or container["args"]
+    return None
+
+
+def _is_spread(workload: Workload) -> bool:
+    """Return whether a rule keeps the brokers' pods away from each other, rather than from other pods."""
+    affinity = workload.pod["affinity"] or workload.resource.spec["affinity"]
+    terms = list(workload.pod["topologySpreadConstraints"].items)
+    for rules in affinity["podAntiAffinity"].entries.values():
+        terms += [rule["podAffinityTerm"] or rule for rule in rules.items]
+    return any(_selects(term["labelSelector"], workload.labels) for term in terms)
+
+
+def _selects(selector: Value, labels: Mapping[str, str]) -> bool:
+    if not selector or any(labels.get(key) != value.text for key, value in selector["matchLabels"].entries.items()):
+        return False
+    for expression in selector["matchExpressions"].items:
+        label = labels.get(expression["key"].text)
+        is_listed = label in expression["values"].texts
+        results = {"In": is_listed, "NotIn": not is_listed, "Exists": label is not None, "DoesNotExist": label is None}
+        if not results.get(expression["operator"].text):
+            return False
+    return True
 
 
 def _list_risks(workload: Workload, files: MemberFiles, node_names: Mapping[str, str]) -> Iterator[Note]:
     names = (str(workload.resource),)
-    affinity = workload.pod["affinity"] or workload.resource.spec["affinity"]
-    has_anti_affinity = any(terms.items for terms in affinity["podAntiAffinity"].entries.values())
-    is_spread = has_anti_affinity or bool(workload.pod["topologySpreadConstraints"].items)
-    if len(node_names) > 1 and not is_spread:
+    if len(node_names) > 1 and not _is_spread(workload):
         text = (
             "nothing spreads the pods over nodes, so the loss of one node can stop a majority of the brokers. "
             "Add a podAntiAffinity on kubernetes.io/hostname"
         )
         yield Note(KNOWN_RISK, text, names)
-    if _forces_boot(workload):
+    if _find_command(workload, _FORCES_BOOT):
         text = (
             "a pod forces its broker to boot, which the copy does not do, and which can discard its peers' newer data"
         )
@@ -186,3 +215,7 @@ def _list_risks(workload: Workload, files: MemberFiles, node_names: Mapping[str,
         volume = workload.pod["volumes"].find_item(mount.volume) if mount else None
         if volume is not None and volume["hostPath"]:
             yield Note(KNOWN_RISK, "the data is in a hostPath, so a pod that moves to another node starts empty", names)
+        if volume is not None and volume["persistentVolumeClaim"] and len(node_names) > 1:
+            yield Note(
+                KNOWN_RISK, "all pods share one claim, so their replicas are lost together with its volume", names
+            )

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+from pytest_rmqha.base.advice import Draft, advise
 from pytest_rmqha.config.lint.peers import BACKEND, NODES
 from pytest_rmqha.config.loading.origin import LOAD_KEYS
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, MemberFiles, find_file_at
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
-from pytest_rmqha.deployment.kubernetes.commands import follow_commands
+from pytest_rmqha.deployment.kubernetes.commands import COOKIE_FILE, follow_commands
 from pytest_rmqha.deployment.kubernetes.references import SECRET, References
+from pytest_rmqha.deployment.kubernetes.selection import CONTAINER_PREFIX
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import Volumes, list_mounts
 from pytest_rmqha.deployment.kubernetes.workload import Workload
+from pytest_rmqha.deployment.overrides import StatedRole
 from pytest_rmqha.errors import UserInputError
 
 SETTINGS_FOLDER = PurePosixPath("/etc/rabbitmq")
@@ -29,15 +32,16 @@ PATH_VARIABLES = {
 }
 """The variable that can move each main file."""
 COPY_FROM_POD = (
-    "copy /etc/rabbitmq from a running pod into a ConfigMap that is mounted there, and test a copy of the resources "
-    "without that command"
+    "Otherwise, copy /etc/rabbitmq from a running pod into a ConfigMap that is mounted there, and test a copy of the "
+    "resources without that command"
 )
 
 
 class PodFiles:
     """The files that every pod of a workload has when its broker starts."""
 
-    def __init__(self, workload: Workload, references: References) -> None:
+    def __init__(self, workload: Workload, references: References, ignored_names: Collection[str]) -> None:
+        self._ignored_names = ignored_names
         self._workload = workload
         self._references = references
         self._notes = references.notes
@@ -57,14 +61,19 @@ class PodFiles:
         shared_volumes = {mount.volume for mount in self._mounts} & {mount.volume for mount in list_mounts(container)}
         if not shared_volumes and container is not self._workload.container:
             return
-        if program := follow_commands(container, self._volumes):
+        runs_own_entrypoint = (
+            container is not self._workload.container and not container["command"] and not container["args"]
+        )
+        if runs_own_entrypoint:
+            self._unknown_commands.append((container, "the entrypoint of its image"))
+        elif program := follow_commands(container, self._volumes):
             self._unknown_commands.append((container, program))
 
     def list_files(self, variables: Mapping[str, str]) -> list[ConfigFile]:
         """Return the files of a broker with these variables. Raise UserInputError if its settings are unknown."""
         by_target = {file.target: file for file in self._workload.files}
         for path, file in self._volumes.list_visible(self._workload.container).items():
-            if path.name != ".erlang.cookie":  # the run generates the cookie
+            if path.name != COOKIE_FILE:  # the run generates the cookie
                 by_target[str(path)] = file
 
         main_paths = _find_main_paths(list(by_target.values()), variables)
@@ -101,11 +110,16 @@ class PodFiles:
         for container, program in self._unknown_commands:
             name = container["name"].text
             volumes = {mount.volume for mount in list_mounts(container)}
-            if container is self._workload.container or not setting_volumes.isdisjoint(volumes):
-                place = (container["command"] or container["args"]).position
+            may_write_settings = container is self._workload.container or not setting_volumes.isdisjoint(volumes)
+            if may_write_settings and CONTAINER_PREFIX + name not in self._ignored_names:
+                what = f"command of the container {name} in {(container['command'] or container['args']).position}"
                 expected = "commands that only copy files, because the settings that others produce are unknown"
-                raise UserInputError(f"command of the container {name} in {place}", program, expected, COPY_FROM_POD)
-            self._notes.substitute(f"The init container {name} does not run, so the copy lacks whatever it writes.")
+                draft = Draft({"roles": {CONTAINER_PREFIX + name: StatedRole.IGNORE.value}})
+                advice = advise(draft, when="if it changes none of the brokers' settings")
+                raise UserInputError(what, program, expected, [advice], note=COPY_FROM_POD)
+            self._notes.substitute(
+                f"The container {name} does not run {program}, so the copy lacks whatever that writes."
+            )
 
     def _check_missing_secrets(self, absent_paths: Sequence[PurePosixPath]) -> None:
         """Refuse a missing Secret that may hold settings or definitions. Others hold passwords and certificates."""
@@ -136,7 +150,7 @@ class PodFiles:
 
 def _may_hold_settings(mount_path: PurePosixPath, absent_paths: Sequence[PurePosixPath]) -> bool:
     if mount_path.is_relative_to(DROP_INS):
-        return "user" not in mount_path.name  # as in 11-default_user.conf
+        return "default_user" not in mount_path.name.replace("-", "_")  # as in 11-default_user.conf
     return any(path.is_relative_to(mount_path) or mount_path.is_relative_to(path) for path in absent_paths)
 
 

@@ -15,6 +15,7 @@ from collections.abc import Iterator, Sequence
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import Volumes
 
+COOKIE_FILE = ".erlang.cookie"
 SHELLS = ("sh", "bash", "ash", "dash")
 BROKER_PROGRAMS = ("rabbitmq-server", "docker-entrypoint.sh")
 WITHOUT_EFFECT = ("ls", "echo", "cat", "chmod", "chown", "chgrp", "mkdir", "set", "sleep", "true", "ulimit", "touch")
@@ -33,6 +34,11 @@ def follow_commands(container: Value, volumes: Volumes) -> str | None:
         if not _follow(words, container, volumes):
             unknown.append(words[0])
     return unknown[0] if unknown else None
+
+
+def list_command_lines(container: Value) -> list[str]:
+    """Return each simple command of a container, without comments and quotation marks."""
+    return [" ".join(words) for words in _list_commands([*container["command"].texts, *container["args"].texts])]
 
 
 def _list_commands(arguments: Sequence[str]) -> Iterator[list[str]]:
@@ -71,7 +77,7 @@ def _follow(words: Sequence[str], container: Value, volumes: Volumes) -> bool:
     operands = [word for word in words[1:] if not word.startswith("-")]
     if _APPENDS_NEWLINE.fullmatch(" ".join(words)):
         return True
-    if any(".erlang.cookie" in word for word in words):  # the run generates the cookie
+    if words[-1].endswith(COOKIE_FILE):  # the run generates the cookie
         return True
     if program == "cat" and len(operands) == 3 and operands[1] == ">":
         program = "cp"
@@ -82,7 +88,9 @@ def _follow(words: Sequence[str], container: Value, volumes: Volumes) -> bool:
         *sources, destination = operands
         if not all(path.startswith("/") and "$" not in path for path in operands):
             return False
-        copied = [volumes.copy(container, source, destination) for source in sources]
+        copied = [
+            volumes.copy(container, source, destination) for source in sources if not source.endswith(COOKIE_FILE)
+        ]
         return all(copied)
     if program in BROKER_PROGRAMS:
         return all(posixpath.basename(word) in BROKER_PROGRAMS for word in words)

@@ -8,8 +8,10 @@ from pathlib import Path
 
 from pytest_rmqha.base.advice import Untestable, advise
 from pytest_rmqha.config.lint.peers import BACKEND, NODES, get_backend_name
+from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable, resolve_node_name
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
+from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles, read_file
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.deployment.compose.broker_image import (
@@ -32,12 +34,14 @@ from pytest_rmqha.deployment.kubernetes.variables import read_variables
 from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_KIND, Workload, read_plain_workload
 from pytest_rmqha.deployment.network import GATEWAY_OCTET, AddressPool
 from pytest_rmqha.deployment.notes import Notes
-from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides
+from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BrokerSpec, HostSpec, Topology
 
 KUBERNETES = "Kubernetes"
+MAX_FILES_SHOWN = 10
 COOKIE = "RABBITMQ_ERLANG_COOKIE"
 NEWEST_SERIES = list(SERIES)[-1]
 KEYS_WITHOUT_EFFECT = ("compose", "hosts", "vip", "entry_port", "build")
@@ -49,8 +53,7 @@ _SETS_DEFINITIONS = re.compile(
 
 def import_kubernetes(source: Source, manifests: Manifests, clusters: Sequence[Resource]) -> Deployment:
     """Return the copy of one of the clusters. Raise UserInputError if it cannot be tested."""
-    if source.file is None:
-        rendering.reject_kustomized(manifests, [cluster.path for cluster in clusters])
+    rendering.reject_kustomized(manifests, [cluster.path for cluster in clusters])
     _reject_keys_without_effect(source.overrides)
     resource = choose_cluster(clusters, source.overrides, source.folder)
 
@@ -75,7 +78,7 @@ def _build_deployment(source: Source, workload: Workload, references: References
     image = _choose_image(workload, source.overrides.version, image_notes)
     pool = AddressPool({})
     gateway = pool.take(GATEWAY_OCTET)
-    pod_files = PodFiles(workload, references)
+    pod_files = PodFiles(workload, references, source.overrides.list_names(StatedRole.IGNORE))
     pods = {name: _read_pod(workload, name, pool.take(), pod_files, references) for name in workload.pod_names}
     node_names = {name: resolve_node_name(files, name, files.environment) for name, files in pods.items()}
 
@@ -85,6 +88,8 @@ def _build_deployment(source: Source, workload: Workload, references: References
     resources = topology.find_topology(references)
     imported = _read_definitions(source, resources, references)
     _note_omissions(workload, resources, references)
+    if imported is None and not find_boot_definitions(first_pod):
+        notes.assume(f"The cluster has no queues or policies of yours, because none were found in {source.folder}.")
 
     return Deployment(
         folder=source.folder,
@@ -178,6 +183,7 @@ def _replace_discovery(pods: Mapping[str, MemberFiles], node_names: Mapping[str,
         notes.assume("The pods have no peer discovery, so the brokers are joined with rabbitmqctl join_cluster.")
         return BY_OPERATOR
 
+    _require_discovery_plugin(backend, first_pod)
     notes.substitute(f"A list of the nodes replaces peer discovery by {get_backend_name(backend)}.")
     for files in pods.values():
         files.append(list_peers(list(node_names.values())))
@@ -187,6 +193,17 @@ def _replace_discovery(pods: Mapping[str, MemberFiles], node_names: Mapping[str,
         remedy = "move the cluster_formation settings to rabbitmq.conf"
         raise UserInputError(what, "Erlang terms", "settings that a file in conf.d can replace", remedy)
     return BY_DISCOVERY
+
+
+def _require_discovery_plugin(backend: BrokerSetting, files: MemberFiles) -> None:
+    """Raise UserInputError if the real brokers lack the back end. The list of nodes would hide that."""
+    name = get_backend_name(backend).replace("kubernetes", "k8s")
+    plugin = f"rabbitmq_peer_discovery_{name}"
+    enabled, _ = read_enabled_plugins(files) or ({plugin}, "")  # without a list, the image may enable it
+    if name != "dns" and enabled.isdisjoint({plugin, "ALL"}):
+        what = f"peer discovery in {backend.file.where(backend.line)}"
+        expected = "a back end whose plugin is enabled, or the brokers cannot form a cluster"
+        raise UserInputError(what, backend.value, expected, f"add {plugin} to enabled_plugins")
 
 
 def _read_definitions(source: Source, resources: Sequence[Resource], references: References) -> ConfigFile | None:
@@ -206,8 +223,9 @@ def _note_omissions(workload: Workload, resources: Sequence[Resource], reference
     notes.substitute("The copy has no probes, lifecycle hooks or resource limits.")
     if any(resource.kind in topology.ACCOUNT_KINDS for resource in resources):
         notes.substitute("The topology operator's users and permissions are left out.")
-    for path in references.manifests.templates:
-        notes.assume(f"{_name(path, references)} is a template, so its resources are not read.")
+    files = [_name(path, references) for path in dict.fromkeys(resource.path for resource in resources)]
+    if len(files) > 1:
+        notes.assume(f"The topology resources in {format_list(files, MAX_FILES_SHOWN)} are applied together.")
     for chart in rendering.find_broker_charts(references.manifests):
         notes.assume(f"The Helm chart in {_name(chart, references)} is not what deploys {workload.resource}.")
 
@@ -219,10 +237,13 @@ def _name(path: Path, references: References) -> str:
 def _list_skipped_setup(workload: Workload, resources: Sequence[Resource], references: References) -> Iterator[str]:
     """Yield what sets policies or definitions in Kubernetes, but not in the copy."""
     yield from (str(resource) for resource in resources if resource.kind in topology.UNREAD_KINDS)
+    for resource in topology.find_unassigned(references):
+        yield f"{resource}, whose connectionSecret may lead to this cluster"
+    yield from (_name(path, references) for path in references.manifests.templates)
     hook = workload.container["lifecycle"]["postStart"]
     if _SETS_DEFINITIONS.search(" ".join(hook["exec"]["command"].texts)):
         yield f"the postStart hook in {_name(hook.file.origin, references)}"
-    for job in references.manifests.find(["Job"], mentioning="rabbit"):
+    for job in references.manifests.find(["Job"], mentioning=_SETS_DEFINITIONS.pattern):
         for container in job.spec["template"]["spec"]["containers"].items:
             if _SETS_DEFINITIONS.search(" ".join([*container["command"].texts, *container["args"].texts])):
                 yield str(job)

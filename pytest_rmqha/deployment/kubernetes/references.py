@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -38,6 +39,14 @@ class Item(NamedTuple):
         return extract_file(self.value, target, is_base64=self.is_base64, mode=mode)
 
 
+def require_one(namesakes: Sequence[Resource]) -> None:
+    """Raise UserInputError if several files define one resource, as they do for several environments."""
+    if len(namesakes) > 1:
+        got = format_list([resource.body.position for resource in namesakes])
+        remedy = "copy the resources that you apply together into a folder of their own, and name that folder"
+        raise UserInputError(str(namesakes[0]), got, "one such resource", remedy)
+
+
 @dataclass
 class References:
     """Resolves the references of the resource ``owner``, and records the files that they lead to."""
@@ -49,15 +58,12 @@ class References:
 
     def find(self, kind: str, name: Value) -> dict[str, Item] | None:
         """Return the keys of a ConfigMap or a Secret, or None if it is not in the folder."""
-        candidates = self.manifests.find([kind], mentioning=name.require_text())
+        candidates = self.manifests.find([kind], mentioning=re.escape(name.require_text()))
         namesakes = [other for other in candidates if other.name == name.text and other.may_be_in(self.owner.namespace)]
         nearest = find_nearest(namesakes, self.owner.path)
-        if not nearest:
+        if not nearest or nearest[0].body["sops"]:  # only its owner can decrypt it
             return None
-        if len(nearest) > 1:
-            got = format_list([resource.body.position for resource in nearest])
-            remedy = "name a folder with only the resources that you apply together"
-            raise UserInputError(f"{kind} {name.text} of {self.owner}", got, "one such resource", remedy)
+        require_one(nearest)
 
         body = nearest[0].body
         self.used_paths.add(nearest[0].path)
@@ -67,7 +73,9 @@ class References:
         return items
 
     def note_substituted_secret(self, name: Value) -> None:
-        self.notes.substitute(f"The Secret {name.text} is not in the folder, so the copy has substitutes for it.")
+        self.notes.substitute(
+            f"The Secret {name.text} is not readable in the folder, so the copy has substitutes for it."
+        )
 
     def explain_missing(self, kind: str, name: Value, keys: Collection[str] = ()) -> UserInputError:
         """Return the error for a resource without which the brokers would have other settings.

@@ -11,13 +11,12 @@ import yaml
 
 from pytest_rmqha.base.advice import Advice, Command, Untestable, advise, quote_path, verify_command
 from pytest_rmqha.config.source.yaml_reader import parse_nodes
-from pytest_rmqha.deployment.kubernetes.resources import CHART_FILE, YAML_SUFFIXES, Manifests
+from pytest_rmqha.deployment.kubernetes.resources import CHART_FILE, RENDERED_FOLDER, YAML_SUFFIXES, Manifests
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 
 MAX_ALTERNATIVES = 8
-RENDERED_FOLDER = "rmqha-rendered"
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 INCLUDING_KEYS = ("resources", "bases", "components")
 KEYS_WITHOUT_EFFECT = ("apiVersion", "kind", "metadata", "namespace", "labels", "commonLabels", "commonAnnotations")
@@ -65,8 +64,8 @@ def _has_effect(kustomization: dict[str, yaml.Node]) -> bool:
 
 def _has_patch(folder: Path, kustomization: dict[str, yaml.Node], paths: Sequence[Path]) -> bool:
     """Return whether one of the files is a patch for a base that is not in the folder."""
-    has_patches = any(key.startswith("patches") for key in kustomization)
-    return has_patches and any(path.parent == folder for path in paths)
+    patches = [yaml.serialize(node) for key, node in kustomization.items() if key.startswith("patches")]
+    return any(path.parent == folder and path.name in text for path in paths for text in patches)
 
 
 def _list_included(root: Path, kustomizations: dict[Path, dict[str, yaml.Node]]) -> Iterator[Path]:

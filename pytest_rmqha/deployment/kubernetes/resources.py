@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -20,6 +20,9 @@ from pytest_rmqha.errors import UserInputError
 
 YAML_SUFFIXES = (".yaml", ".yml")
 CHART_FILE = "Chart.yaml"
+RENDERED_FOLDER = "rmqha-rendered"
+"""Where the advice renders a chart. It is read only if it is named, because the chart may have changed since."""
+_SECRET_KIND = re.compile(r"kind\W+Secret\b")
 _TEMPLATE_ACTION = re.compile(r"^[^#\n]*(?:\{\{|\{%)", re.MULTILINE)
 """Matches ``{{ .Values.size }}`` or ``{% if tls %}`` outside a comment."""
 
@@ -48,6 +51,10 @@ class Resource:
         return self.body["metadata"]["namespace"].text
 
     @property
+    def qualified_name(self) -> str:
+        return f"{self.namespace}/{self.name}" if self.namespace else self.name
+
+    @property
     def spec(self) -> Value:
         return self.body["spec"]
 
@@ -64,23 +71,41 @@ class Resource:
 
 
 class _ManifestReader(YamlReader):
-    def read(self, file: ConfigFile) -> Iterator[Resource]:
+    def read(self, file: ConfigFile, *, may_be_template: bool) -> Iterator[Resource]:
         """Yield the resources at any depth, because a List or a playbook wraps them."""
-        waiting = list(reversed(self._parse_documents(file.text)))
-        visited = set()
-        while waiting:
-            node = waiting.pop()
-            if id(node) in visited:
-                continue
-            visited.add(id(node))
-            if isinstance(node, yaml.SequenceNode):
-                waiting += reversed(node.value)
-            elif isinstance(node, yaml.MappingNode):
-                body = Value(file, node, get_line(node))
-                if _is_resource(body):
-                    yield Resource(body)
-                else:
-                    waiting += [value for _, value in reversed(node.value)]
+        roots = self._parse_documents(file.text)
+        resources = []
+        for node in _walk_mappings(roots, lambda node: not _is_resource(Value(file, node, 0))):
+            body = Value(file, node, get_line(node))
+            if _is_resource(body):
+                resources.append(Resource(body))
+        if may_be_template:
+            self._reject_placeholders(resources)
+        yield from resources
+
+    def _reject_placeholders(self, resources: Sequence[Resource]) -> None:
+        """Raise UserInputError for an unquoted ``{{ name }}``, which YAML takes for a mapping with a mapping as key."""
+        roots = [resource.body.node for resource in resources if resource.body.node is not None]
+        for node in _walk_mappings(roots, lambda _: True):
+            if any(isinstance(key, yaml.MappingNode) for key, _ in node.value):
+                raise self._make_error(get_line(node), "value", "a placeholder", "a value", "render the template")
+
+
+def _walk_mappings(roots: Sequence[yaml.Node], enters: Callable[[yaml.Node], bool]) -> Iterator[yaml.MappingNode]:
+    """Yield each mapping once, in the order of the file, and look into those that ``enters`` accepts."""
+    waiting = list(reversed(roots))
+    visited = set()
+    while waiting:
+        node = waiting.pop()
+        if id(node) in visited:
+            continue
+        visited.add(id(node))
+        if isinstance(node, yaml.SequenceNode):
+            waiting += reversed(node.value)
+        elif isinstance(node, yaml.MappingNode):
+            yield node
+            if enters(node):
+                waiting += [value for _, value in reversed(node.value)]
 
 
 def _is_resource(body: Value) -> bool:
@@ -101,7 +126,8 @@ class Manifests:
     def paths(self) -> list[Path]:
         """All files of the folder, without links that lead out of it."""
         paths, _ = search_folder(self.folder)
-        return [path for path in paths if Path(os.path.realpath(path)).is_relative_to(self.folder)]
+        inside = [path for path in paths if Path(os.path.realpath(path)).is_relative_to(self.folder)]
+        return [path for path in inside if RENDERED_FOLDER not in path.relative_to(self.folder).parts]
 
     @cached_property
     def charts(self) -> list[Path]:
@@ -119,12 +145,12 @@ class Manifests:
         return texts
 
     def find(self, kinds: Collection[str], mentioning: str, paths: Sequence[Path] | None = None) -> list[Resource]:
-        """Return the resources of these kinds, from the files that have this word in any letter case."""
+        """Return the resources of these kinds, from the files in which this regular expression matches."""
         has_kind = re.compile(rf"""\bkind["']?\s*:\s*["']?(?:{"|".join(kinds)})\b""")
         resources = []
         for path in self._files if paths is None else paths:
             text = self._files.get(path, "")
-            if has_kind.search(text) and mentioning.lower() in text.lower():
+            if has_kind.search(text) and re.search(mentioning, text):
                 resources += [resource for resource in self._read(path) if resource.kind in kinds]
         return resources
 
@@ -139,16 +165,16 @@ class Manifests:
             got = f"{len(file.content) / MEGABYTE:.1f} MB"
             remedy = "move the resources of RabbitMQ into a folder of their own, and name that folder"
             raise UserInputError(f"manifest {path}", got, f"at most {MAX_SETTINGS_MEGABYTES} MB", remedy)
+        may_be_template = _TEMPLATE_ACTION.search(file.text) is not None
         try:
-            resources = list(_ManifestReader(str(path)).read(file))
-            for resource in resources:
-                _ = resource.name, resource.namespace  # YAML takes an unquoted {{ name }} for a mapping
-        except UserInputError:
-            if not _TEMPLATE_ACTION.search(file.text):
-                raise
-            self.templates.append(path)
-            return []
-        return resources
+            return list(_ManifestReader(str(path)).read(file, may_be_template=may_be_template))
+        except UserInputError as error:
+            if may_be_template:
+                self.templates.append(path)
+                return []
+            if _SECRET_KIND.search(file.text):  # the reader quotes the line
+                raise UserInputError(error.what, "other text", "valid YAML", "correct the syntax") from None
+            raise
 
 
 def find_nearest(resources: Sequence[Resource], origin: Path) -> list[Resource]:

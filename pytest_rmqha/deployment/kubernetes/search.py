@@ -9,7 +9,12 @@ from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.kubernetes import rendering
 from pytest_rmqha.deployment.kubernetes.importer import import_kubernetes
 from pytest_rmqha.deployment.kubernetes.resources import Manifests
-from pytest_rmqha.deployment.kubernetes.selection import advise_on_clusters, count_stated_replicas, find_clusters
+from pytest_rmqha.deployment.kubernetes.selection import (
+    advise_on_clusters,
+    count_stated_replicas,
+    find_clusters,
+    list_names,
+)
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 
@@ -39,7 +44,8 @@ def names_resource(source: Source) -> bool:
     """Return whether ``roles`` in rmqha.yaml selects among Kubernetes resources, rather than among hosts."""
     if not source.overrides.roles:
         return False
-    return any(cluster.name in source.overrides.roles for cluster in find_clusters(Manifests(source.folder)))
+    clusters = find_clusters(Manifests(source.folder))
+    return any(not source.overrides.roles.keys().isdisjoint(list_names(cluster)) for cluster in clusters)
 
 
 def explain_other_cluster(folder: Path) -> UserInputError | None:

@@ -15,7 +15,7 @@ from pytest_rmqha.config.editing.lines import append_lines
 from pytest_rmqha.config.source.config_file import Export
 from pytest_rmqha.config.source.limits import refuse_excessive_definitions
 from pytest_rmqha.deployment.kubernetes import yaml_edits
-from pytest_rmqha.deployment.kubernetes.references import References
+from pytest_rmqha.deployment.kubernetes.references import References, require_one
 from pytest_rmqha.deployment.kubernetes.resources import Resource, find_nearest
 from pytest_rmqha.deployment.kubernetes.selection import find_clusters
 from pytest_rmqha.deployment.kubernetes.values import Value
@@ -101,23 +101,40 @@ class _Entry:
 def find_topology(references: References) -> list[Resource]:
     """Return the topology operator's resources for the cluster, each of them once."""
     owner = references.owner
-    # A file with another cluster of this name is for another environment.
-    other_files = {other.path for other in find_clusters(references.manifests) if other.name == owner.name}
-    other_files.discard(owner.path)
-
+    namesakes = [other for other in find_clusters(references.manifests) if other.name == owner.name]
     by_name: dict[tuple[str, str], list[Resource]] = {}
-    for resource in references.manifests.find([*SECTIONS, *UNREAD_KINDS, *ACCOUNT_KINDS], mentioning=GROUP):
-        if resource.group == GROUP and resource.path not in other_files and _refers_to(resource, owner):
-            by_name.setdefault((resource.kind, resource.name), []).append(resource)
+    for resource in _list_topology(references):
+        # One that is nearer to another cluster of this name is for another environment.
+        is_near = any(cluster.path == owner.path for cluster in find_nearest(namesakes, resource.path))
+        if is_near and _refers_to(resource, owner):
+            by_name.setdefault((resource.kind, resource.qualified_name), []).append(resource)
 
     resources = []
-    for namesakes in by_name.values():
-        resources += find_nearest(namesakes, owner.path)
+    for copies in by_name.values():
+        nearest = find_nearest(copies, owner.path)
+        require_one(nearest)
+        resources += nearest
     return resources
 
 
+def find_unassigned(references: References) -> list[Resource]:
+    """Return the resources that reach some cluster through a Secret, if the operator manages this one."""
+    if references.owner.group != GROUP:
+        return []
+    return [resource for resource in _list_topology(references) if _get_reference(resource)["connectionSecret"]]
+
+
+def _list_topology(references: References) -> list[Resource]:
+    kinds = [*SECTIONS, *UNREAD_KINDS, *ACCOUNT_KINDS]
+    return [resource for resource in references.manifests.find(kinds, mentioning=GROUP) if resource.group == GROUP]
+
+
+def _get_reference(resource: Resource) -> Value:
+    return resource.spec["rabbitmqClusterReference"]
+
+
 def _refers_to(resource: Resource, cluster: Resource) -> bool:
-    reference = resource.spec["rabbitmqClusterReference"]
+    reference = _get_reference(resource)
     if reference["connectionSecret"]:  # the way to reach a cluster that the operator does not manage
         return cluster.group != GROUP
     namespace = reference["namespace"].text or resource.namespace
@@ -275,10 +292,13 @@ def _add_policies(entries: Sequence[_Entry], policies: Sequence[Mapping[str, Any
     if model.body.node.start_mark.column:
         raise NotEditable(f"the resources in {model.body.file.short_origin} are not documents of their own")
 
-    cluster = model.spec["rabbitmqClusterReference"].read_data()
+    cluster = _get_reference(model).read_data()
     lines = []
     for policy in policies:
-        metadata = {"name": _NOT_IN_NAME.sub("-", f"{policy['vhost']}-{policy['name']}".lower()).strip("-")}
+        name = _NOT_IN_NAME.sub("-", f"{cluster.get('name', '')}-{policy['vhost']}-{policy['name']}".lower()).strip("-")
+        if any(entry.kind == "Policy" and entry.resource.name == name for entry in entries):
+            raise NotEditable(f"a Policy named {name} exists")
+        metadata = {"name": name}
         if model.namespace:
             metadata["namespace"] = model.namespace
         spec = {field.key: policy[field.path[0]] for field in FIELDS["Policy"] if field.path[0] in policy}

@@ -56,6 +56,16 @@ class Workload:
         return self.resource.namespace or DEFAULT_NAMESPACE
 
     @property
+    def labels(self) -> dict[str, str]:
+        """The labels that all pods have."""
+        labels = {key: value.text for key, value in self.controller["template"]["metadata"]["labels"].entries.items()}
+        if self.is_operated:
+            labels["app.kubernetes.io/name"] = self.resource.name
+            labels["app.kubernetes.io/component"] = "rabbitmq"
+            labels["app.kubernetes.io/part-of"] = "rabbitmq"
+        return labels
+
+    @property
     def pod_names(self) -> list[str]:
         return [f"{self.pod_prefix}-{ordinal}" for ordinal in range(count_replicas(self.replicas))]
 

@@ -64,7 +64,7 @@ def test_data_that_ends_with_its_pod_fails(tmp_path, example, replacements, line
         ("exec: {command: [rabbitmq-diagnostics, check_running]}", Outcome.BROKEN),
         ("exec: {command: [sh, -c, 'rabbitmq-diagnostics -q ping && rabbitmqctl await_startup']}", Outcome.BROKEN),
         ("exec: {command: [/scripts/ready]}", Outcome.UNDECIDED),
-        ("exec: {command: [rabbitmq-diagnostics, -q, ping]}", None),
+        ("exec: {command: [rabbitmq-diagnostics, -q, ping, --timeout, '10']}", None),
         ("tcpSocket: {port: 25672}", None),
     ],
 )
@@ -77,6 +77,8 @@ def test_ordered_start_fails_with_a_probe_that_needs_a_running_broker(tmp_path, 
     ("example", "replacements", "risk"),
     [
         ("operator", [("podAntiAffinity", "podAffinity")], "nothing spreads the pods"),
+        ("operator", [("app.kubernetes.io/name: orders", "app: postgres")], "nothing spreads the pods"),
+        ("statefulset", [CLAIM, add_volume("{name: data, persistentVolumeClaim: {claimName: a}}")], "share one claim"),
         ("statefulset", [("topologySpreadConstraints", "tolerations")], "nothing spreads the pods"),
         ("statefulset", [CLAIM, add_volume("{name: data, hostPath: {path: /srv}}")], "hostPath"),
     ],
@@ -85,3 +87,22 @@ def test_known_risk_is_no_failure(tmp_path, example, replacements, risk):
     failures, [note] = inspect(tmp_path, example, *replacements)
     assert failures == []
     assert risk in note.text
+
+
+def test_command_that_deletes_the_data_is_undecided(tmp_path):
+    container = "        - {name: wipe, command: [sh, -c, 'rm -rf /data/mnesia']}"
+    failures, _ = inspect(tmp_path, "statefulset", ("      initContainers:", f"      initContainers:\n{container}"))
+    assert failures == [(Outcome.UNDECIDED, container.strip())]
+
+
+def test_hook_that_waits_for_the_broker_is_undecided_in_an_ordered_start(tmp_path):
+    hook = "lifecycle: {postStart: {exec: {command: [rabbitmqctl, await_startup]}}}"
+    failures, _ = inspect(tmp_path, "statefulset", ORDERED, (f"readinessProbe:\n            {PROBE}", hook))
+    assert failures == [(Outcome.UNDECIDED, hook)]
+
+
+@pytest.mark.parametrize(("script", "fails"), [("rabbitmqctl force_boot", False), ("# rabbitmqctl force_boot", True)])
+def test_forced_boot_is_a_risk_instead_of_a_deadlock(tmp_path, script, fails):
+    container = f"      initContainers:\n        - {{name: force, command: [sh, -c, '{script}']}}"
+    failures, risks = inspect(tmp_path, "statefulset", ORDERED, ("      initContainers:", container))
+    assert (bool(failures), bool(risks)) == (fails, not fails)

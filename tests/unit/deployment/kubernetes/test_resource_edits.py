@@ -85,7 +85,10 @@ def test_new_policy_becomes_a_resource(tmp_path):
     changes = list_changes(tmp_path, copy_resources(tmp_path, "operator", *CLASSIC), "definitions.no-mirroring-policy")
 
     policy = yaml.safe_load("\n".join(line.removeprefix("+ ") for line in changes))
-    assert (policy["kind"], policy["metadata"]) == ("Policy", {"name": "shop-mirrored", "namespace": "messaging"})
+    assert (policy["kind"], policy["metadata"]) == (
+        "Policy",
+        {"name": "orders-shop-mirrored", "namespace": "messaging"},
+    )
     assert policy["spec"]["rabbitmqClusterReference"] == {"name": "orders"}
     assert policy["spec"]["definition"].items() >= {"ha-mode": "all", "max-length": 1000}.items()
 

@@ -1,5 +1,6 @@
 """Which resources of a folder are tested, and what must be rendered first."""
 
+import json
 import shutil
 import textwrap
 
@@ -47,7 +48,7 @@ def test_each_of_several_clusters_has_a_command_and_its_own_resources(tmp_path):
 
     commands = list_commands(refuse(tmp_path))
 
-    assert commands == [f"rmqha verify {folder}/brokers.yaml" for folder in (production, staging)]
+    assert commands == [f"rmqha verify {folder}" for folder in (production, staging)]
     assert b"heartbeat = 30" in b"".join(file.content for file in load(staging / "brokers.yaml").brokers["orders-0"])
 
 
@@ -65,7 +66,7 @@ def test_role_selects_one_of_two_clusters_in_a_file(tmp_path):
 def test_one_broker_of_compose_does_not_stand_for_the_resources(tmp_path):
     folder = copy_resources(tmp_path, "operator")
     write(tmp_path, {"compose.yaml": "services: {mq: {image: 'rabbitmq:4.3-management'}}"})
-    assert f"rmqha verify {folder}/cluster.yaml" in str(refuse(tmp_path))
+    assert list_commands(refuse(tmp_path))[0] == f"rmqha verify {folder}"
 
 
 def test_kustomization_must_be_rendered_only_if_it_changes_the_resources(tmp_path):
@@ -95,3 +96,46 @@ def test_bitnamis_chart_is_not_rendered_in_vain(tmp_path):
 def test_template_is_not_read_as_a_resource(tmp_path):
     folder = copy_resources(tmp_path, "operator", ("name: orders\n  namespace", "name: {{ name }}\n  namespace"))
     assert "templates of Kubernetes resources (cluster.yaml)" in str(refuse(folder))
+
+
+def test_named_file_does_not_bypass_its_kustomization(tmp_path):
+    folder = copy_resources(tmp_path, "operator")
+    write(folder, {"kustomization.yaml": "resources: [cluster.yaml]\npatches: [{path: size.yaml}]\n"})
+    assert "got a kustomization" in str(refuse(folder / "cluster.yaml"))
+
+
+def test_earlier_rendering_does_not_stand_for_the_chart(tmp_path):
+    copy_resources(tmp_path, "operator").rename(tmp_path / "rmqha-rendered")
+    write(tmp_path, {"chart/Chart.yaml": CHART, "chart/templates/bus.yaml": "kind: RabbitmqCluster"})
+    assert "got a Helm chart" in str(refuse(tmp_path))
+    assert len(load(tmp_path / "rmqha-rendered").brokers) == 3
+
+
+def test_queues_of_another_environment_are_not_merged_in(tmp_path):
+    folder = copy_resources(tmp_path, "operator")
+    staging = shutil.copytree(folder, tmp_path / "copy").rename(folder / "staging")
+    (staging / "topology.yaml").write_text((staging / "topology.yaml").read_text().replace("invoices", "drafts"))
+    assert "drafts" not in load(folder / "cluster.yaml").imported.text
+
+    shutil.copy(folder / "topology.yaml", folder / "topology-test.yaml")
+    assert "expected one such resource" in str(refuse(folder / "cluster.yaml"))
+
+
+def test_namespace_tells_two_clusters_of_one_name_apart(tmp_path):
+    path = copy_resources(tmp_path, "operator") / "cluster.yaml"
+    path.write_text(path.read_text() + "---\n" + path.read_text().replace("messaging", "staging"))
+
+    (path.parent / "rmqha.yaml").write_text(json.dumps(refuse(path.parent).advice[1].steps[0].settings))
+
+    assert load(path.parent).node_names["orders-server-0"].endswith(".staging")
+
+
+def test_broken_file_of_an_application_is_not_read(tmp_path):
+    folder = copy_resources(tmp_path, "operator")
+    write(folder, {"shop.yaml": "apiVersion: apps/v1\nkind: Deployment\n env: [RABBITMQ_HOST"})
+    assert len(load(folder).brokers) == 3
+
+
+def test_templated_topology_is_a_known_risk(tmp_path):
+    folder = copy_resources(tmp_path, "operator", ("max-length: 1000", "max-length: {{ limit }}"))
+    assert load(folder).deployment.skipped_setup == ("topology.yaml",)

@@ -1,6 +1,7 @@
 """A StatefulSet gives its copy the files and variables that its pods would have."""
 
 import base64
+import json
 
 import pytest
 
@@ -9,6 +10,7 @@ from tests.support.kubernetes_folders import copy_resources, load, read_first_br
 
 COMMAND = '"cp /settings/* /etc/rabbitmq/"'
 MOUNT = "            - {name: data, mountPath: /var/lib/rabbitmq}\n"
+NO_DISCOVERY = ("    cluster_formation.peer_discovery_backend = k8s\n", "")
 VOLUMES = "      volumes:\n"
 
 
@@ -26,19 +28,20 @@ def test_pods_get_their_names_files_and_substitutes(tmp_path):
     assert service.hidden == ("/etc/rabbitmq",)
     assert service.settings["environment"]["RABBITMQ_DEFAULT_PASS"] == "rmqha-substitute"
     assert "RABBITMQ_ERLANG_COOKIE" not in service.settings["environment"]
-    assert any("orders-secrets is not in the folder" in text for text in files.deployment.substitutions)
+    assert any("orders-secrets is not readable in the folder" in text for text in files.deployment.substitutions)
 
 
 @pytest.mark.parametrize(
     "script",
     [
         "cp -Lr /settings/. /etc/rabbitmq",
+        "cp /settings/rabbitmq.conf /secret/.erlang.cookie /etc/rabbitmq/; rm -f /var/lib/rabbitmq/.erlang.cookie",
         "set -e; cp /settings/rabbitmq.conf /etc/rabbitmq && echo '' >> /etc/rabbitmq/rabbitmq.conf && ls -l /etc",
         "cat /settings/rabbitmq.conf > /etc/rabbitmq/rabbitmq.conf\\nchown 999 /etc/rabbitmq/*",
     ],
 )
 def test_copied_settings_are_found(tmp_path, script):
-    folder = copy_resources(tmp_path, "statefulset", (COMMAND, f'"{script}"'))
+    folder = copy_resources(tmp_path, "statefulset", (COMMAND, f'"{script}"'), NO_DISCOVERY)
     assert read_first_broker(folder)["heartbeat"].value == "20"
 
 
@@ -61,7 +64,7 @@ def test_settings_are_read_only_where_the_broker_looks_for_them(tmp_path):
     folder = copy_resources(
         tmp_path,
         "statefulset",
-        (COMMAND, '"true"'),
+        (COMMAND, '"true"'), NO_DISCOVERY,
         (MOUNT, f"{MOUNT}            - {{name: settings, mountPath: /conf}}\n"),
     )
     assert "heartbeat" not in read_first_broker(folder)
@@ -100,7 +103,7 @@ def test_missing_config_map_is_refused_with_the_command_that_makes_it(tmp_path):
 
 @pytest.mark.parametrize(
     ("path", "is_refused"),
-    [("/etc/rabbitmq/advanced.config", True), ("/etc/rabbitmq/conf.d/20-more.conf", True), ("/etc/tls", False)],
+    [("/etc/rabbitmq/advanced.config", True), ("/etc/rabbitmq/conf.d/90-userDefined.conf", True), ("/etc/tls", False)],
 )
 def test_missing_secret_is_refused_only_if_it_may_hold_settings(tmp_path, path, is_refused):
     folder = copy_resources(
@@ -112,10 +115,37 @@ def test_missing_secret_is_refused_only_if_it_may_hold_settings(tmp_path, path, 
     if is_refused:
         assert refuse(folder).got == "more"
     else:
-        assert any("The Secret more is not in the folder" in text for text in load(folder).deployment.substitutions)
+        assert any(
+            "The Secret more is not readable in the folder" in text for text in load(folder).deployment.substitutions
+        )
 
 
 def test_hook_that_sets_a_policy_is_named(tmp_path):
     hook = "          lifecycle: {postStart: {exec: {command: [rabbitmqctl, set_policy, ha, ., x]}}}\n"
     folder = copy_resources(tmp_path, "statefulset", ("          env:\n", f"{hook}          env:\n"))
     assert load(folder).deployment.skipped_setup == ("the postStart hook in brokers.yaml",)
+
+
+def test_init_container_with_its_own_entrypoint_is_refused_until_it_is_ignored(tmp_path):
+    folder = copy_resources(tmp_path, "statefulset", (f"          command: [sh, -c, {COMMAND}]\n", ""))
+    [advice] = refuse(folder).advice
+
+    (folder / "rmqha.yaml").write_text(json.dumps(advice.steps[0].settings))
+
+    assert any("copy-settings does not run" in text for text in load(folder).deployment.substitutions)
+
+
+def test_discovery_without_its_plugin_is_not_replaced(tmp_path):
+    folder = copy_resources(tmp_path, "statefulset", (",rabbitmq_peer_discovery_k8s", ""))
+    assert "add rabbitmq_peer_discovery_k8s to enabled_plugins" in str(refuse(folder))
+
+
+def test_encrypted_secret_is_substituted_and_a_malformed_one_is_not_quoted(tmp_path):
+    folder = copy_resources(tmp_path, "statefulset")
+    heading = "apiVersion: v1\nkind: Secret\nmetadata: {name: orders-secrets}\n"
+    (folder / "secret.yaml").write_text(heading + "data: {password: 'ENC[abc]'}\nsops: {version: 3}\n")
+    assert dict(load(folder).topology.brokers[0].environment)["RABBITMQ_DEFAULT_PASS"] == "rmqha-substitute"
+
+    (folder / "secret.yaml").write_text(heading + "stringData:\n  password: *amber-lantern\n")
+    assert "secret.yaml:5" in str(refuse(folder))
+    assert "amber-lantern" not in str(refuse(folder))

@@ -41,4 +41,6 @@ def predict_failure(config: pytest.Config) -> str:
         if verdict.outcome is Outcome.BROKEN:
             suspects = format_locations(verdict.locations)
             lines.append(f"This stack is NOT SAFE ({find_only_id(trait)}): {verdict.reason}{suspects}. {verdict.fix}")
+        elif verdict.outcome is Outcome.UNDECIDED:
+            lines.append(f"This stack cannot be SAFE yet ({find_only_id(trait)}): {verdict.reason}. {verdict.fix}")
     return "\n".join(lines)

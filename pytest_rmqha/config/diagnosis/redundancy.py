@@ -22,6 +22,8 @@ from pytest_rmqha.model.queues.queue import LossyQueues, describe
 
 CHECKER = "enough_brokers_remain"
 ADD_BROKERS = "Run at least three brokers, each on its own host."
+NO_EXPORT = "but no export of the definitions was given, so it is unknown whether a policy mirrors queues"
+ADD_EXPORT = "Run rabbitmqctl export_definitions export.json on a broker, and add that file to the folder."
 LIST_HOSTS = "List nodes of two or more hosts."
 
 
@@ -30,6 +32,9 @@ class _StopReason(NamedTuple):
 
     clause: str
     location: Location | None = None
+
+
+_NO_MIRRORS = _StopReason("but no policy mirrors queues, and every other replicated queue needs a majority")
 
 
 def check_redundancy(files: Configuration, series: Series, lossy: Sequence[LossyQueues] = ()) -> Verdict:
@@ -45,6 +50,8 @@ def check_redundancy(files: Configuration, series: Series, lossy: Sequence[Lossy
         remaining = [broker.service for broker in brokers if broker.address != host.address]
         if reasons := _find_stop_reasons(files, remaining, series, lossy):
             loss = f"losing {host.name} leaves {len(remaining)} of {len(brokers)} brokers"
+            if reasons == [_NO_MIRRORS] and _lacks_export(files):
+                return Verdict(Outcome.UNDECIDED, CHECKER, f"{loss}, {NO_EXPORT}", fix=ADD_EXPORT)
             remedy = _choose_fix(files, remaining)
             locations = _locate_replicas(files) if remedy == ADD_BROKERS else []
             locations += [reason.location for reason in reasons if reason.location]
@@ -76,6 +83,11 @@ def _find_stop_reasons(
     if not _is_majority(files, remaining):
         reasons += _find_majority_needs(files, series, lossy)
     return reasons
+
+
+def _lacks_export(files: Configuration) -> bool:
+    """Return whether the policies are unknown. Servers keep them in their database, which their files do not show."""
+    return files.deployment.software.is_package and not files.definitions
 
 
 def _is_majority(files: Configuration, remaining: Sequence[str]) -> bool:
@@ -119,7 +131,7 @@ def _find_majority_needs(files: Configuration, series: Series, lossy: Sequence[L
     elif not series_supports_mirrors:
         yield _StopReason(f"but every replicated queue of RabbitMQ {series.name} needs a majority")
     elif not series.has_mirrors:
-        yield _StopReason("but no policy mirrors queues, and every other replicated queue needs a majority")
+        yield _NO_MIRRORS
     if reason := _find_queue_needing_majority(files, lossy):
         yield reason
 

@@ -123,6 +123,17 @@ def test_the_plan_of_a_sound_deployment_predicts_no_failure(tmp_path):
     assert "NOT SAFE" not in result.out
 
 
+def test_servers_without_an_export_are_asked_for_one(tmp_path):
+    folder = write_deployment(tmp_path, 2, AUTOHEAL)
+    (folder / "export.json").unlink()
+
+    result = run_in_checkout(tmp_path, "suites/", f"--rmq-deployment={folder}", "--rmq-version=3.13", "--rmq-plan")
+
+    assert "cannot be SAFE yet (G14): losing mq1 leaves 1 of 2 brokers, but no export" in result.out
+    assert "rabbitmqctl export_definitions" in result.out
+    assert check(folder, "4.0").outcome is Outcome.BROKEN  # no export would help
+
+
 def test_the_shipped_single_broker_is_not_failed(tmp_path):
     result = run_in_checkout(tmp_path, "suites/", "--rmq-topology=1node", "--rmq-plan", "-v")
 

@@ -11,6 +11,7 @@ from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.cluster_state import describe_disabled_flags
+from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.describe import Description, describe
 from pytest_rmqha.model.expectations.series import parse_version
 from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY
@@ -70,6 +71,10 @@ def _describe_images(deployment: Deployment, settings: Settings) -> Iterator[str
             yield f"{image} is the image of the {role}s ({OPTIONS[role]})."
         elif image != stated_images[role]:
             yield f"{image} replaces {stated_images[role]} ({OPTIONS[role]})."
+
+    own_image = stated_images.get("broker")
+    if own_image and settings.image not in (None, own_image) and not is_official(own_image):
+        yield f"The settings, plugins and scripts that are built into {own_image} are NOT TESTED."
 
     yield from describe_broker_image(settings, topology, deployment)
 

@@ -45,6 +45,18 @@ def resolve(**options):
     return from_settings.resolve_series(settings, topology), topology
 
 
+@pytest.mark.parametrize(
+    ("image", "is_named"), [("registry.invalid/acme/rabbitmq:3.7.20", True), ("rabbitmq:3.7", False)]
+)
+def test_content_of_a_replaced_own_image_is_named(tmp_path, local_images, image, is_named):
+    (tmp_path / "compose.yaml").write_text(f"services: {{mq1: {{image: '{image}'}}}}")
+
+    settings, _ = resolve(deployment=tmp_path, image="rabbitmq:3.8-management", version="3.8")
+
+    substitutions = " ".join(describe_as_run(load_deployment(tmp_path), settings).substitutions)
+    assert (f"built into {image} are NOT TESTED" in substitutions) == is_named
+
+
 def get_broker_tag(settings, topology):
     return list_image_specs(settings, topology)[0].tag
 

@@ -131,6 +131,7 @@ class UserInputError(Exception):
     """The user supplied an unusable value. ``str()`` is the complete message, to be shown without a traceback.
 
     ``remedy`` is a sentence, or the ``advice`` from which that is rendered: the alternatives, the likeliest first.
+    A ``note`` follows it on a line of its own.
     ``overridable`` means that an entry in ``rmqha.yaml`` can solve the problem, so ``rmqha init`` drafts that file.
     """
 
@@ -138,11 +139,21 @@ class UserInputError(Exception):
     """The lines that were rejected, if the value is a configuration."""
 
     def __init__(
-        self, what: str, got: object, allowed: str, remedy: str | Sequence[Advice], *, overridable: bool = False
+        self,
+        what: str,
+        got: object,
+        allowed: str,
+        remedy: str | Sequence[Advice],
+        *,
+        note: str = "",
+        overridable: bool = False,
     ) -> None:
         self.advice: tuple[Advice, ...] = () if isinstance(remedy, str) else tuple(remedy)
         self.remedy = remedy if isinstance(remedy, str) else format_advice(remedy)
+        if note:
+            self.remedy = f"{end_sentence(self.remedy)}\n{note}"
         super().__init__(what, got, allowed, self.remedy)
+        self.note = note
         self.what = what
         self.got = got
         self.allowed = allowed

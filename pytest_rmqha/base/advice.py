@@ -111,10 +111,17 @@ def verify_command(path: Path, *options: str) -> Command:
 
 
 def quote_path(path: Path) -> str:
-    """Return a path for a command. It stays readable even if a part of it is also a password."""
+    """Return a path as one word of a command."""
+    return shlex.quote(format_path(path))
+
+
+def format_path(path: Path) -> str:
+    """Return a path, relative if it is below the current folder. It stays readable even if it contains a password."""
+    if path == Path.cwd():
+        return "."
     shown_path = f"./{path.relative_to(Path.cwd())}" if Path.cwd() in path.parents else str(path)
     exempt_path(shown_path)
-    return shlex.quote(shown_path)
+    return shown_path
 
 
 def format_advice(alternatives: Sequence[Advice]) -> str:

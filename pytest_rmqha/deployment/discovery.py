@@ -5,6 +5,11 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    Edit,
+    advise,
+)
 from pytest_rmqha.config.lint.peers import BACKEND, CLASSIC
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
@@ -53,10 +58,15 @@ def locate_peers(files: MemberFiles) -> list[HostReference]:
     return peers
 
 
-def reject_external_discovery(files: MemberFiles) -> None:
-    """Raise UserInputError if peer discovery needs a service that the run does not have."""
+def reject_external_discovery(files: MemberFiles, advice: Advice | None = None) -> None:
+    """Raise UserInputError if peer discovery needs a service that the run does not have.
+
+    The default advice edits the setting, which suits files that are copies.
+    """
     for key, setting in read_settings(files).values.items():
         if key.endswith("discovery_backend") and _EXTERNAL_BACKEND.search(setting.value):
             what = f"peer discovery in {setting.file.where(setting.line)}"
             expected = "classic_config, because only brokers and proxies are started"
-            raise UserInputError(what, setting.value, expected, "list the nodes with classic_config for the test")
+            file, line = setting.file.place(setting.line)
+            edit = Edit(str(file.origin), line, setting.value, "classic_config")
+            raise UserInputError(what, setting.value, expected, [advice or advise(edit, when="for the test")])

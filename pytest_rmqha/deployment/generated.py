@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from pathlib import PurePosixPath
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.rabbitmq.erlang_terms import LIST, ErlangSyntaxError, parse_terms
 from pytest_rmqha.config.rabbitmq.plugins import WITH_MANAGEMENT
@@ -11,6 +12,13 @@ from pytest_rmqha.config.source.config_file import GENERATED, ConfigFile
 
 MANAGEMENT_PLUGIN = "rabbitmq_management"
 PLUGINS_FILE = "enabled_plugins"
+
+
+@dataclass(frozen=True)
+class AmendedFile(ConfigFile):
+    """A generated file that keeps the settings of the user's file at ``original``."""
+
+    original: Path
 
 
 def make_file(target: str, text: str, mode: int = 0o644, name: str = "") -> ConfigFile:
@@ -44,4 +52,14 @@ def make_plugins_file(target: str, original: ConfigFile | None, extra_plugins: I
 
     plugins += [*extra_plugins, MANAGEMENT_PLUGIN]
     plugin_list = ",".join(dict.fromkeys(plugins))
-    return make_file(target, f"[{plugin_list}].\n", name=PLUGINS_FILE)
+    file = make_file(target, f"[{plugin_list}].\n", name=PLUGINS_FILE)
+    if original is None:
+        return file
+    return AmendedFile(
+        name=file.name,
+        origin=file.origin,
+        target=target,
+        content=file.content,
+        mode=file.mode,
+        original=original.origin,
+    )

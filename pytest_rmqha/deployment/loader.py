@@ -5,19 +5,31 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    Command,
+    advise,
+    verify_command,
+)
 from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment import collected
+from pytest_rmqha.deployment.accounting import account_for_files
 from pytest_rmqha.deployment.cluster_state import apply_stated_state
-from pytest_rmqha.deployment.compose.choices import format_command
 from pytest_rmqha.deployment.compose.project import import_compose_project
 from pytest_rmqha.deployment.declared import import_config_folder, import_reference
 from pytest_rmqha.deployment.importer import Importer, Source
 from pytest_rmqha.deployment.kubernetes.search import import_manifest_file, import_manifests, names_resource
 from pytest_rmqha.deployment.listing import search_folder
-from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles, read_overrides
+from pytest_rmqha.deployment.overrides import (
+    FILE_NAME,
+    Overrides,
+    StatedRole,
+    draft_roles,
+    read_overrides,
+)
 from pytest_rmqha.deployment.servers.archives import format_unpack_command
 from pytest_rmqha.deployment.servers.importer import import_servers
 from pytest_rmqha.deployment.unsupported import explain_cluster
@@ -58,6 +70,8 @@ def import_source(source: Source) -> Deployment:
         if record := collected.read_collected(source.folder):
             deployment = _add_collected(deployment, record)
         _reject_overlooked_cluster(deployment, source.overrides)
+    if deployment.is_inferred:
+        deployment = account_for_files(deployment)
     return apply_stated_state(deployment, source.overrides)
 
 
@@ -79,13 +93,14 @@ def load_deployment(folder: Path, *, is_copy: bool = True) -> Deployment:
 def _explain_unusable_path(given_path: Path) -> UserInputError:
     path = given_path.absolute()
     expected = "a folder, a Compose file or a file of Kubernetes resources"
-    remedy = "name the folder that holds the files"
+    remedy: str | list[Advice] = "name the folder that holds the files"
     if not path.exists():
         return UserInputError("deployment", f"{given_path}, which does not exist", expected, remedy)
 
     stem = path.name.partition(".")[0]
-    if command := format_unpack_command(path, path.parent / f"{stem}-unpacked"):
-        remedy = f"unpack it ({command}), and name that folder"
+    target = path.parent / f"{stem}-unpacked"
+    if command := format_unpack_command(path, target):
+        remedy = [advise(Command(f"{command}\n{verify_command(target).line}"), when="to unpack it")]
     return UserInputError("deployment", f"{given_path}, which is another kind of file", expected, remedy)
 
 
@@ -122,10 +137,11 @@ def _reject_overlooked_cluster(deployment: Deployment, overrides: Overrides) -> 
     if error is None:
         return
 
-    if deployment.main_file:
-        step = f"run: {format_command(deployment.main_file)}"
-    else:
-        step = f"state '{format_roles([broker], StatedRole.BROKER)}' in {FILE_NAME}"
-    remedy = f"{error.remedy}.\nTo test the single broker {broker} instead, {step}\nA single broker is never SAFE"
+    step = verify_command(deployment.main_file) if deployment.main_file else draft_roles([broker], StatedRole.BROKER)
+    single = advise(step, when=f"to test the single broker {broker} instead, which is never SAFE")
     got = f"one broker that can be tested, and {error.got}"
-    raise UserInputError(error.what, got, error.allowed, remedy, overridable=not deployment.main_file)
+    if error.advice:
+        raise UserInputError(error.what, got, error.allowed, [*error.advice, single], note=error.note)
+    raise UserInputError(
+        error.what, got, error.allowed, error.remedy, note=f"Or, {single}", overridable=not deployment.main_file
+    )

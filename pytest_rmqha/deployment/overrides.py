@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 import os.path
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -12,13 +13,21 @@ from typing import Any
 
 import yaml
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    Command,
+    Draft,
+    Edit,
+    advise,
+    quote_path,
+)
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.yaml_loader import MAX_BRACKETS
 from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null, parse_nodes
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.deployment.problems import Problems
-from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES, normalise_version
 
 FILE_NAME = "rmqha.yaml"
@@ -87,15 +96,25 @@ class Overrides:
         """Return the file and the line of a key, for an error."""
         return f"{FILE_NAME}:{self.lines[key]}" if key in self.lines else FILE_NAME
 
+    def advise_spelling(self, section: str, name: str, known: Iterable[str], otherwise: str) -> str | list[Advice]:
+        """Return the correction of a name in a section if it resembles a known one, or else the sentence."""
+        return _advise_spelling(name, self.lines.get((section, name)), known, otherwise)
+
     def list_names(self, role: StatedRole) -> list[str]:
         """Return the services or hosts that have this role."""
         return [name for name, stated_role in self.roles.items() if stated_role == role]
 
 
-def format_roles(names: Iterable[str], role: StatedRole) -> str:
-    """Return the line of ``rmqha.yaml`` that gives the role to each name, as in ``roles: {mq1: broker}``."""
-    entries = ", ".join(f"{name}: {role}" for name in names)
-    return f"roles: {{{entries}}}"
+def _advise_spelling(word: str, line: int | None, known: Iterable[str], otherwise: str) -> str | list[Advice]:
+    close_words = difflib.get_close_matches(word.lower(), list(known), n=1)
+    if not close_words or line is None:
+        return otherwise
+    return [advise(Edit(FILE_NAME, line, word, close_words[0]))]
+
+
+def draft_roles(names: Iterable[str], role: StatedRole) -> Draft:
+    """Return the setting that gives the role to each name."""
+    return Draft({"roles": dict.fromkeys(names, role.value)})
 
 
 def read_overrides(folder: Path) -> Overrides:
@@ -105,7 +124,8 @@ def read_overrides(folder: Path) -> Overrides:
         return _OverridesReader(path).read()
     for name in MISSPELT_FILE_NAMES:
         if (folder / name).exists():
-            raise UserInputError(f"file in {folder}", name, FILE_NAME, "rename it")
+            command = Command(f"mv {quote_path(folder / name)} {quote_path(path)}")
+            raise UserInputError(f"file in {folder}", name, FILE_NAME, [advise(command, when="to rename it")])
     return Overrides()
 
 
@@ -238,7 +258,7 @@ class _OverridesReader:
         for key, value in node.value:
             name = self._read_text(key, "key", bool, "a name")
             if known and name not in known:
-                remedy = suggest(name.lower(), known, "remove it, or correct its indentation")
+                remedy = _advise_spelling(name, get_line(key), known, "remove it, or correct its indentation")
                 self.problems.add(self._make_error(key, "key", f"one of {', '.join(known)}", remedy))
             elif name in values:
                 self.problems.add(self._make_error(key, "repeated key", "each key once", "merge the two entries"))
@@ -275,7 +295,7 @@ class _OverridesReader:
             raise self._make_error(node, what, expected, "correct the value")
         return str(node.value)
 
-    def _make_error(self, node: yaml.Node, what: str, expected: str, remedy: str) -> UserInputError:
+    def _make_error(self, node: yaml.Node, what: str, expected: str, remedy: str | list[Advice]) -> UserInputError:
         if isinstance(node, yaml.ScalarNode):
             got = node.value[:MAX_CHARACTERS_SHOWN] or "nothing"
         else:

@@ -61,5 +61,5 @@ def _combine_advice(errors: list[UserInputError]) -> tuple[Advice, ...]:
     for error in errors:
         if not error.advice:
             return ()
-        steps += error.advice[0].steps
+        steps += [step for step in error.advice[0].steps if step not in steps]
     return (Advice(tuple(steps)),)

@@ -1,41 +1,29 @@
-"""Explains why a folder cannot be tested as it is: it holds templates or no broker."""
+"""Explains why a folder cannot be tested as it is: no importer finds its brokers."""
 
 from __future__ import annotations
 
-import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 
+from pytest_rmqha.base.advice import (
+    Untestable,
+    advise,
+)
+from pytest_rmqha.deployment.collecting import advise_collecting
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.listing import Listing, read_head
+from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
 from pytest_rmqha.deployment.servers.layout import Layout
+from pytest_rmqha.deployment.servers.main_files import BROKER_KINDS
+from pytest_rmqha.deployment.templates import explain_templates, is_template
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 
 MAX_NAMES_SHOWN = 5
-_FETCH_COMMAND = (
-    "rsync -aLR --mkpath --ignore-missing-args HOST:/etc/{rabbitmq,haproxy,keepalived,hosts,hostname} rendered/HOST/"
-)
-"""The command that the errors suggest for copying a server's files, with their paths and with links resolved."""
+ADVISED_BROKERS = ("mq1", "mq2", "mq3")
+"""The names for brokers that have settings, but that no file names."""
 
-_TEMPLATE_SUFFIX = re.compile(r"\.(?:j2|jinja2?|erb|epp|te?mpl|tpl|template)$")
-"""Matches ``.j2`` and the other suffixes that configuration management tools give to templates."""
-_MAIN_FILE_TEMPLATE = re.compile(
-    r"\b(?P<stem>rabbitmq-env|rabbitmq|haproxy|keepalived)(?!admin)[^/]*\.(?:cfg|conf|config)"
-    + _TEMPLATE_SUFFIX.pattern
-)
-"""Matches ``haproxy.cfg.j2``, a template that must have a rendered counterpart."""
-_RELATED_TEMPLATE = re.compile(r"(?:rabbit|haproxy|keepalived).*" + _TEMPLATE_SUFFIX.pattern)
-"""Matches ``roles/rabbit/templates/env.j2``, which may explain why the folder has no broker."""
-_PLACEHOLDER = re.compile(
-    r"^[^#%!\n]*?"  # not in a comment
-    r"(?:\{\{-?\s*[A-Za-z_.][\w.]*\s*(?:\}\}|[|\[(])"  # {{ name }} or {{ name | filter
-    r"|\{%-?\s*(?:if|for|set)\b"  # {% for
-    r"|<%)",  # ERB
-    re.MULTILINE,
-)
-"""Recognises a template that has the name of a rendered file."""
 _SEARCHED_FILE_NAME = re.compile(
     r"(?i)[^.]*|.*\.(?:ya?ml|conf|config|env|(?:ba)?sh|ps1|bat|cmd|tf|pp|rb|sls|md|adoc|rst|j2|erb|tpl)"
 )
@@ -51,77 +39,28 @@ _SIGN_OF_CLUSTER = re.compile(
 )
 
 
-def reject_templates(layout: Layout) -> None:
-    """Raise UserInputError if a program has only templates, which would leave it with its defaults."""
-    templates = _find_unrendered_templates(layout)
-    if not templates:
-        return
-    raise _explain_templates(layout.listing.folder, templates)
-
-
-def _find_unrendered_templates(layout: Layout) -> list[str]:
-    """Return the templates without a rendered counterpart, and the main files that still contain placeholders."""
-    templates = []
-    rendered_stems = {kind.partition(".")[0] for kind in layout.kinds}
-    for name in layout.list_loose_files():
-        match = _MAIN_FILE_TEMPLATE.search(name)
-        if match and match["stem"] not in rendered_stems:
-            templates.append(name)
-
-    for group in layout.groups:
-        for path in group.main.values():
-            if _PLACEHOLDER.search(read_head(path)):
-                templates.append(str(path.relative_to(layout.listing.folder)))
-    return templates
-
-
-def _explain_templates(folder: Path, names: Sequence[str]) -> UserInputError:
-    remedy = "render them into a folder per host, and name that folder"
-    remedy += f". Copy the results from each server ({_FETCH_COMMAND})"
-    jinja_templates = [name for name in names if name.endswith(".j2")]
-    if jinja_templates:
-        command = _format_render_command(min(jinja_templates, key=_rank_template))
-        remedy += f", or create the folders and render each template ({command})"
-        remedy += ". That command reads no defaults of a role; pass those that the inventory does not set with -e"
-    remedy += (
-        ". Leave out the files of proxies that do not serve the brokers, and state the RabbitMQ version as "
-        "'version: SERIES' in rendered/rmqha.yaml"
-    )
-    return UserInputError(f"deployment {folder}", f"templates ({format_list(names)})", "rendered files", remedy)
-
-
-def _format_render_command(template: str) -> str:
-    """Return the Ansible command that renders a template locally, once for each host."""
-    file_name = posixpath.basename(template).removesuffix(".j2")
-    target = "rendered/{{ inventory_hostname }}/" + file_name
-    return f"ansible GROUP -i INVENTORY -c local -m template -a 'src={template} dest=\"{target}\"'"
-
-
-def _rank_template(name: str) -> int:
-    """Rank the broker's settings first, then its other files. A proxy's template may belong to another tier."""
-    if posixpath.basename(name).startswith("rabbitmq.conf"):
-        return 0
-    return 1 if "rabbit" in name else 2
-
-
 def explain_missing_brokers(layout: Layout) -> UserInputError:
     """Return the error for a folder in which no broker was found, with the most specific reason that applies."""
     folder = layout.listing.folder
-    files = layout.list_loose_files()
-    templates = [name for name in files if _RELATED_TEMPLATE.search(name)]
-    if templates:
-        return _explain_templates(folder, templates)
-
     if layout.kinds:
-        kinds = ", ".join(sorted(layout.kinds))
-        expected = "a sub-folder per broker, nodes for peer discovery, or a proxy with servers on the AMQP port"
-        remedy = "name the brokers in rmqha.yaml, as in roles: {mq1: broker, mq2: broker, mq3: broker}"
-        got = f"{kinds}, but no file that names a broker"
-        return UserInputError(f"deployment {folder}", got, expected, remedy, overridable=True)
+        return _explain_unnamed_brokers(layout)
+    files = layout.list_loose_files()
+    return explain_cluster(folder, files) or _explain_unrelated_files(layout.listing)
 
-    if error := explain_cluster(folder, files):
-        return error
-    return _explain_unrelated_files(layout.listing)
+
+def has_broker_files(layout: Layout) -> bool:
+    return not BROKER_KINDS.isdisjoint(layout.kinds)
+
+
+def _explain_unnamed_brokers(layout: Layout) -> UserInputError:
+    draft = draft_roles(ADVISED_BROKERS, StatedRole.BROKER)
+    naming = advise(draft, when="with one name for each of your brokers")
+    collecting = advise_collecting(when="to copy all files from the servers")
+    # Names alone would give brokers with default settings, which nothing in the folder suggests.
+    alternatives = [naming, collecting] if has_broker_files(layout) else [collecting, naming]
+    got = f"{', '.join(sorted(layout.kinds))}, but no file that names a broker"
+    expected = "a sub-folder per broker, nodes for peer discovery, or a proxy with servers on the AMQP port"
+    return UserInputError(f"deployment {layout.listing.folder}", got, expected, alternatives)
 
 
 def _explain_unrelated_files(listing: Listing) -> UserInputError:
@@ -131,8 +70,18 @@ def _explain_unrelated_files(listing: Listing) -> UserInputError:
         "a Compose file or Kubernetes resources with RabbitMQ, "
         "or files from servers such as rabbitmq.conf, haproxy.cfg and keepalived.conf"
     )
-    remedy = f"name the folder that holds them, or copy them from each server ({_FETCH_COMMAND})"
-    return UserInputError(f"deployment {listing.folder}", got, expected, remedy)
+    alternatives = [advise_collecting(when="if the brokers run on servers")]
+    if not any(_mentions_rabbitmq(name, path) for name, path in listing.files.items()):
+        alternatives.insert(0, advise(Untestable("none of its files describes the brokers")))
+    note = "If another folder holds their files, name that folder"
+    return UserInputError(f"deployment {listing.folder}", got, expected, alternatives, note=note)
+
+
+def _mentions_rabbitmq(name: str, path: Path) -> bool:
+    """Return whether the file may belong to a playbook or a script that installs the brokers."""
+    if "rabbit" in name.lower():
+        return True
+    return bool(_SEARCHED_FILE_NAME.fullmatch(path.name)) and "rabbit" in read_head(path).lower()
 
 
 def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
@@ -142,17 +91,15 @@ def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError |
     names = [name for name, path in files.items() if _describes_cluster(path)]
     if not names:
         return None
-    templates = [name for name in names if _TEMPLATE_SUFFIX.search(name)]
+    templates = [name for name in names if is_template(name)]
     if templates:
-        return _explain_templates(folder, templates)
+        return explain_templates(folder, templates)
 
     got = f"scripts, settings or instructions that form a cluster ({format_list(names)})"
     expected = "a Compose service or a folder of files for each broker, because scripts and playbooks are not run"
-    remedy = (
-        f"define one Compose service per broker, or copy the files from each server ({_FETCH_COMMAND}) "
-        "and name that folder"
-    )
-    return UserInputError(f"deployment {folder}", got, expected, remedy)
+    advice = advise_collecting(when="to copy the resulting files from the servers")
+    note = "If the brokers run in containers, define one Compose service for each"
+    return UserInputError(f"deployment {folder}", got, expected, [advice], note=note)
 
 
 def _describes_cluster(path: Path) -> bool:

@@ -6,6 +6,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain
 
+from pytest_rmqha.base.advice import (
+    Draft,
+    Step,
+    advise,
+    verify_command,
+)
 from pytest_rmqha.base.masking.known import exempt_names, learn
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -14,15 +20,18 @@ from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_nod
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.cluster_state import refuse_impossible_store
+from pytest_rmqha.deployment.compose.broker_image import is_official, read_version
 from pytest_rmqha.deployment.importer import ImportRefused
 from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.expectations.series import SERIES, Series, find_series, format_series
+from pytest_rmqha.model.expectations.series import SERIES, Series, find_series, format_series, parse_version
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.inputs import ComposeReader, import_deployment, import_for_series, read_topology
 from pytest_rmqha.settings.settings import DEFAULT, OF_IMAGE, Settings
+
+SUPPORTED_SERIES = f"one of the release series {', '.join(SERIES)}"
 
 FileValidator = Callable[[Configuration, Problems], None]
 """A back end's check of the files. It raises what it finds together with the problems that it is given."""
@@ -87,7 +96,11 @@ def adopt_deployment_series(settings: Settings, topology: Topology, validate: Fi
     The default series is assumed only with reference files, because the series behave too differently.
     """
     deployment = import_deployment(settings, topology)
-    if deployment.uses_reference_files or is_series_stated(settings):
+    if deployment.uses_reference_files:
+        return settings
+    if not settings.image:
+        _refuse_old_image(deployment)
+    if is_series_stated(settings):
         return settings
     if find_series(deployment.version) is None:
         problems = Problems()
@@ -130,11 +143,35 @@ def _check_version(deployment: Deployment, problems: Problems) -> None:
     what = f"RabbitMQ version of {deployment.folder}"
     if overrides.version:
         what += f" in {overrides.locate('version')}"
-    got = deployment.version or "no version in any of its files"
-    remedy = (
-        "add --rmq-version=SERIES, write 'version: SERIES' in rmqha.yaml, or add a definitions export to the folder"
-    )
-    problems.add(UserInputError(what, got, f"one of the release series {', '.join(SERIES)}", remedy))
+    if not deployment.version:
+        advice = advise(Draft({"version": "SERIES"}), when="with the series that rabbitmqctl version prints")
+        note = "You can also add --rmq-version=SERIES, or add a definitions export to the folder"
+        problems.add(UserInputError(what, "no version in any of its files", SUPPORTED_SERIES, [advice], note=note))
+        return
+    problems.add(_explain_unsupported_version(deployment, what, deployment.version))
+
+
+def _refuse_old_image(deployment: Deployment) -> None:
+    """Raise UserInputError if the tag names a series that is too old. Stating another would not change the image."""
+    image = dict(deployment.topology.images).get("broker", "")
+    version = read_version(image) if image else ""
+    if version and parse_version(version) < parse_version(SERIES[0]):
+        raise _explain_unsupported_version(deployment, f"RabbitMQ version of {image}", version)
+
+
+def _explain_unsupported_version(deployment: Deployment, what: str, version: str) -> UserInputError:
+    """Return the error with the way to test the same files on the nearest supported series."""
+    series = SERIES[0] if parse_version(version) < parse_version(SERIES[0]) else SERIES[-1]
+    image = dict(deployment.topology.images).get("broker")
+    step: Step = Draft({"version": series})
+    note = ""
+    if image and not is_official(image):  # a stated version does not replace such an image
+        lists_files = bool(read_overrides(deployment.folder).compose)
+        path = deployment.folder if lists_files else deployment.main_file or deployment.folder
+        step = verify_command(path, f"--image rabbitmq:{series}-management")
+        note = "If the tag is not RabbitMQ's version, pull the image, so that the run can ask it"
+    advice = advise(step, when=f"to test the same files on RabbitMQ {series}")
+    return UserInputError(what, f"{version}, which is not supported", SUPPORTED_SERIES, [advice], note=note)
 
 
 def _raise_with_later_problems(deployment: Deployment, problems: Problems, validate: FileValidator) -> None:

@@ -8,6 +8,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    Edit,
+    advise,
+)
 from pytest_rmqha.config.haproxy.parser import has_unexpanded_variable, read_sections
 from pytest_rmqha.config.lint.characters import check_characters, check_quotes
 from pytest_rmqha.config.lint.definitions import check_definitions, check_policies
@@ -136,26 +141,31 @@ def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
 def require_distribution_port(files: Files, port: int) -> None:
     """Raise UserInputError if a broker sets a distribution port other than ``port``, which no proxy would forward."""
     other_ports = {}
-    for position, value in _find_distribution_ports(files):
+    edits = []
+    for file, line, value in _find_distribution_ports(files):
         if not value.isdecimal() or int(value) != port:
-            other_ports[position] = value
+            other_ports[file.where(line)] = value
+            source, source_line = file.place(line)
+            edits.append(Edit(str(source.origin), source_line, value, str(port)))
     if not other_ports:
         return
 
     positions = " and ".join(other_ports)
     got = " and ".join(dict.fromkeys(other_ports.values()))
     expected = f"the default {port}, because the proxies between brokers forward only that port and epmd's"
-    remedy = "remove the setting for this run; it does not affect the results"
+    remedy: str | list[Advice] = "remove the setting for this run; it does not affect the results"
+    if all(edit.line for edit in edits):  # a variable has no line
+        remedy = [advise(*edits, when="for this run only, whose results it does not affect")]
     raise UserInputError(f"distribution port in {positions}", got, expected, remedy)
 
 
-def _find_distribution_ports(files: Files) -> Iterator[tuple[str, str]]:
-    """Yield ``FILE:LINE`` and the value wherever a broker's files set a distribution port."""
+def _find_distribution_ports(files: Files) -> Iterator[tuple[ConfigFile, int, str]]:
+    """Yield the file, the line and the value wherever a broker's files set a distribution port."""
     values = read_settings(files).values
     for key in _DISTRIBUTION_PORT_KEYS:
         if setting := values.get(key):
-            yield setting.file.where(setting.line), setting.value
+            yield setting.file, setting.line, setting.value
     for env_conf in read_env_conf(files, get_member(files).environment).files.values():
         for number, line in env_conf.bare_lines:
             for value in _PORT_IN_ENVIRONMENT.findall(line):
-                yield env_conf.where(number), value
+                yield env_conf, number, value

@@ -7,15 +7,29 @@ becomes ``rabbitmq:4.2-management-alpine``. Any other image is used as it is.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+import shlex
+from collections.abc import Collection, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    Command,
+    Draft,
+    advise,
+    quote_path,
+)
+from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
 from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
+from pytest_rmqha.deployment.discovery import strip_domain
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, parse_version
+
+BITNAMI_SETTINGS = "/opt/bitnami/rabbitmq/etc/rabbitmq/rabbitmq.conf"
+COPIED_FOLDER = "copied"
 
 _OFFICIAL_REPOSITORY = re.compile(
     r"(?:[\w-]+[.:][\w.:-]+/(?:.+/(?=library/))?)?"  # a registry, and the path of a mirror in it
@@ -45,17 +59,27 @@ def is_official(image: str) -> bool:
     return bool(_OFFICIAL_REPOSITORY.fullmatch(repository) and _OFFICIAL_TAG.fullmatch(tag))
 
 
-def reject_bitnami(brokers: Sequence[Candidate]) -> None:
+def reject_bitnami(brokers: Sequence[Candidate], compose_files: Sequence[Path]) -> None:
     """Raise UserInputError for Bitnami's images, which do not read /etc/rabbitmq."""
-    names = [broker.name for broker in brokers if BITNAMI.search(broker.image)]
-    if names:
-        raise UserInputError(
-            f"image of {', '.join(names)}",
-            "a Bitnami image, which is not supported",
-            "the official image, or one that also reads its configuration from /etc/rabbitmq",
-            "test the same settings with rabbitmq:VERSION-management and a rabbitmq.conf; 'rabbitmq-diagnostics "
-            "status' on a running broker lists the configuration files to copy",
-        )
+    unsupported = [broker for broker in brokers if BITNAMI.search(broker.image)]
+    if not unsupported:
+        return
+    exempt_path(BITNAMI_SETTINGS)  # "bitnami" is also the image's default password
+    compose = " ".join(["docker compose", *(f"-f {quote_path(file)}" for file in compose_files)])
+    lines = []
+    for broker in unsupported:
+        folder = shlex.quote(f"{COPIED_FOLDER}/{strip_domain(broker.hostname)}")
+        lines.append(f"mkdir -p {folder} && {compose} cp {broker.name}:{BITNAMI_SETTINGS} {folder}/")
+    version = read_version(unsupported[0].image) or "SERIES"
+    lines.append(f"rmqha verify {COPIED_FOLDER} --version={version}")
+    when = "to test the settings that the image has generated in the running containers"
+    raise UserInputError(
+        f"image of {', '.join(broker.name for broker in unsupported)}",
+        "a Bitnami image, which is not supported",
+        "the official image, or one that also reads its configuration from /etc/rabbitmq",
+        [advise(Command("\n".join(lines)), when=when)],
+        note="To test a proxy too, copy its files into a further sub-folder",
+    )
 
 
 def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes: Notes) -> BrokerImageChoice:
@@ -89,7 +113,15 @@ def _reject_mixed_images(brokers: Sequence[Candidate], stated_version: str) -> N
         got = ", ".join(f"{image} ({service})" for image, service in service_by_image.items())
         expected = "one image, or official images of one release series"
         remedy = "use the same image in each service; mixed versions are not supported"
-        raise UserInputError("images of the brokers", got, expected, remedy)
+        raise UserInputError("images of the brokers", got, expected, _advise_versions(service_by_image) or remedy)
+
+
+def _advise_versions(images: Collection[str]) -> list[Advice]:
+    """Return a draft for each version of these images, if they are official and can therefore be replaced."""
+    if not all(is_official(image) for image in images):
+        return []
+    versions = dict.fromkeys(read_version(image) for image in images)
+    return [advise(Draft({"version": version}), when=f"to run all brokers on {version}") for version in versions]
 
 
 def choose_management_image(official_image: str, stated_version: str, notes: Notes) -> BrokerImageChoice:

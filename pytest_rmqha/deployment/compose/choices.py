@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import os
-import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_rmqha.base.masking.known import exempt_path
+from pytest_rmqha.base.advice import (
+    Advice,
+    Draft,
+    NewFile,
+    advise,
+    verify_command,
+)
 from pytest_rmqha.deployment.compose.outline import ProjectOutline
-from pytest_rmqha.deployment.compose.peers import FILE_PER_SERVER_UNSUPPORTED
-from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
+
+COMBINED_FILE = "rmqha.cluster.yaml"
 
 
 def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInputError:
@@ -21,13 +27,33 @@ def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInp
     choices = [project for project in projects if project not in servers]
     choices.sort(key=_rank_choice)
 
-    lines = _format_choices(choices, folder) if choices else []
+    # Given an overlay, the command finds its base.
+    alternatives = [
+        advise(verify_command(project.files[-1]), when=f"for {project.describe(folder)}") for project in choices
+    ]
     if servers:
-        descriptions = "; ".join(project.describe(folder) for project in servers)
-        advice = "combine them in a new Compose file with 'include', and name that file"
-        lines.append(f"{FILE_PER_SERVER_UNSUPPORTED} ({descriptions}): {advice}")
+        alternatives.append(_advise_combining(servers, folder))
+
+    notes = list(_format_errors(choices, folder))
+    if choices:
+        draft = Draft({"compose": [os.path.relpath(file, folder) for file in choices[0].files]})
+        notes.append(f"To keep a choice, or to merge other files, list them: {draft}")
     what = f"Compose projects with RabbitMQ in {folder}"
-    return UserInputError(what, len(projects), "one", "\n".join(lines), overridable=bool(choices))
+    return UserInputError(what, len(projects), "one", alternatives, note="\n".join(notes), overridable=bool(choices))
+
+
+def _advise_combining(servers: Sequence[ProjectOutline], folder: Path) -> Advice:
+    """Return how to make one project of those that each hold one server of a cluster."""
+    lines = ["include:"]
+    for project in servers:
+        paths = [os.path.relpath(file, folder) for file in project.files]
+        lines.append(f"  - path: {json.dumps(paths, ensure_ascii=False)}")
+    descriptions = "; ".join(project.describe(folder) for project in servers)
+    return advise(
+        NewFile(COMBINED_FILE, "\n".join(lines) + "\n"),
+        Draft({"compose": [COMBINED_FILE]}),
+        when=f"to combine the files of single servers ({descriptions})",
+    )
 
 
 def _select_single_servers(projects: Sequence[ProjectOutline]) -> list[ProjectOutline]:
@@ -40,27 +66,6 @@ def _select_single_servers(projects: Sequence[ProjectOutline]) -> list[ProjectOu
 def _rank_choice(project: ProjectOutline) -> tuple[bool, int, int]:
     """Sort complete clusters first, and then larger projects before smaller ones."""
     return bool(project.absent_peers), -project.min_broker_count, -len(project.proxies)
-
-
-def _format_choices(choices: Sequence[ProjectOutline], folder: Path) -> list[str]:
-    """Return the lines that show each project with the command that tests it."""
-    lines = ["choose one:"]
-    for project in choices:
-        command = format_command(project.files[-1])  # given an overlay, the command finds its base
-        lines.append(f"  {project.describe(folder)}")
-        lines.append(f"    {command}")
-    lines.extend(_format_errors(choices, folder))
-
-    names = ", ".join(os.path.relpath(file, folder) for file in choices[0].files)
-    lines.append(f"To keep a choice, or to merge other files, list them in {FILE_NAME}, as in 'compose: [{names}]'")
-    return lines
-
-
-def format_command(path: Path) -> str:
-    """Return the command that tests a folder or a Compose file."""
-    shown_path = f"./{path.relative_to(Path.cwd())}" if Path.cwd() in path.parents else str(path)
-    exempt_path(shown_path)
-    return f"rmqha verify {shlex.quote(shown_path)}"
 
 
 def _format_errors(projects: Sequence[ProjectOutline], folder: Path) -> Iterator[str]:

@@ -10,6 +10,10 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    advise,
+)
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles, find_file
@@ -18,8 +22,10 @@ from pytest_rmqha.deployment.compose.broker_image import (
     is_official,
 )
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
+from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
+from pytest_rmqha.deployment.compose.overlay import Overlay
 from pytest_rmqha.deployment.discovery import reject_external_discovery
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
@@ -34,12 +40,13 @@ _COOKIE_VALUE = re.compile(r"-setcookie\s+[^\s-]|\.erlang\.cookie|COOKIE=\S")
 """Matches ``-setcookie abc``, ``> .erlang.cookie`` or ``COOKIE=abc``, by which a broker gets its cookie."""
 
 
-def find_join_method(brokers: Sequence[Candidate], services: Mapping[str, Service], notes: Notes) -> str:
+def find_join_method(context: ImportContext, brokers: Sequence[Candidate], services: Mapping[str, Service]) -> str:
     """Return how the cluster forms. Raise UserInputError if that takes a service that the run does not have."""
+    notes = context.notes
     setting_keys: list[str] = []
     for broker in brokers:
         files = MemberFiles(services[broker.name].files, environment=broker.environment)
-        reject_external_discovery(files)
+        reject_external_discovery(files, _advise_node_list(context, brokers))
         setting_keys.extend(read_settings(files).values)
 
     if any(_DISCOVERY_KEY.search(key) for key in setting_keys):
@@ -55,6 +62,19 @@ def find_join_method(brokers: Sequence[Candidate], services: Mapping[str, Servic
         return BY_SCRIPT
     notes.assume("No broker joins the others by itself, so the run joins them as disc nodes, with join_cluster.")
     return BY_OPERATOR
+
+
+def _advise_node_list(context: ImportContext, brokers: Sequence[Candidate]) -> Advice:
+    """Return how to replace the peer discovery by a list of the brokers, in a file that RabbitMQ reads last."""
+    lines = ["cluster_formation.peer_discovery_backend = classic_config"]
+    for number, broker in enumerate(brokers, start=1):
+        node = broker.environment.get("RABBITMQ_NODENAME", "rabbit")
+        if "@" not in node:
+            node += f"@{broker.hostname}"
+        lines.append(f"cluster_formation.classic_config.nodes.{number} = {node}")
+    overlay = Overlay(context, "peers")
+    overlay.mount_new_file(brokers, "rmqha.peers.conf", "\n".join(lines) + "\n", "/etc/rabbitmq/conf.d/zz-peers.conf")
+    return advise(*overlay.list_steps(), when="to list the nodes with classic_config for the test")
 
 
 def _joins_by_variables(broker: Candidate) -> bool:

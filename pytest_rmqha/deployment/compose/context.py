@@ -19,6 +19,8 @@ class ImportContext:
 
     folder: Path
     """The project's folder as the caller named it."""
+    compose_files: Sequence[Path]
+    """The files in merge order."""
     project: Mapping[str, Any]
     """The merged Compose files."""
     project_files: Sequence[Path]

@@ -9,16 +9,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from pytest_rmqha.base.advice import (
+    advise,
+)
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image
 from pytest_rmqha.deployment.compose.brokers import enable_management, list_amqp_ports, name_broker_files
-from pytest_rmqha.deployment.compose.candidate import Candidate
+from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.dockerfile import replace_base
 from pytest_rmqha.deployment.compose.files import UNSET
-from pytest_rmqha.deployment.compose.network import (
-    reject_replicas,
-)
+from pytest_rmqha.deployment.compose.overlay import RESET, Overlay
 from pytest_rmqha.deployment.compose.peers import (
     list_servers,
 )
@@ -32,6 +33,7 @@ from pytest_rmqha.deployment.compose.proxies import (
     reject_engine_discovery,
     require_named_broker,
 )
+from pytest_rmqha.deployment.compose.replicas import reject_replicas
 from pytest_rmqha.deployment.compose.roles import (
     is_keepalived,
     is_proxy,
@@ -104,20 +106,31 @@ def import_brokers(context: ImportContext, brokers: list[Candidate]) -> Imported
         context.problems.add(error)
         image_choice = BrokerImageChoice(image="", version="")  # go on with the shipped image
 
+    sharing = [broker for broker in brokers if len(brokers) > 1 and not _has_own_network(broker)]
+    if sharing:
+        context.problems.add(_explain_shared_network(context, sharing))
+
     copies = {}
     for broker in brokers:
+        if broker in sharing:
+            continue
         with context.problems.collecting():
-            if len(brokers) > 1:
-                _require_own_network(broker)
             copies[broker.name] = _copy_broker(context, broker, image_choice.image)
     return ImportedBrokers(candidates=brokers, copies=copies, image_choice=image_choice, image_notes=image_notes)
 
 
-def _require_own_network(broker: Candidate) -> None:
-    network_mode = broker.body.get("network_mode", "bridge")
-    if network_mode not in ("bridge", "default"):
-        expected = "a network of its own for each broker, so that it can be cut off from the others"
-        raise UserInputError(f"network_mode of service {broker.name}", network_mode, expected, "remove it")
+def _has_own_network(broker: Candidate) -> bool:
+    return broker.body.get("network_mode", "bridge") in ("bridge", "default")
+
+
+def _explain_shared_network(context: ImportContext, brokers: Sequence[Candidate]) -> UserInputError:
+    overlay = Overlay(context, "network")
+    for broker in brokers:
+        overlay.amend(broker.name, network_mode=RESET)
+    what = f"network_mode of service {join_names(brokers)}"
+    expected = "a network of its own for each broker, so that it can be cut off from the others"
+    advice = advise(*overlay.list_steps(), when="to remove it for the test")
+    return UserInputError(what, brokers[0].body["network_mode"], expected, [advice])
 
 
 def _copy_broker(context: ImportContext, broker: Candidate, image: str) -> Service:
@@ -163,6 +176,8 @@ def import_proxies(context: ImportContext, services: Sequence[Candidate], broker
                 require_named_broker(service, brokers.candidates)
             copies[service.name] = copy
 
+    with context.problems.collecting():
+        reject_replicas(context, proxies)
     image = _choose_common_image(context, copies)
     return ImportedProxies(candidates=proxies, copies=copies, servers=all_servers, image=image)
 
@@ -178,7 +193,6 @@ def _copy_proxy(
     context: ImportContext, proxy: Candidate, sidecars: Sequence[Candidate], brokers: Sequence[Candidate]
 ) -> ProxyCopy:
     """Return the copy of a proxy, which also runs its keepalived if it has one."""
-    reject_replicas(proxy)
     reject_engine_discovery(proxy, brokers)
     service = _copy(context, proxy)
     if proxy.missing_mounts:  # already reported, and the cause of whatever else is missing

@@ -2,57 +2,23 @@
 
 from __future__ import annotations
 
-import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 
+from pytest_rmqha.base.advice import (
+    advise,
+)
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names, join_text
 from pytest_rmqha.deployment.compose.peers import is_called, list_peers
 from pytest_rmqha.deployment.compose.roles import read_stated_role
-from pytest_rmqha.deployment.discovery import HOST_NAME, HostReference
-from pytest_rmqha.deployment.listing import read_head
-from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles
-from pytest_rmqha.deployment.servers.main_files import is_backup
+from pytest_rmqha.deployment.discovery import HostReference
+from pytest_rmqha.deployment.overrides import Overrides, StatedRole, draft_roles
 from pytest_rmqha.errors import UserInputError
 
 _LINKED_TRAIT = "a place among the peers or a proxy's servers"
 
-_PEER_LIST = re.compile(r"^[^#%\n]*(?:classic_config\.nodes\.\w+\s*=.*|cluster_nodes[^\]]*)", re.MULTILINE)
-"""Matches ``cluster_formation.classic_config.nodes.1 = rabbit@mq1``, or ``cluster_nodes`` up to the end of its list."""
-_NODE_HOST = re.compile(rf"@({HOST_NAME.pattern})")
-"""Captures ``mq1`` in ``rabbit@mq1``, in either syntax of such a list."""
 _JOINS = re.compile(r"join_cluster|cluster_nodes|cluster_formation\.(?:dns|classic_config)")
 """Matches ``join_cluster`` or a setting that forms a cluster, even where its peers cannot be read."""
-
-
-def describe_unread_peers(brokers: Sequence[Candidate], paths: Iterable[Path], folder: Path) -> Iterator[str]:
-    """Yield a sentence for each settings file among the ``paths`` that lists any of the brokers as a peer.
-
-    The caller has found that no broker discovers its peers, so such a file is evidently not read.
-    """
-    broker_names = []
-    mounted_paths: set[Path] = set()
-    for broker in brokers:
-        broker_names += broker.names
-        mounted_paths.update(file.origin for file in broker.files)
-
-    for path in paths:
-        name = os.path.relpath(path, folder)
-        is_old_copy = is_backup(name.replace(".d/", "/"))  # is_backup would reject every folder named *.d
-        if path.suffix not in (".conf", ".config") or is_old_copy:
-            continue
-        if any(is_called(host, broker_names) for host in _read_peer_hosts(path)):
-            reason = "no broker reads it where it is mounted" if path in mounted_paths else "no service mounts it"
-            yield (
-                f"{name} lists the peers, but {reason}, so no cluster forms as written, and none of its settings "
-                f"apply. To test it, mount it in each broker's /etc/rabbitmq as rabbitmq{path.suffix}."
-            )
-
-
-def _read_peer_hosts(path: Path) -> list[str]:
-    peer_lists = "\n".join(_PEER_LIST.findall(read_head(path)))
-    return _NODE_HOST.findall(peer_lists)
 
 
 def reject_doubtful_brokers(
@@ -102,9 +68,11 @@ def _group_by_compose_traits(brokers: Sequence[Candidate]) -> dict[str, list[Can
 
 def _explain_missing_trait(names: Sequence[str], trait: str, with_trait: Sequence[Candidate]) -> UserInputError:
     got = f"RabbitMQ that nothing joins to the cluster, and that lacks {trait}, unlike {join_names(with_trait)}"
-    roles = format_roles(names, StatedRole.IGNORE)
-    remedy = f"state '{roles}' in {FILE_NAME}, or the role broker for a member of the cluster"
-    return UserInputError(f"role of {', '.join(names)}", got, "a stated role", remedy, overridable=True)
+    alternatives = [
+        advise(draft_roles(names, StatedRole.IGNORE), when="if it is only a tool"),
+        advise(draft_roles(names, StatedRole.BROKER), when="for a member of the cluster"),
+    ]
+    return UserInputError(f"role of {', '.join(names)}", got, "a stated role", alternatives)
 
 
 def _is_linked(broker: Candidate, references: Sequence[HostReference], overrides: Overrides) -> bool:

@@ -10,6 +10,9 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
+from pytest_rmqha.base.advice import (
+    advise,
+)
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates, mentions
@@ -23,7 +26,7 @@ from pytest_rmqha.deployment.network import (
     list_source_addresses,
 )
 from pytest_rmqha.deployment.notes import Notes
-from pytest_rmqha.deployment.overrides import HostOverride
+from pytest_rmqha.deployment.overrides import HostOverride, StatedRole, draft_roles
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import HostSpec
 
@@ -213,9 +216,9 @@ def require_common_networks(brokers: Sequence[Candidate], proxies: Sequence[Cand
         if set(member_networks).isdisjoint(broker_networks):
             what = f"networks of {member.name} and {broker.name}"
             got = f"{', '.join(member_networks)} and {', '.join(broker_networks)}"
-            remedy = "attach both to one network, or set the role of one to ignore under 'roles:' in rmqha.yaml"
+            advice = advise(draft_roles([member.name], StatedRole.IGNORE), when=f"if {member.name} is not deployed")
             expected = "a network in common, so that they reach each other"
-            raise UserInputError(what, got, expected, remedy, overridable=True)
+            raise UserInputError(what, got, expected, [advice], note="Otherwise, attach both to one network")
 
 
 def _may_bypass_networks(member: Candidate, broker: Candidate) -> bool:
@@ -233,16 +236,3 @@ def _list_networks(member: Candidate) -> list[str]:
         name = get_nested(declared, "external", "name") or get_nested(declared, "name") or key
         names.append(str(name))
     return names
-
-
-def reject_replicas(member: Candidate) -> None:
-    """Raise UserInputError if the service stands for several containers."""
-    if member.replicas != "1":
-        got = f"{member.replicas} replicas"
-    elif get_nested(member.body, "deploy", "mode") == "global" or "{{" in member.hostname:
-        got = "a service that Swarm replicates"
-    else:
-        return
-    expected = "one container per service; replicas are not supported"
-    remedy = "define a separate service with its own host name for each container, and mount the same files"
-    raise UserInputError(f"service {member.name}", got, expected, remedy)

@@ -8,7 +8,7 @@ from typing import Any
 from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.files import INACTIVE
 from pytest_rmqha.deployment.overrides import Overrides, StatedRole
-from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.errors import UserInputError
 
 
 def find_ineffective_roles(
@@ -26,7 +26,9 @@ def find_ineffective_roles(
         if role == StatedRole.IGNORE and (is_inactive or name in named_hosts):
             continue
         what = f"roles in {overrides.locate('roles', name)}"
-        remedy = "activate its profile" if is_inactive else suggest(name.lower(), list(services), "remove it")
+        remedy = (
+            "activate its profile" if is_inactive else overrides.advise_spelling("roles", name, services, "remove it")
+        )
         yield UserInputError(what, name, f"one of the services {', '.join(services)}", remedy)
 
 
@@ -37,7 +39,9 @@ def find_ineffective_hosts(overrides: Overrides, members: Sequence[Candidate]) -
         if name not in used_names:
             what = f"hosts in {overrides.locate('hosts', name)}"
             expected = f"one entry each for {', '.join(used_names)}"
-            yield UserInputError(what, name, expected, suggest(name.lower(), used_names, "remove it"))
+            yield UserInputError(
+                what, name, expected, overrides.advise_spelling("hosts", name, used_names, "remove it")
+            )
 
 
 def find_ineffective_settings(overrides: Overrides, *, has_opaque_proxy: bool) -> Iterator[UserInputError]:

@@ -20,10 +20,6 @@ from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
 from pytest_rmqha.deployment.compose_file.interpolation import InterpolationError, interpolate
 from pytest_rmqha.deployment.discovery import HOST_NAME, HostReference, locate_peers, strip_domain
 from pytest_rmqha.deployment.notes import Notes
-from pytest_rmqha.deployment.overrides import FILE_NAME, StatedRole, format_roles
-from pytest_rmqha.errors import UserInputError
-
-FILE_PER_SERVER_UNSUPPORTED = "One Compose file per server is not supported"
 
 _JOIN_COMMAND = re.compile(r"join_cluster[^;&|\n@]*@([^\s;&|)]+)")
 """Captures ``$SEED`` in ``rabbitmqctl join_cluster --ram rabbit@$SEED``."""
@@ -75,9 +71,11 @@ def _list_hosts_in_variable(variable: str, value: str) -> list[str]:
     return []
 
 
-def list_servers(proxy: Candidate, amqp_ports: Collection[int]) -> list[HostReference]:
-    """Return the hosts to which a proxy forwards the brokers' AMQP ports or their management API."""
-    broker_ports = {str(port) for port in (*amqp_ports, *DEFAULT_MANAGEMENT_PORTS)}
+def list_servers(
+    proxy: Candidate, amqp_ports: Collection[int], other_ports: Collection[int] = DEFAULT_MANAGEMENT_PORTS
+) -> list[HostReference]:
+    """Return the hosts to which a proxy forwards the brokers' AMQP ports or the other ports."""
+    broker_ports = {str(port) for port in (*amqp_ports, *other_ports)}
     servers = []
     for file in proxy.files:
         if file.target.endswith(".cfg") and proxy.is_haproxy:
@@ -141,70 +139,26 @@ def _list_known_names(members: Sequence[Candidate], known_addresses: Iterable[st
     return own_names + extra_names
 
 
-def explain_unknown_hosts(
-    unknown_hosts: Mapping[str, str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]
-) -> UserInputError:
-    """Return the error for hosts that are not members. Some of them may be among the project's other services."""
-    named_services = []
-    absent_hosts = []
-    for host in unknown_hosts:
-        services = [service for service in other_services if is_called(host, service.names)]
-        if services:
-            named_services.append(services[0])
-        else:
-            absent_hosts.append(host)
+def find_unserved_brokers(
+    brokers: Sequence[Candidate],
+    proxies: Sequence[Candidate],
+    amqp_ports: Collection[int],
+    addresses: Mapping[str, str],
+) -> list[str]:
+    """Return the brokers that are among no proxy's AMQP servers, unless a proxy's servers cannot be read."""
+    hosts = []
+    for proxy in proxies:
+        servers = list_servers(proxy, amqp_ports, other_ports=())
+        if not servers:
+            return []
+        address_by_name = dict(proxy.extra_hosts)
+        hosts += [address_by_name.get(server.host, server.host) for server in servers]
+    if not hosts:
+        return []
 
-    steps = [*_advise_on_services(named_services), *_advise_on_absent_hosts(absent_hosts, brokers)]
-    if not steps:  # all of them are names such as host.docker.internal
-        steps.append("write the brokers' names and their own ports, because no port is published during a run")
-    remedy = "; ".join(steps)
-    overridable = any(service.is_active for service in named_services) or any(map(is_ipv4, absent_hosts))
-
-    has_majority = len(brokers) > len(absent_hosts)
-    if absent_hosts and has_majority:
-        roles = format_roles(absent_hosts, StatedRole.IGNORE)
-        remedy += f". If they are meant to be absent, state '{roles}' in {FILE_NAME}"
-        overridable = True
-    elif absent_hosts and len(brokers) == 1:  # its peers probably have Compose files of their own
-        remedy += f". {FILE_PER_SERVER_UNSUPPORTED}"
-
-    got = ", ".join(f"{host} ({place})" for host, place in unknown_hosts.items())
-    hostnames = ", ".join(broker.hostname for broker in brokers)
-    expected = f"only the project's brokers ({hostnames})"
-    return UserInputError("peers and proxy servers", got, expected, remedy, overridable=overridable)
-
-
-def _advise_on_services(services: Sequence[Candidate]) -> Iterator[str]:
-    """Yield the steps that make brokers of these services."""
-    active_names = dict.fromkeys(service.name for service in services if service.is_active)
-    if active_names:
-        yield f"state '{format_roles(active_names, StatedRole.BROKER)}' in {FILE_NAME}"
-    inactive = [service for service in services if not service.is_active]
-    if inactive:
-        yield f"set {format_profiles(inactive)}"
-
-
-def _advise_on_absent_hosts(hosts: Sequence[str], brokers: Sequence[Candidate]) -> Iterator[str]:
-    """Yield the steps that make these addresses and names lead to brokers."""
-    addresses = [host for host in hosts if is_ipv4(host)]
-    if addresses:
-        pairs = zip(brokers, addresses, strict=False)
-        entries = ", ".join(f"{broker.name}: {{address: {address}}}" for broker, address in pairs)
-        yield (
-            f"write the brokers' names instead of addresses, or give each its address in {FILE_NAME}, "
-            f"as in 'hosts: {{{entries}}}'"
-        )
-
-    names = [host for host in hosts if not is_ipv4(host) and not host.endswith(".docker.internal")]
-    if names:
-        model = brokers[-1].name
-        services = ", ".join(f"{strip_domain(name)}: {{extends: {model}, hostname: {name}}}" for name in names)
-        yield f"correct the names, or add the services '{services}'"
-
-
-def format_profiles(services: Sequence[Candidate]) -> str:
-    """Return the assignment that activates the services, and keeps the active ones."""
-    bodies = list(services[0].project["services"].values())
-    bodies += [service.body for service in services]
-    profiles = [str(body["profiles"][0]) for body in bodies if body.get("profiles")]
-    return "COMPOSE_PROFILES=" + ",".join(dict.fromkeys(profiles))
+    unserved = []
+    for broker in brokers:
+        names = [*broker.names, addresses[broker.name]]
+        if not any(is_called(host, names) for host in hosts):
+            unserved.append(broker.name)
+    return unserved

@@ -11,21 +11,26 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from pytest_rmqha.base.advice import (
+    advise,
+    verify_command,
+)
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, find_file, read_file
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.accounting import describe_unserved_brokers
 from pytest_rmqha.deployment.compose.assembly import ImportedStack, build_deployment
 from pytest_rmqha.deployment.compose.broker_image import reject_bitnami
+from pytest_rmqha.deployment.compose.brokers import list_amqp_ports
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.clustering import find_join_method
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.files import FOLDER, read_project
 from pytest_rmqha.deployment.compose.members import ImportedBrokers, ImportedProxies, import_brokers, import_proxies
-from pytest_rmqha.deployment.compose.membership import describe_unread_peers, reject_doubtful_brokers
+from pytest_rmqha.deployment.compose.membership import reject_doubtful_brokers
 from pytest_rmqha.deployment.compose.network import (
     ComposeNetwork,
     plan_network,
-    reject_replicas,
     require_common_networks,
 )
 from pytest_rmqha.deployment.compose.overrides import (
@@ -34,23 +39,24 @@ from pytest_rmqha.deployment.compose.overrides import (
     find_ineffective_settings,
 )
 from pytest_rmqha.deployment.compose.peers import (
-    explain_unknown_hosts,
     find_unknown_hosts,
-    format_profiles,
+    find_unserved_brokers,
     is_called,
     list_peers,
 )
 from pytest_rmqha.deployment.compose.proxies import find_vip
 from pytest_rmqha.deployment.compose.related_files import add_related_files
+from pytest_rmqha.deployment.compose.replicas import reject_replicas
 from pytest_rmqha.deployment.compose.roles import find_brokers
 from pytest_rmqha.deployment.compose.search import find_compose_files
 from pytest_rmqha.deployment.compose.stand_ins import ProjectServices, read_services
+from pytest_rmqha.deployment.compose.unknown_hosts import explain_unknown_hosts, export_profiles
 from pytest_rmqha.deployment.discovery import HostReference, strip_domain
 from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.listing import list_near_top
 from pytest_rmqha.deployment.network import read_instances
 from pytest_rmqha.deployment.notes import Notes
-from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole
+from pytest_rmqha.deployment.overrides import Overrides, StatedRole, draft_roles
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
@@ -76,8 +82,14 @@ def _complete_project(file: Path, overrides: Overrides, notes: Notes) -> tuple[P
         files = tuple(file.parent / name for name in overrides.compose)
         if file not in files:
             what = f"compose in {overrides.locate('compose')}"
-            remedy = "name the folder instead, or remove the key"
-            raise UserInputError(what, format_list(overrides.compose), f"a list with {file.name}", remedy)
+            remedy = [advise(verify_command(file.parent), when="to test the listed files")]
+            raise UserInputError(
+                what,
+                format_list(overrides.compose),
+                f"a list with {file.name}",
+                remedy,
+                note="Otherwise, remove the key",
+            )
     else:
         files = add_related_files(file, overrides)
         if len(files) > 1:
@@ -91,6 +103,7 @@ def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, no
     absolute_folder = os.path.normpath(folder.absolute())
     context = ImportContext(
         folder=folder,
+        compose_files=files,
         project={**read_project(files, strict=False), FOLDER: absolute_folder},
         project_files=list(list_near_top(Path(absolute_folder))),
         overrides=overrides,
@@ -126,9 +139,19 @@ def _import_stack(context: ImportContext, services: ProjectServices) -> Imported
 
     context.problems.raise_if_any()
     assert network is not None and joined_by is not None  # otherwise there was a problem
+    _note_unserved_brokers(context, brokers, proxies, network)
     return ImportedStack(
         brokers=brokers, proxies=proxies, network=network, joined_by=joined_by, definitions=definitions
     )
+
+
+def _note_unserved_brokers(
+    context: ImportContext, brokers: ImportedBrokers, proxies: ImportedProxies, network: ComposeNetwork
+) -> None:
+    amqp_ports = list_amqp_ports(brokers.candidates, brokers.copies)
+    addresses = {name: host.address for name, host in network.hosts.items()}
+    if unserved := find_unserved_brokers(brokers.candidates, proxies.candidates, amqp_ports, addresses):
+        context.notes.assume(describe_unserved_brokers(unserved))
 
 
 def _select_brokers(context: ImportContext, services: ProjectServices) -> list[Candidate]:
@@ -141,7 +164,7 @@ def _select_brokers(context: ImportContext, services: ProjectServices) -> list[C
     elif not active_brokers:
         context.problems.add(_explain_missing_brokers(context.folder, services.active), decisive=True)
 
-    _reject_unsupported_brokers(active_brokers or inactive_brokers)
+    _reject_unsupported_brokers(context, active_brokers or inactive_brokers, services.active)
     if not active_brokers:  # a misspelt name under roles in rmqha.yaml may be the cause
         _check_overrides(context, inactive_brokers, ImportedProxies(), references=[])
         context.problems.raise_if_any()
@@ -150,38 +173,33 @@ def _select_brokers(context: ImportContext, services: ProjectServices) -> list[C
 
 def _explain_inactive_brokers(brokers: Sequence[Candidate]) -> UserInputError:
     got = f"{join_names(brokers)} in inactive profiles"
-    remedy = f"set {format_profiles(brokers)}, or set their role to ignore under 'roles:' in {FILE_NAME}"
-    return UserInputError("brokers", got, "active services", remedy, overridable=True)
+    alternatives = [
+        advise(export_profiles(brokers), when="if they are deployed"),
+        advise(draft_roles([broker.name for broker in brokers], StatedRole.IGNORE), when="if they are not"),
+    ]
+    return UserInputError("brokers", got, "active services", alternatives)
 
 
 def _explain_missing_brokers(folder: Path, services: Sequence[Candidate]) -> UserInputError:
     names = join_names(services) or "no services"
-    remedy = f"name the brokers in {FILE_NAME}, for example 'roles: {{mq1: broker}}'"
-    what = f"brokers in {folder}"
-    return UserInputError(what, f"none among {names}", "a service that runs RabbitMQ", remedy, overridable=True)
+    advice = advise(draft_roles(["SERVICE"], StatedRole.BROKER), when="for each service that is a broker")
+    return UserInputError(f"brokers in {folder}", f"none among {names}", "a service that runs RabbitMQ", [advice])
 
 
-def _reject_unsupported_brokers(brokers: Sequence[Candidate]) -> None:
-    problems = Problems()
-    with problems.collecting():
-        reject_bitnami(brokers)
-    for broker in brokers:
-        with problems.collecting():
-            reject_replicas(broker)
-    problems.raise_if_any()
+def _reject_unsupported_brokers(
+    context: ImportContext, brokers: Sequence[Candidate], services: Sequence[Candidate]
+) -> None:
+    reject_bitnami(brokers, context.compose_files)
+    reject_replicas(context, brokers, proxies=services)
 
 
 def _choose_join_method(context: ImportContext, brokers: ImportedBrokers) -> str | None:
     """Return how the cluster forms, or record a problem and return None."""
     try:
-        joined_by = find_join_method(brokers.list_copied(), brokers.copies, context.notes)
+        return find_join_method(context, brokers.list_copied(), brokers.copies)
     except UserInputError as error:
         context.problems.add(error)
         return None
-    if joined_by == BY_OPERATOR:
-        for sentence in describe_unread_peers(brokers.candidates, context.project_files, context.absolute_folder):
-            context.notes.assume(sentence)
-    return joined_by
 
 
 def _plan_network(context: ImportContext, brokers: ImportedBrokers, proxies: ImportedProxies) -> ComposeNetwork | None:
@@ -255,7 +273,7 @@ def _reject_unknown_hosts(
         else:
             unexpected_hosts[host] = place
     if unexpected_hosts:
-        raise explain_unknown_hosts(unexpected_hosts, brokers.candidates, other_services)
+        raise explain_unknown_hosts(context, unexpected_hosts, brokers.candidates, proxies, other_services)
 
 
 def _check_overrides(

@@ -8,6 +8,11 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    Draft,
+    advise,
+)
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, find_file
 from pytest_rmqha.config.source.deployment import Service
@@ -19,7 +24,7 @@ from pytest_rmqha.deployment.compose_file.container_settings import ENGINE_SOCKE
 from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.network import is_host_address, list_vips
 from pytest_rmqha.deployment.notes import Notes
-from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles
+from pytest_rmqha.deployment.overrides import Overrides, StatedRole, draft_roles
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import AMQP, HAPROXY
 
@@ -44,18 +49,29 @@ def reject_engine_discovery(proxy: Candidate, brokers: Sequence[Candidate]) -> N
     has_engine_socket = any(str(mount.get("source")).endswith(ENGINE_SOCKETS) for mount in proxy.mounts)
     if has_engine_socket and not names_a_broker(proxy, brokers):
         got = "one that asks the container engine for its servers"
-        roles = format_roles([proxy.name], StatedRole.IGNORE)
-        remedy = f"mount such a file, or test the brokers alone with '{roles}' in {FILE_NAME}"
-        raise UserInputError(f"proxy {proxy.name}", got, "one whose files name the brokers", remedy, overridable=True)
+        expected = "one whose files name the brokers"
+        raise UserInputError(
+            f"proxy {proxy.name}",
+            got,
+            expected,
+            _advise_ignoring(proxy),
+            note="To test the proxy too, mount such a file",
+        )
+
+
+def _advise_ignoring(proxy: Candidate) -> list[Advice]:
+    return [advise(draft_roles([proxy.name], StatedRole.IGNORE), when="to test the brokers without this proxy")]
 
 
 def require_named_broker(proxy: Candidate, brokers: Sequence[Candidate]) -> None:
     """Raise UserInputError if the proxy has files, but names none of the brokers."""
     if proxy.files and not names_a_broker(proxy, brokers):
         expected = "the names or addresses of the brokers, because no port is published during a run"
-        remedy = f"name the brokers' services there, or state the service's role under 'roles:' in {FILE_NAME}"
+        stated_proxy = advise(draft_roles([proxy.name], StatedRole.PROXY), when="if it finds them in another way")
+        alternatives = [*_advise_ignoring(proxy), stated_proxy]
+        note = "Otherwise, name the brokers' services in its files"
         what = f"servers of proxy {proxy.name}"
-        raise UserInputError(what, "no broker of this project", expected, remedy, overridable=True)
+        raise UserInputError(what, "no broker of this project", expected, alternatives, note=note)
 
 
 def prepare_proxy(proxy: Candidate, service: Service, notes: Notes) -> tuple[Service, str]:
@@ -88,8 +104,8 @@ def _treat_as_opaque(proxy: Candidate, service: Service, notes: Notes) -> tuple[
 def _reject_unconfigured_image(proxy: Candidate) -> None:
     repository = split_image(proxy.image).repository.removeprefix("docker.io/library/")
     if repository in _IMAGES_WITHOUT_CONFIG and not proxy.start_script:
-        remedy = "mount it, or set the service's role to ignore under 'roles:' in rmqha.yaml"
-        raise UserInputError(f"configuration of proxy {proxy.name}", "none", "a haproxy.cfg", remedy, overridable=True)
+        what = f"configuration of proxy {proxy.name}"
+        raise UserInputError(what, "none", "a haproxy.cfg", _advise_ignoring(proxy), note="To test it too, mount it")
 
 
 def _unwrap_shell_command(words: Sequence[str]) -> list[str]:
@@ -219,9 +235,9 @@ def find_vip(instances: Mapping[str, Sequence[Statement]], overrides: Overrides)
         return None
     if len(vips) != 1:
         got = ", ".join(vips) or "none"
-        remedy = "name the one that clients use with 'vip:' in rmqha.yaml" if vips else "write it in keepalived.conf"
+        alternatives = [advise(Draft({"vip": vip}), when=f"if clients use {vip}") for vip in vips]
         what = "virtual addresses in keepalived.conf"
-        raise UserInputError(what, got, "one IPv4 address", remedy, overridable=bool(vips))
+        raise UserInputError(what, got, "one IPv4 address", alternatives or "write it in keepalived.conf")
     return vips[0]
 
 
@@ -230,15 +246,20 @@ def choose_proxy_image(services: Mapping[str, Service]) -> str:
     if not services:
         return ""
     description_by_image = {}
+    image_by_service = {}
     for name, service in services.items():
         image = service.build.base if service.build else service.image
+        image_by_service[name] = image
         label = image or "HAProxy with keepalived"
         description_by_image[image] = f"{label} ({name})"
 
     if len(description_by_image) > 1:
         got = ", ".join(description_by_image.values())
-        remedy = "set the role of those that clients do not use to ignore, under 'roles:' in rmqha.yaml"
-        raise UserInputError("images of the proxies", got, "one image for all proxies", remedy, overridable=True)
+        alternatives = []
+        for image, description in description_by_image.items():
+            others = [name for name, other_image in image_by_service.items() if other_image != image]
+            alternatives.append(advise(draft_roles(others, StatedRole.IGNORE), when=f"if clients use {description}"))
+        raise UserInputError("images of the proxies", got, "one image for all proxies", alternatives)
     [image] = description_by_image
     return "" if image.startswith(SHIPPED_IMAGE_PREFIX) else image
 

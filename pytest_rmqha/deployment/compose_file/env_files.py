@@ -12,6 +12,11 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from pytest_rmqha.base.advice import (
+    Command,
+    advise,
+    quote_path,
+)
 from pytest_rmqha.deployment.compose_file.interpolation import InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
 
@@ -111,8 +116,13 @@ def _read_text(file: Path) -> str:
 
     encoding = json.detect_encoding(content).upper()
     if not encoding.startswith("UTF-8"):
-        remedy = "save it as UTF-8; in Windows PowerShell, '>' writes UTF-16"
-        raise UserInputError(f"env file {file}", f"{encoding} text", "UTF-8, which Compose requires", remedy)
+        path = quote_path(file)
+        command = Command(f"iconv -f {encoding} -t UTF-8 {path} > {path}.utf8 && mv {path}.utf8 {path}")
+        advice = advise(command, when="to save it as UTF-8")
+        note = "In Windows PowerShell, '>' writes UTF-16"
+        raise UserInputError(
+            f"env file {file}", f"{encoding} text", "UTF-8, which Compose requires", [advice], note=note
+        )
     return content.decode("utf-8-sig", "surrogateescape")
 
 

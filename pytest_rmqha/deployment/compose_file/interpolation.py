@@ -8,6 +8,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    Command,
+    advise,
+)
 from pytest_rmqha.errors import UserInputError
 
 MAX_DEPTH = 50
@@ -21,7 +26,7 @@ _BRACED = re.compile(rf"\$\{{(?P<name>{VARIABLE_NAME})(?:(?P<operator>:?[-+?])(?
 class InterpolationError(Exception):
     """A text cannot be interpolated. The caller knows where the text is from, and raises a UserInputError."""
 
-    def __init__(self, got: str, expected: str, remedy: str) -> None:
+    def __init__(self, got: str, expected: str, remedy: str | list[Advice]) -> None:
         super().__init__(got, expected, remedy)
         self.got = got
         self.expected = expected
@@ -85,7 +90,8 @@ def _evaluate_braced(reference: re.Match[str], environment: Mapping[str, str]) -
         got = f"no value for the variable {name}"
         if reason := interpolate(argument, environment):
             got += f" ({reason})"
-        remedy = f"set {name} in the environment, or in the .env file beside the Compose file"
+        when = f"unless you set {name} in the .env file beside the Compose file"
+        remedy = [advise(Command(f"export {name}=VALUE"), when=when)]
         raise InterpolationError(got, "a value, because the file marks it as required", remedy)
 
     uses_default = operator.endswith("-") and not is_set

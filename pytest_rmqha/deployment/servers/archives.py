@@ -14,6 +14,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
+from pytest_rmqha.base.advice import (
+    Command,
+    advise,
+)
 from pytest_rmqha.deployment.listing import MAX_ENTRIES, Listing
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.servers.layout import Layout
@@ -90,8 +94,8 @@ def reject_archives(layout: Layout, ignored: Collection[str], notes: Notes) -> N
 
     if command_by_archive:
         got = f"archives ({', '.join(command_by_archive)})"
-        commands = " && ".join(command_by_archive.values())
-        raise UserInputError(f"deployment {listing.folder}", got, "unpacked files", f"unpack them ({commands})")
+        advice = advise(Command(" && ".join(command_by_archive.values())), when="to unpack them")
+        raise UserInputError(f"deployment {listing.folder}", got, "unpacked files", [advice])
 
 
 def _find_archives(layout: Layout, ignored: Collection[str]) -> Iterator[_Archive]:

@@ -15,6 +15,7 @@ from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
 from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.deployment.accounting import describe_unserved_brokers
 from pytest_rmqha.deployment.discovery import find_peers
 from pytest_rmqha.deployment.overrides import StatedRole
 from pytest_rmqha.deployment.servers import cross_checks
@@ -60,6 +61,7 @@ def add_brokers(members: Members) -> None:
     cross_checks.check_peers(members, file_sets)
     members.brokers = [broker for broker in members.brokers if not members.check_ignored(broker)]
     _check_remaining_brokers(members, named)
+    _note_unserved_brokers(members, named.amqp_servers)
 
     for broker in members.brokers:
         if _needs_domain(broker):
@@ -104,6 +106,13 @@ def _check_remaining_brokers(members: Members, named: _NamedHosts) -> None:
     cross_checks.check_other_ports(members, named.other_servers)
     if not named.peers:
         cross_checks.check_single_cluster(members, named.amqp_servers_by_proxy)
+
+
+def _note_unserved_brokers(members: Members, servers: Sequence[UpstreamServer]) -> None:
+    served = [members.find_broker(server.host) for server in servers if not server.is_disabled]
+    unserved = [broker.name for broker in members.brokers if broker not in served]
+    if servers and unserved:
+        members.notes.assume(describe_unserved_brokers(unserved))
 
 
 def _merge_distinct(groups: Iterable[Iterable[_Item]]) -> list[_Item]:

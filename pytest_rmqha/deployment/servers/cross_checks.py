@@ -6,11 +6,14 @@ import itertools
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
+from pytest_rmqha.base.advice import (
+    advise,
+)
 from pytest_rmqha.config.lint.peers import NODES
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.deployment.discovery import HOST_NAME, uses_node_list
-from pytest_rmqha.deployment.overrides import FILE_NAME, StatedRole, format_roles
+from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
 from pytest_rmqha.deployment.servers.members import DraftMember, Members
 from pytest_rmqha.deployment.servers.upstreams import UpstreamServer
 from pytest_rmqha.errors import UserInputError
@@ -83,12 +86,12 @@ def check_servers(members: Members, servers: Sequence[UpstreamServer]) -> None:
 def _explain_unknown_hosts(place_by_host: Mapping[str, str], brokers: Sequence[DraftMember]) -> UserInputError:
     got = ", ".join(f"{host} ({place})" for host, place in place_by_host.items())
     known = ", ".join(f"{broker.name} {broker.address}".strip() for broker in brokers)
-    roles = format_roles(place_by_host, StatedRole.BROKER)
-    remedy = (
-        f"correct each server, or add it to the cluster in {FILE_NAME}, with {roles}. "
-        "With the role ignore, nothing answers there"
-    )
-    return UserInputError("the proxy's servers", got, f"the brokers {known}", remedy, overridable=True)
+    alternatives = [
+        advise(draft_roles(place_by_host, StatedRole.BROKER), when="if they belong to the cluster"),
+        advise(draft_roles(place_by_host, StatedRole.IGNORE), when="if nothing answers there"),
+    ]
+    note = "Otherwise, correct each server"
+    return UserInputError("the proxy's servers", got, f"the brokers {known}", alternatives, note=note)
 
 
 def check_amqp_ports(members: Members, servers: Sequence[UpstreamServer]) -> None:

@@ -11,10 +11,15 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from pytest_rmqha.base.advice import (
+    Draft,
+    advise,
+)
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, read_file
 from pytest_rmqha.deployment.manual_setup import is_export
+from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.errors import UserInputError
 
@@ -29,8 +34,10 @@ class ExportSearch(NamedTuple):
     version: str = ""
 
 
-def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFile]]) -> ExportSearch:
-    """Return the export and the version. Raise UserInputError if there are several exports, or it is not JSON.
+def find_export(
+    layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFile]], problems: Problems
+) -> ExportSearch:
+    """Return the export and the version. Record a problem if there are several, and raise one if it is not JSON.
 
     ``stated`` is the path under ``definitions`` in rmqha.yaml, if any. ``brokers`` holds the files of each broker.
     """
@@ -41,12 +48,12 @@ def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFi
     exports = [file for file in _read_exports(layout, stated) if file.content not in loaded_contents]
     if len(exports) > 1:
         names = sorted(str(file.origin.relative_to(layout.listing.folder)) for file in exports)
-        remedy = "name it in rmqha.yaml, as definitions: FILE"
-        raise UserInputError("definitions exports", ", ".join(names), "one", remedy, overridable=True)
+        alternatives = [advise(Draft({"definitions": name}), when=f"if {name} is current") for name in names]
+        problems.add(UserInputError("definitions exports", ", ".join(names), "one", alternatives))
     if not exports:
         return ExportSearch(version=_find_first_version(loaded_files))
 
-    [file] = exports
+    file = exports[0]  # of several, any shows whether the version is still missing
     export = Export(name=file.name, origin=file.origin, target="", content=file.content, mode=file.mode)
     try:
         exported_version = _read_version(file)

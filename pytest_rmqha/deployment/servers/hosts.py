@@ -11,11 +11,14 @@ import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
+from pytest_rmqha.base.advice import (
+    Draft,
+    advise,
+)
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.network import DEFAULT_INTERFACE, find_interface, find_vip_interface
-from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.deployment.servers.members import DraftMember, Members, find_member
 from pytest_rmqha.deployment.servers.network import ServerNetwork, list_bound_hosts
 from pytest_rmqha.deployment.servers.upstreams import split_address
@@ -50,9 +53,9 @@ def _report_shared_addresses(members: Members, group: Sequence[DraftMember]) -> 
     for address in {member.address for member in group}:
         names = [member.name for member in group if member.address == address]
         if len(names) > 1:
-            remedy = f"state their addresses under hosts in {FILE_NAME}"
+            draft = Draft({"hosts": {name: {"address": "ADDRESS"} for name in names}})
             what = f"address of {' and '.join(names)}"
-            members.problems.add(UserInputError(what, address, "one each", remedy, overridable=True))
+            members.problems.add(UserInputError(what, address, "one each", [advise(draft)]))
 
 
 def _add_aliases(members: Members, proxy: DraftMember) -> list[str]:

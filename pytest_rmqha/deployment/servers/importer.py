@@ -28,7 +28,8 @@ from pytest_rmqha.deployment.servers.nginx import adapt_nginx_files, blank_defau
 from pytest_rmqha.deployment.servers.overrides import find_ineffective_keys
 from pytest_rmqha.deployment.servers.proxies import add_proxies
 from pytest_rmqha.deployment.servers.targets import find_open_targets
-from pytest_rmqha.deployment.unsupported import explain_missing_brokers, reject_templates
+from pytest_rmqha.deployment.templates import reject_templates
+from pytest_rmqha.deployment.unsupported import ADVISED_BROKERS, explain_missing_brokers, has_broker_files
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import (
     AMQP,
@@ -44,8 +45,6 @@ from pytest_rmqha.model.topology import (
 
 NGINX_IMAGE = "nginx:stable"
 NGINX_NOTE = f"nginx runs from the image {NGINX_IMAGE}."
-ADVISED_ROLES = dict.fromkeys(("mq1", "mq2", "mq3"), StatedRole.BROKER)
-"""The roles that ``explain_missing_brokers`` suggests."""
 
 
 def import_servers(source: Source) -> Deployment:
@@ -81,11 +80,12 @@ def _find_members(members: Members) -> Members:
         return members
     layout = members.layout
     members.problems.add(explain_missing_brokers(layout))
-    if not layout.shared.main:
+    if not layout.shared.main or not has_broker_files(layout):
         return members
 
     # The error advises naming the brokers in rmqha.yaml. Go on as if that had been done, to find the other problems.
-    overrides = replace(members.overrides, roles={**members.overrides.roles, **ADVISED_ROLES})
+    advised_roles = dict.fromkeys(ADVISED_BROKERS, StatedRole.BROKER)
+    overrides = replace(members.overrides, roles={**members.overrides.roles, **advised_roles})
     advised = Members(layout, overrides, members.problems, members.notes, is_copy=members.is_copy)
     _add_members(advised)
     return advised
@@ -119,7 +119,7 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
     exported_version = ""
     with members.problems.collecting():
         broker_files = [broker.files for broker in members.brokers]
-        export, exported_version = find_export(members.layout, overrides.definitions, broker_files)
+        export, exported_version = find_export(members.layout, overrides.definitions, broker_files, members.problems)
 
     service_names = _name_services(members)
     services = _build_services(members, service_names, export)

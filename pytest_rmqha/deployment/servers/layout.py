@@ -7,11 +7,17 @@ a *tag* in the name may state the host instead, as ``lb1`` does in ``keepalived-
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
+from pytest_rmqha.base.advice import (
+    Advice,
+    advise,
+    verify_command,
+)
 from pytest_rmqha.deployment.listing import Listing, read_head
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.deployment.servers.main_files import (
@@ -185,7 +191,17 @@ def _report_if_different(first_path: Path, file: MainFile, folder: Path, problem
     if read_head(first_path) != read_head(file.path):
         got = f"{first_path.relative_to(folder)} and {file.name}"
         remedy = "name the folder of one environment, with a sub-folder for each host"
-        problems.add(UserInputError(f"{file.kind} in {folder}", got, "one for each host", remedy))
+        alternatives = _advise_environments([first_path, folder / file.name])
+        problems.add(UserInputError(f"{file.kind} in {folder}", got, "one for each host", alternatives or remedy))
+
+
+def _advise_environments(paths: Sequence[Path]) -> list[Advice]:
+    """Return a command for each of the folders in which the paths part, if each path has one."""
+    common_folder = Path(os.path.commonpath(paths))
+    if any(path.parent == common_folder for path in paths):
+        return []
+    names = [path.relative_to(common_folder).parts[0] for path in paths]
+    return [advise(verify_command(common_folder / name), when=f"for the environment {name}") for name in names]
 
 
 def _find_etc_copies(listing: Listing) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.overrides import StatedRole
 from pytest_rmqha.deployment.servers.members import Members, find_member
-from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.errors import UserInputError
 
 _NGINX_LISTEN = re.compile(r"\blisten\s+(?:\S+:)?(\d+)")
 """Captures the port in ``listen 0.0.0.0:5672``. Any port of nginx may be stated as the entry port."""
@@ -33,7 +33,7 @@ def _check_roles(members: Members) -> Iterator[UserInputError]:
     for name, role in members.overrides.roles.items():
         what = f"role in {members.overrides.locate('roles', name)}"
         if role == StatedRole.IGNORE and not members.is_omitted(name):
-            remedy = suggest(name.lower(), known_names, "remove it")
+            remedy = members.overrides.advise_spelling("roles", name, known_names, "remove it")
             yield UserInputError(what, name, f"one of {', '.join(known_names)}", remedy)
         elif role == StatedRole.PROXY and not find_member(name, members.proxies):
             remedy = f"add its haproxy.cfg or nginx.conf to the sub-folder {name}, or remove the role"
@@ -50,7 +50,7 @@ def _check_hosts(members: Members, deployment: Deployment) -> Iterator[UserInput
             continue
         member = find_member(name, members.everyone)
         if member is None:
-            remedy = suggest(name.lower(), known_names, "remove it, or give it a role under roles")
+            remedy = overrides.advise_spelling("hosts", name, known_names, "remove it, or give it a role under roles")
             yield UserInputError(f"host in {overrides.locate('hosts', name)}", name, ", ".join(known_names), remedy)
             continue
 

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-import os
 import re
 from pathlib import Path
 
+from pytest_rmqha.base.advice import (
+    Command,
+    advise,
+    quote_path,
+)
 from pytest_rmqha.config.source.config_file import find_file
+from pytest_rmqha.deployment.collecting import advise_collecting
 from pytest_rmqha.deployment.listing import Listing, read_head
 from pytest_rmqha.deployment.network import list_source_addresses
-from pytest_rmqha.deployment.overrides import FILE_NAME, StatedRole, format_roles
+from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
 from pytest_rmqha.deployment.servers.main_files import HAPROXY_CFG, KEEPALIVED_CONF, MAIN_FILES, PROXY_KINDS, is_backup
 from pytest_rmqha.deployment.servers.members import SHARED_FILES_ONLY, DraftMember, Members
 from pytest_rmqha.errors import UserInputError
@@ -68,11 +73,9 @@ def _read_proxy(members: Members, name: str) -> DraftMember | None:
     if proxy.vrrp_statements:
         got = "keepalived on a host without a haproxy.cfg that has servers"
         expected = "keepalived beside HAProxy, the only use of it that can be tested"
-        remedy = (
-            "add the hosts' haproxy.cfg, or collect them again if HAProxy was stopped on a standby; "
-            "to test the brokers without the VIP, leave keepalived.conf out"
-        )
-        members.problems.add(UserInputError("proxy", got, expected, remedy), decisive=True)
+        advice = advise_collecting(when="to add the hosts' haproxy.cfg")
+        note = "HAProxy must then be running, also on a standby. To test without the VIP, leave keepalived.conf out"
+        members.problems.add(UserInputError("proxy", got, expected, [advice], note=note), decisive=True)
         return None
 
     _mark_unused(members, proxy)
@@ -109,12 +112,13 @@ def _reject_unread_servers(proxy: DraftMember, listing: Listing) -> None:
     if not unread:
         return
 
-    drop_in_folder = os.path.relpath(folder / "conf.d", listing.folder)
-    roles = format_roles([proxy.name], StatedRole.IGNORE)
+    drop_in_folder = quote_path(folder / "conf.d")
+    sources = " ".join(quote_path(listing.folder / name) for name in unread)
+    command = Command(f"mkdir -p {drop_in_folder} && mv {sources} {drop_in_folder}")
+    alternatives = [
+        advise(command, when="if HAProxy loads these files"),
+        advise(draft_roles([proxy.name], StatedRole.IGNORE), when="to test without this proxy"),
+    ]
     got = f"none in {HAPROXY_CFG}, but some in {format_list(unread)}"
     expected = f"servers in {HAPROXY_CFG} or conf.d/*.cfg, which are the files that a run loads"
-    remedy = (
-        f"if HAProxy loads these files, move or link them into {drop_in_folder}. "
-        f"To test without this proxy, state '{roles}' in {FILE_NAME}"
-    )
-    raise UserInputError("HAProxy's servers", got, expected, remedy, overridable=True)
+    raise UserInputError("HAProxy's servers", got, expected, alternatives)

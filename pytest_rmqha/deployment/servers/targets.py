@@ -7,17 +7,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from pytest_rmqha.base.advice import (
+    Draft,
+    advise,
+)
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.network import list_vips
-from pytest_rmqha.deployment.overrides import FILE_NAME, StatedRole
+from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
 from pytest_rmqha.deployment.servers.members import Members, find_member
 from pytest_rmqha.deployment.servers.network import ServerNetwork, list_amqp_hosts
 from pytest_rmqha.errors import UserInputError
 
 EXPECTED = "one, because no fault is aimed by a guess"
+UNCHANGED = "Nothing was changed"
 
 
 def find_open_targets(members: Members, network: ServerNetwork, deployment: Deployment) -> Iterator[UserInputError]:
@@ -37,10 +42,10 @@ def find_open_targets(members: Members, network: ServerNetwork, deployment: Depl
 
 def _ask_to_choose(what: str, key: str, candidates: Mapping[str, str]) -> UserInputError:
     """Return the error for these candidates, each of which is given with its place in the files."""
-    lines = [f"add the line for the one that RabbitMQ's clients use to {FILE_NAME}:"]
-    lines += [f"{key}: {value}  # {place}" for value, place in candidates.items()]
-    lines.append("Nothing was changed")
-    return UserInputError(what, " or ".join(candidates), EXPECTED, "\n".join(lines), overridable=True)
+    alternatives = []
+    for value, place in candidates.items():
+        alternatives.append(advise(Draft({key: value}), when=f"if RabbitMQ's clients use {value} ({place})"))
+    return UserInputError(what, " or ".join(candidates), EXPECTED, alternatives, note=UNCHANGED)
 
 
 def _list_vip_candidates(members: Members, network: ServerNetwork) -> dict[str, str]:
@@ -79,12 +84,10 @@ def _check_balancers(members: Members) -> Iterator[UserInputError]:
         # A host has one role, so a broker's HAProxy cannot be given one.
         if is_stated or find_member(proxy.name, members.brokers):
             continue
-        lines = [
-            f"add one of these lines under roles in {FILE_NAME}:",
-            f"  {proxy.name}: {StatedRole.IGNORE}  # it belongs to another service",
-            f"  {proxy.name}: {StatedRole.PROXY}  # it is a balancer of this stack",
-            "Nothing was changed",
+        alternatives = [
+            advise(draft_roles([proxy.name], StatedRole.IGNORE), when="if it belongs to another service"),
+            advise(draft_roles([proxy.name], StatedRole.PROXY), when="if it is a balancer of this stack"),
         ]
         got = "an HAProxy that forwards no AMQP"
         expected = "a stated role, because no fault is aimed by a guess"
-        yield UserInputError(f"role of {proxy.name}", got, expected, "\n".join(lines), overridable=True)
+        yield UserInputError(f"role of {proxy.name}", got, expected, alternatives, note=UNCHANGED)

@@ -15,6 +15,7 @@ from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings
+from tests.support.advice import User
 from tests.support.fake_servers import RECORD, install_program, make_broker
 from tests.support.fake_site import OTHER_VIP, VIP, format_instance
 from tests.support.server_folders import BALANCER_PAIR, HOSTS, NET, make_haproxy, make_keepalived, write_and_load
@@ -27,13 +28,12 @@ TWO_VIPS = {f"{host}/keepalived.conf": DATABASE_INSTANCE + make_keepalived() for
 SECOND_ADDRESS = "198.18.71.11"
 
 
-def follow_advice(folder, beginning):
-    """Append the refusal's line with this beginning to rmqha.yaml, and return the deployment that then loads."""
+def follow_advice(folder, words):
+    """Follow the refusal's alternative that has these words, and return the deployment that then loads."""
     with pytest.raises(UserInputError, match="no fault is aimed by a guess") as refusal:
         load_deployment(folder, is_copy=False)
-    [line] = [line for line in str(refusal.value).splitlines() if line.startswith(beginning)]
-    with (folder / "rmqha.yaml").open("a") as overrides:
-        overrides.write(f"{line}\n")
+    [advice] = [advice for advice in refusal.value.advice if words in str(advice)]
+    User(folder, pytest.MonkeyPatch()).follow(advice)
     return load_deployment(folder, is_copy=False)
 
 
@@ -50,7 +50,7 @@ def test_one_of_several_vips_must_be_stated(tmp_path, bind):
     copy = write_and_load(tmp_path, STACK | TWO_VIPS | {"haproxy.cfg": make_haproxy(bind=bind)})
 
     assert copy.topology.vip == DATABASE_VIP
-    assert follow_advice(tmp_path, f"vip: {OWN_VIP}  # vrrp_instance a").topology.vip == OWN_VIP
+    assert follow_advice(tmp_path, f"{OWN_VIP} (vrrp_instance a").topology.vip == OWN_VIP
 
 
 @pytest.mark.parametrize("files", [{}, TWO_VIPS | {"haproxy.cfg": make_haproxy(bind=f"{OWN_VIP}:5672")}])
@@ -93,7 +93,7 @@ def test_haproxy_without_amqp_needs_a_role(tmp_path, role, balancers):
     database = f"listen postgres\n  bind *:5432\n  server one {NET}.50:5432\n"
     stated = f"hosts:\n  db1: {{address: {NET}.60}}\nroles:\n  mq1: broker\n"
     write_and_load(tmp_path, STACK | {"db1/haproxy.cfg": database, "rmqha.yaml": stated})
-    deployment = follow_advice(tmp_path, f"  db1: {role}")
+    deployment = follow_advice(tmp_path, f"db1: {role}")
     assert {balancer.service for balancer in deployment.topology.balancers} == balancers
 
 

@@ -69,7 +69,7 @@ def test_the_project_is_found(tmp_path: Path, files: dict[str, str], expected: l
 
 def test_several_projects_need_a_choice(tmp_path: Path) -> None:
     write(tmp_path, {"a/compose.yml": ONE_BROKER, "b.yml": ONE_BROKER})
-    with pytest.raises(UserInputError, match=r"(?s)b.yml: 1 broker.*a/compose.yml: 1 broker.*rmqha.yaml.*compose:"):
+    with pytest.raises(UserInputError, match=r"(?s)b.yml: 1 broker.*a/compose.yml: 1 broker.*compose:.*rmqha.yaml"):
         find_compose_files(tmp_path, Overrides())
     assert find_compose_files(tmp_path, Overrides(compose=("b.yml",))) == (tmp_path / "b.yml",)
 
@@ -306,9 +306,9 @@ sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
             brokers(image="bitnami/rabbitmq:3.9", volumes=["./absent.conf:/a.conf"]),
             "^image of a, b: got a Bitnami image",
         ),
-        (brokers(deploy={"replicas": 3}), "^service a: got 3 replicas"),
+        (brokers(deploy={"replicas": 3}), "^service a, b: got 3 replicas"),
         ({"db": {"image": "postgres"}}, "got none among db.*roles:"),
-        ({**brokers(), "c": {"image": "rabbitmq:4.1"}}, "mixed versions"),
+        ({**brokers(), "c": {"image": "rabbitmq:4.1"}}, "official images of one release series"),
         (brokers(hostname="same"), "host name of a and b"),
         (brokers(network_mode="host"), "network_mode of service a"),
         (brokers(env_file="absent.env"), "env_file of service a"),

@@ -14,6 +14,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment import listing
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
+from tests.support.advice import User
 
 IMAGE = "rabbitmq:4.1-management"
 CONF = ["./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf"]
@@ -49,6 +50,12 @@ def refuse(path):
 
 def follow_commands(message):
     return [plan(Path(shlex.split(line)[0])) for line in re.findall(r"rmqha verify (.*)", message)]
+
+
+def follow_first_advice(folder, monkeypatch):
+    with pytest.raises(UserInputError) as caught:
+        load_deployment(folder)
+    User(folder, monkeypatch).follow(caught.value.advice[0])
 
 
 def follow_key(folder, message, key):
@@ -145,7 +152,39 @@ def test_reports_are_never_read(tmp_path, marker):
 def test_one_broker_does_not_stand_for_a_cluster(tmp_path, files, named):
     assert plan(write(tmp_path, {"compose.yaml": compose("a")})) == ["a"]
     message = refuse(write(tmp_path, files))
-    assert named in message and follow_commands(message) == [["a"]]
+    assert named in message and follow_commands(message.partition("to test the single broker")[2]) == [["a"]]
+
+
+def test_added_broker_has_what_each_file_gives_its_model(tmp_path, monkeypatch):
+    override = yaml.dump({"services": {"a": {"volumes": CONF}}})
+    write(tmp_path, {"compose.yaml": compose("a"), "compose.override.yaml": override, "rabbitmq.conf": PEERS})
+
+    follow_first_advice(tmp_path, monkeypatch)
+
+    services = load_deployment(tmp_path).services
+    assert [[file.name for file in services[name].files] for name in "abc"] == [["rabbitmq.conf"]] * 3
+
+
+@pytest.mark.parametrize(
+    ("constraints", "is_planned"),
+    [
+        (["node.hostname == vm1", "node.hostname == vm2"], True),
+        (["node.labels.mq1==true", "node.labels.mq2==true"], True),
+        (["node.labels.mq == true", "node.labels.mq == true"], False),
+        (["node.role == worker", "node.role == manager"], False),
+        (["node.hostname != vm1", "node.hostname != vm2"], False),
+    ],
+)
+def test_global_service_is_one_broker_only_if_it_is_pinned(tmp_path, constraints, is_planned):
+    services = {}
+    for name, constraint in zip("ab", constraints, strict=True):
+        services[name] = {"image": IMAGE, "deploy": {"mode": "global", "placement": {"constraints": [constraint]}}}
+    write(tmp_path, {"compose.yaml": compose(more=services)})
+
+    if is_planned:
+        assert plan(tmp_path) == ["a", "b"]
+    else:
+        assert "a service that Swarm replicates" in refuse(tmp_path)
 
 
 def test_brokers_in_a_profile_are_not_overlooked(tmp_path, monkeypatch):
@@ -154,13 +193,12 @@ def test_brokers_in_a_profile_are_not_overlooked(tmp_path, monkeypatch):
     assert plan(tmp_path) == ["a", "b", "c"]
 
 
-def test_the_advice_for_one_file_per_server_gives_the_cluster(tmp_path):
+def test_the_advice_for_one_file_per_server_gives_the_cluster(tmp_path, monkeypatch):
     hosts = ["b:198.18.7.12", "c:198.18.7.13"]
     write(tmp_path, {"compose.yaml": compose("a", volumes=CONF, extra_hosts=hosts), "rabbitmq.conf": PEERS})
     message = refuse(tmp_path)
     assert re.search(r"got b \(\S+rabbitmq.conf:2\), c \(\S+rabbitmq.conf:3\)", message)
-    added = yaml.safe_load("{" + re.search("add the services '(.*?)'", message)[1] + "}")
-    write(tmp_path, {"compose.yaml": compose("a", added, volumes=CONF, extra_hosts=hosts)})
+    follow_first_advice(tmp_path, monkeypatch)
     assert [one.address for one in load_deployment(tmp_path).topology.brokers][1:] == ["198.18.7.12", "198.18.7.13"]
 
 
@@ -183,7 +221,7 @@ def test_a_host_that_is_no_member_is_named(tmp_path, files):
 
 def test_one_server_of_a_cluster_is_not_offered(tmp_path):
     message = refuse(write(tmp_path, {"one/compose.yaml": compose("a"), "two/compose.yaml": compose("b", **JOINS)}))
-    assert "per server is not supported" in message and not follow_commands(message)
+    assert "to combine the files of single servers" in message and not follow_commands(message)
     write(tmp_path, {"all.yaml": "include: [one/compose.yaml, two/compose.yaml]"})
     assert sorted(plan(tmp_path / "all.yaml")) == sorted(plan(tmp_path)) == ["a", "b"]
 
@@ -292,32 +330,6 @@ def test_password_that_names_a_folder_leaves_paths_intact(tmp_path, monkeypatch,
     assert follow_commands(message) == [["a", "b", "c"], ["x"]]
     assert clean(f"{tmp_path / password}: {password} is refused") == f"{tmp_path / password}: *** is refused"
     assert password not in clean(f"default_pass = {password}/compose.yaml")
-
-
-@pytest.mark.parametrize(
-    ("name", "text"),
-    [
-        ("etc/rabbitmq.conf", PEERS),
-        ("cluster.config", "[{rabbit, [{cluster_nodes, {['rabbit@a', 'rabbit@b'], disc}}]}]."),
-    ],
-)
-def test_unmounted_file_with_the_peers_is_named(tmp_path, name, text):
-    others = {"other.conf": PEERS.replace("@", "@far-"), "off.conf": "# " + PEERS.splitlines()[0]}
-
-    deployment = load_deployment(write(tmp_path, {"compose.yaml": compose("abc"), name: text, **others}))
-
-    notes = [note for note in deployment.assumptions if "no cluster forms as written" in note]
-    assert len(notes) == 1
-    assert notes[0].startswith(f"{name} lists the peers, but no service mounts it")
-
-
-@pytest.mark.parametrize(("target", "is_named"), [("/etc/rabbitmq/rabbitmq.conf", False), ("/etc/mq.conf", True)])
-def test_peers_mounted_in_the_wrong_place_are_named(tmp_path, target, is_named):
-    files = {"compose.yaml": compose("abc", volumes=[f"./peers.conf:{target}"]), "peers.conf": PEERS}
-
-    notes = " ".join(load_deployment(write(tmp_path, files)).assumptions)
-
-    assert ("peers.conf lists the peers, but no broker reads it" in notes) == is_named
 
 
 SPARE = {"spare": {"image": IMAGE, "hostname": "spare"}}

@@ -134,5 +134,5 @@ def test_a_required_variable_without_a_value_is_one_clear_message(tmp_path: Path
         f"services.mq1.networks.stack.ipv4_address in Compose file {tmp_path}/own.yaml: "
         "got no value for the variable NET (the first three numbers); "
         "expected a value, because the file marks it as required. "
-        "To do: set NET in the environment, or in the .env file beside the Compose file."
+        "To do: unless you set NET in the .env file beside the Compose file, run:\n    export NET=VALUE"
     )

@@ -190,7 +190,7 @@ def test_archives_are_named_with_a_command_that_leads_to_a_plan(tmp_path, archiv
     for name in BROKERS:
         pack(tmp_path / archive.format(name), {inside.format(name): f"# {name}\n{DISCOVERY}"})
 
-    command = re.search(r"unpack them (\(.*\))", refuse(tmp_path, others))[1]
+    command = re.search(r"to unpack them, run:\n(.*)", refuse(tmp_path, others))[1]
     subprocess.run(["sh", "-c", command], check=True)
 
     deployment = load_deployment(tmp_path)
@@ -205,7 +205,7 @@ def test_other_archives_are_named_or_skipped(tmp_path):
     pack(tmp_path / "tools.tgz", {"a/.cache/haproxy.cfg": ""})
     pack(tmp_path / "lb3.zip", {"keepalived.conf": make_keepalived()})
 
-    assert re.search(r"got archives \(lb3.zip\).*unzip", refuse(tmp_path, {**BALANCER_PAIR, "lb4.7z": "7z"}))
+    assert re.search(r"got archives \(lb3.zip\).*\n.*unzip", refuse(tmp_path, {**BALANCER_PAIR, "lb4.7z": "7z"}))
     deployment = write_and_load(tmp_path, {"rmqha.yaml": "roles: {lb3: ignore}"})
     assert re.findall(r"The archive (\S+) is not read", " ".join(deployment.assumptions)) == [
         "backup-2020.tgz",

@@ -297,8 +297,8 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ),
         ({"notes.txt": ""}, "nothing recognisable .notes.txt"),
         ({"rabbitmq.conf": "heartbeat = 5"}, "no file that names a broker.*roles:"),
-        ({**BALANCER_PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "templates.*ansible GROUP .* -m template"),
-        ({"haproxy.cfg": "listen a\n server <%= @name %>:5672"}, "templates .haproxy.cfg.*rsync"),
+        ({**BALANCER_PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "(?s)templates.*ansible BROKER_GROUP .* -m template"),
+        ({"haproxy.cfg": "listen a\n server <%= @name %>:5672"}, "(?s)templates .haproxy.cfg.*rmqha collect"),
         ({"rabbitmq.conf": DISCOVERY, "keepalived.conf": make_keepalived()}, "keepalived on a host without"),
         (
             {**BALANCER_PAIR, "lb2/keepalived.conf": make_keepalived(vip=f"{NET}.99 dev ens4")},
@@ -306,7 +306,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ),
         ({**BALANCER_PAIR, "rabbitmq.conf": Path("/nowhere/rabbitmq.conf")}, "broken or leads out of the folder"),
         ({**BALANCER_PAIR, "mq1/etc/rabbitmq": Path("/nowhere")}, "etc/rabbitmq: got a link that is broken"),
-        ({**BALANCER_PAIR, "a.json": EXPORT, "b.json": EXPORT + " "}, "a.json, b.json.*definitions: FILE"),
+        ({**BALANCER_PAIR, "a.json": EXPORT, "b.json": EXPORT + " "}, "a.json, b.json.*definitions: a.json"),
         ({**BALANCER_PAIR, "a.json": EXPORT[:-5]}, "a.json: got invalid JSON"),
         ({**BALANCER_PAIR, "rabbitmq-env.conf": "CONFIG_FILE=/opt/bus"}, "CONFIG_FILE in .*got /opt/bus"),
         (
@@ -316,7 +316,10 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ({"haproxy.cfg": make_haproxy({"a": "127.0.0.1:5672", "b": "127.0.0.1:5673"})}, "one broker on each host"),
         ({"haproxy.cfg": make_haproxy({"a": "mq1:5671"})}, "add the broker's rabbitmq.conf"),
         ({"a/haproxy.cfg": make_haproxy(), "b/haproxy.cfg": make_haproxy({"x": "x", "y": "y"})}, "no broker in common"),
-        ({"a/lb/haproxy.cfg": make_haproxy(), "b/lb/haproxy.cfg": make_haproxy(bind=":1")}, "one environment"),
+        (
+            {"a/lb/haproxy.cfg": make_haproxy(), "b/lb/haproxy.cfg": make_haproxy(bind=":1")},
+            "for the environment a, run",
+        ),
     ],
 )
 def test_refusals_say_what_to_do(tmp_path: Path, files: dict[str, str | Path], message: str) -> None:
@@ -340,8 +343,8 @@ def test_advice_renders_the_broker_settings(tmp_path: Path, name: str) -> None:
     with pytest.raises(UserInputError) as caught:
         write_and_load(tmp_path, dict.fromkeys(templates, ""))
 
-    assert f'src=mq/{name}.j2 dest="rendered/{{{{ inventory_hostname }}}}/{name}"' in str(caught.value)
-    assert "version: SERIES" in str(caught.value)
+    assert f'/mq/{name}.j2" dest="rendered/{{{{ inventory_hostname }}}}/{name}"' in str(caught.value)
+    assert "--version=SERIES" in str(caught.value)
 
 
 @pytest.mark.parametrize("vip", [{}, {"lb/etc/keepalived/keepalived.conf": make_keepalived()}])
@@ -349,7 +352,7 @@ def test_unread_haproxy_files_with_servers_are_named(tmp_path: Path, vip: dict[s
     folder = "lb/etc/haproxy"
     files = {"rabbitmq.conf": DISCOVERY, f"{folder}/haproxy.cfg": "defaults\n mode tcp\n", **vip}
 
-    with pytest.raises(UserInputError, match=rf"^[^\n]*{folder}/services\.d/mq\.cfg.*{folder}/conf\.d"):
+    with pytest.raises(UserInputError, match=rf"^[^\n]*{folder}/services\.d/mq\.cfg.*\n.*{folder}/conf\.d"):
         write_and_load(tmp_path, {**files, f"{folder}/services.d/mq.cfg": make_haproxy()})
 
     (tmp_path / folder / "services.d").rename(tmp_path / folder / "conf.d")

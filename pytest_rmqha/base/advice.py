@@ -42,7 +42,7 @@ class NewFile:
 
 
 @dataclass(frozen=True)
-class Edit:
+class Correction:
     """A replacement within one line. With ``copy_of``, the file is first created as a copy of that one."""
 
     file: str
@@ -79,7 +79,7 @@ class Untestable:
         return f"this input cannot be tested, because {self.reason}"
 
 
-Step = Draft | NewFile | Edit | Command | Untestable
+Step = Draft | NewFile | Correction | Command | Untestable
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.advice import (
     Advice,
-    Edit,
+    Correction,
     advise,
 )
 from pytest_rmqha.config.lint.peers import BACKEND, CLASSIC
@@ -68,5 +68,5 @@ def reject_external_discovery(files: MemberFiles, advice: Advice | None = None) 
             what = f"peer discovery in {setting.file.where(setting.line)}"
             expected = "classic_config, because only brokers and proxies are started"
             file, line = setting.file.place(setting.line)
-            edit = Edit(str(file.origin), line, setting.value, "classic_config")
+            edit = Correction(str(file.origin), line, setting.value, "classic_config")
             raise UserInputError(what, setting.value, expected, [advice or advise(edit, when="for the test")])

@@ -16,8 +16,8 @@ import yaml
 from pytest_rmqha.base.advice import (
     Advice,
     Command,
+    Correction,
     Draft,
-    Edit,
     advise,
     quote_path,
 )
@@ -109,7 +109,7 @@ def _advise_spelling(word: str, line: int | None, known: Iterable[str], otherwis
     close_words = difflib.get_close_matches(word.lower(), list(known), n=1)
     if not close_words or line is None:
         return otherwise
-    return [advise(Edit(FILE_NAME, line, word, close_words[0]))]
+    return [advise(Correction(FILE_NAME, line, word, close_words[0]))]
 
 
 def draft_roles(names: Iterable[str], role: StatedRole) -> Draft:

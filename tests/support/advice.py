@@ -18,7 +18,7 @@ import yaml
 
 from pytest_rmqha.backends.common.files import adopt_deployment_series, read_deployment_topology
 from pytest_rmqha.backends.containers.backend import validate_files
-from pytest_rmqha.base.advice import Advice, Command, Draft, Edit, NewFile
+from pytest_rmqha.base.advice import Advice, Command, Correction, Draft, NewFile
 from pytest_rmqha.commands import collect
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.settings.inputs import forget_deployments, import_deployment
@@ -69,7 +69,7 @@ class User:
                 case NewFile():
                     assert not (root / step.file).exists(), "the advice overwrites a file"
                     write_files(root, {step.file: step.text})
-                case Edit():
+                case Correction():
                     _edit(root, step)
                 case Command():
                     for line in self._answer(step.line).splitlines():
@@ -121,7 +121,7 @@ def _parse_verify(words: list[str]) -> dict[str, str]:
     return {name: value for name, value in vars(parser.parse_args(words)).items() if value}
 
 
-def _edit(root: Path, edit: Edit) -> None:
+def _edit(root: Path, edit: Correction) -> None:
     path = root / edit.file
     if edit.copy_of:
         shutil.copy(root / edit.copy_of, path)

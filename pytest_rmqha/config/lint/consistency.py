@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.base.advice import (
     Advice,
-    Edit,
+    Correction,
     advise,
 )
 from pytest_rmqha.config.haproxy.parser import has_unexpanded_variable, read_sections
@@ -146,7 +146,7 @@ def require_distribution_port(files: Files, port: int) -> None:
         if not value.isdecimal() or int(value) != port:
             other_ports[file.where(line)] = value
             source, source_line = file.place(line)
-            edits.append(Edit(str(source.origin), source_line, value, str(port)))
+            edits.append(Correction(str(source.origin), source_line, value, str(port)))
     if not other_ports:
         return
 

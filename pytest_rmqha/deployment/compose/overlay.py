@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_rmqha.base.advice import Draft, Edit, NewFile, Step
+from pytest_rmqha.base.advice import Correction, Draft, NewFile, Step
 from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.compose.candidate import Candidate
@@ -121,7 +121,7 @@ class Overlay:
         original = self._format_path(file.origin)
         for line, old, new in replacements:
             is_first = line == replacements[0][0]
-            self._further_steps.append(Edit(copy, line, old, new, copy_of=original if is_first else ""))
+            self._further_steps.append(Correction(copy, line, old, new, copy_of=original if is_first else ""))
         if replacements:
             self.amend(proxy.name, volumes=f"[./{name}:{file.target}]")
 

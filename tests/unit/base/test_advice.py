@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from pytest_rmqha.base.advice import Command, Draft, Edit, NewFile, Untestable, advise
+from pytest_rmqha.base.advice import Command, Correction, Draft, NewFile, Untestable, advise
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
 
@@ -22,7 +22,7 @@ def refuse(*alternatives):
         ([ROLES], "state 'roles: {mq1: broker}' in rmqha.yaml."),
         ([ROLES, Command("make")], "state 'roles: {mq1: broker}' in rmqha.yaml, and run:\n    make"),
         ([NewFile("a", "b\n"), Command("make")], "create a with:\n    b\nThen run:\n    make"),
-        ([Edit("a", 2, "mq0", "mq1")], "write mq1 instead of mq0 in a:2."),
+        ([Correction("a", 2, "mq0", "mq1")], "write mq1 instead of mq0 in a:2."),
         ([Untestable("it is empty")], "this input cannot be tested, because it is empty."),
     ],
 )

@@ -13,7 +13,7 @@ from pytest_rmqha.config.source.deployment import Orchestration
 from pytest_rmqha.deployment.kubernetes.commands import list_command_lines
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import find_mount
-from pytest_rmqha.deployment.kubernetes.workload import STATEFUL_SET, Workload
+from pytest_rmqha.deployment.kubernetes.workload import STATEFUL_SET, BrokerWorkload
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 
 KEEPS_DATA = "pods_keep_their_data"
@@ -41,7 +41,7 @@ _DELETES_DATA = re.compile(r"\brm -\w*[rR].* \S*(?:/mnesia(?:/\S*)?|/\*)(?: |$)|
 """Matches ``rm -rf /var/lib/rabbitmq/mnesia``, but not the removal of ``lost+found``."""
 
 
-def inspect_pods(workload: Workload, files: MemberFiles, node_names: Mapping[str, str]) -> Orchestration:
+def inspect_pods(workload: BrokerWorkload, files: MemberFiles, node_names: Mapping[str, str]) -> Orchestration:
     """Return the findings. ``files`` are those of the first pod, and ``node_names`` has that of each pod."""
     return Orchestration(
         replicas=workload.replicas.locate(),
@@ -62,7 +62,7 @@ def _list_data_folders(files: MemberFiles, node_names: Mapping[str, str]) -> lis
     return folders
 
 
-def _check_data(workload: Workload, files: MemberFiles, node_names: Mapping[str, str]) -> Verdict:
+def _check_data(workload: BrokerWorkload, files: MemberFiles, node_names: Mapping[str, str]) -> Verdict:
     for folder in _list_data_folders(files, node_names):
         if failure := _check_folder(workload, folder):
             return failure
@@ -85,7 +85,7 @@ def _check_data(workload: Workload, files: MemberFiles, node_names: Mapping[str,
     return Verdict(Outcome.HELD, KEEPS_DATA, "each pod keeps its data in a volume that outlives it")
 
 
-def _check_folder(workload: Workload, folder: PurePosixPath) -> Verdict | None:
+def _check_folder(workload: BrokerWorkload, folder: PurePosixPath) -> Verdict | None:
     mount = find_mount(workload.container, folder)
     volume_name = mount.volume if mount else ""
     is_in_operators_volume = workload.is_operated and folder.is_relative_to(OPERATOR_DATA)
@@ -116,7 +116,7 @@ def _check_folder(workload: Workload, folder: PurePosixPath) -> Verdict | None:
     return None
 
 
-def _has_claim(workload: Workload, name: str) -> bool:
+def _has_claim(workload: BrokerWorkload, name: str) -> bool:
     return any(claim["metadata"]["name"].text == name for claim in workload.controller["volumeClaimTemplates"].items)
 
 
@@ -125,7 +125,7 @@ def _is_ephemeral(volume: Value) -> bool:
     return volume.entries.keys() <= {"name", *EPHEMERAL_VOLUMES}
 
 
-def _check_start_order(workload: Workload) -> Verdict:
+def _check_start_order(workload: BrokerWorkload) -> Verdict:
     """Fail if the first pod waits for its peers, while Kubernetes starts those only once the first is ready."""
     policy = workload.controller["podManagementPolicy"]
     default_policy = "OrderedReady" if workload.resource.kind == STATEFUL_SET else "Parallel"
@@ -167,7 +167,7 @@ def _needs_running_broker(probe: Value, container: Value) -> bool | None:
     return True if _NEEDS_BOOT.search(command) and "||" not in command else None
 
 
-def _find_command(workload: Workload, pattern: re.Pattern[str]) -> Value | None:
+def _find_command(workload: BrokerWorkload, pattern: re.Pattern[str]) -> Value | None:
     """Return the command of the broker's container or of an init container that has this pattern."""
     for container in (*workload.pod["initContainers"].items, workload.container):
         if any(pattern.search(line) for line in list_command_lines(container)):
@@ -175,7 +175,7 @@ def _find_command(workload: Workload, pattern: re.Pattern[str]) -> Value | None:
     return None
 
 
-def _is_spread(workload: Workload) -> bool:
+def _is_spread(workload: BrokerWorkload) -> bool:
     """Return whether a rule keeps the brokers' pods away from each other, rather than from other pods."""
     affinity = workload.pod["affinity"] or workload.resource.spec["affinity"]
     terms = list(workload.pod["topologySpreadConstraints"].items)
@@ -196,7 +196,7 @@ def _selects(selector: Value, labels: Mapping[str, str]) -> bool:
     return True
 
 
-def _list_risks(workload: Workload, files: MemberFiles, node_names: Mapping[str, str]) -> Iterator[Note]:
+def _list_risks(workload: BrokerWorkload, files: MemberFiles, node_names: Mapping[str, str]) -> Iterator[Note]:
     names = (str(workload.resource),)
     if len(node_names) > 1 and not _is_spread(workload):
         text = (

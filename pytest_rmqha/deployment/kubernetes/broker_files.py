@@ -18,7 +18,7 @@ from pytest_rmqha.deployment.kubernetes.references import SECRET, References
 from pytest_rmqha.deployment.kubernetes.selection import CONTAINER_PREFIX
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import Volumes, list_mounts
-from pytest_rmqha.deployment.kubernetes.workload import Workload
+from pytest_rmqha.deployment.kubernetes.workload import BrokerWorkload
 from pytest_rmqha.deployment.overrides import StatedRole
 from pytest_rmqha.errors import UserInputError
 
@@ -40,7 +40,7 @@ COPY_FROM_POD = (
 class PodFiles:
     """The files that every pod of a workload has when its broker starts."""
 
-    def __init__(self, workload: Workload, references: References, ignored_names: Collection[str]) -> None:
+    def __init__(self, workload: BrokerWorkload, references: References, ignored_names: Collection[str]) -> None:
         self._ignored_names = ignored_names
         self._workload = workload
         self._references = references

@@ -11,7 +11,7 @@ from pytest_rmqha.deployment.kubernetes.embedded import extract_file
 from pytest_rmqha.deployment.kubernetes.references import SECRET, SUBSTITUTE, References
 from pytest_rmqha.deployment.kubernetes.resources import Resource
 from pytest_rmqha.deployment.kubernetes.values import Value
-from pytest_rmqha.deployment.kubernetes.workload import DEFAULT_NAMESPACE, Workload, count_replicas, read_label
+from pytest_rmqha.deployment.kubernetes.workload import DEFAULT_NAMESPACE, BrokerWorkload, count_replicas, read_label
 
 CONTAINER = "rabbitmq"
 DROP_INS = "/etc/rabbitmq/conf.d"
@@ -38,7 +38,7 @@ FILE_FIELDS = {
 }
 
 
-def read_operated_workload(resource: Resource, references: References) -> Workload:
+def read_operated_workload(resource: Resource, references: References) -> BrokerWorkload:
     name = read_label(resource.body["metadata"]["name"])
     namespace = read_label(resource.body["metadata"]["namespace"], DEFAULT_NAMESPACE)
     spec = resource.spec
@@ -46,7 +46,7 @@ def read_operated_workload(resource: Resource, references: References) -> Worklo
     containers = override["template"]["spec"]["containers"]
     container = containers.find_item(CONTAINER) or Value(spec.file, None, spec.line, CONTAINER, is_written=False)
     service_name = read_label(override["serviceName"]) if override["serviceName"] else f"{name}-nodes"
-    return Workload(
+    return BrokerWorkload(
         resource=resource,
         pod_prefix=f"{name}-server",
         service_name=service_name,

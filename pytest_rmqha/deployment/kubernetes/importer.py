@@ -31,7 +31,7 @@ from pytest_rmqha.deployment.kubernetes.references import References
 from pytest_rmqha.deployment.kubernetes.resources import Manifests, Resource
 from pytest_rmqha.deployment.kubernetes.selection import choose_cluster, find_clusters
 from pytest_rmqha.deployment.kubernetes.variables import read_variables
-from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_KIND, Workload, read_plain_workload
+from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_KIND, BrokerWorkload, read_plain_workload
 from pytest_rmqha.deployment.network import GATEWAY_OCTET, AddressPool
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole
@@ -72,7 +72,7 @@ def _reject_keys_without_effect(overrides: Overrides) -> None:
             raise UserInputError(f"key in {overrides.locate(key)}", key, expected, "remove it")
 
 
-def _build_deployment(source: Source, workload: Workload, references: References) -> Deployment:
+def _build_deployment(source: Source, workload: BrokerWorkload, references: References) -> Deployment:
     notes = references.notes
     image_notes = Notes()
     image = _choose_image(workload, source.overrides.version, image_notes)
@@ -122,7 +122,7 @@ def _build_deployment(source: Source, workload: Workload, references: References
     )
 
 
-def _choose_image(workload: Workload, stated_version: str, notes: Notes) -> BrokerImageChoice:
+def _choose_image(workload: BrokerWorkload, stated_version: str, notes: Notes) -> BrokerImageChoice:
     image = workload.image
     if BITNAMI.search(image):
         if not workload.is_operated:
@@ -145,7 +145,9 @@ def _choose_image(workload: Workload, stated_version: str, notes: Notes) -> Brok
     return choice
 
 
-def _read_pod(workload: Workload, name: str, address: str, pod_files: PodFiles, references: References) -> MemberFiles:
+def _read_pod(
+    workload: BrokerWorkload, name: str, address: str, pod_files: PodFiles, references: References
+) -> MemberFiles:
     """Return the files and the variables of one broker."""
     variables = read_variables(workload, name, address, references)
     variables.pop(COOKIE, None)  # the run generates the cookie
@@ -158,7 +160,7 @@ def _read_pod(workload: Workload, name: str, address: str, pod_files: PodFiles, 
     return MemberFiles(files, host=name, address=address, environment=variables, is_broker=True)
 
 
-def _reject_unreachable_services(workload: Workload, files: MemberFiles) -> None:
+def _reject_unreachable_services(workload: BrokerWorkload, files: MemberFiles) -> None:
     """Raise UserInputError if the brokers cannot boot in the copy's sealed IPv4 network."""
     url = read_settings(files).values.get("definitions.https.url")
     if url is not None:
@@ -217,7 +219,7 @@ def _read_definitions(source: Source, resources: Sequence[Resource], references:
     return Export(name="definitions.json", origin=file.origin, target="", content=file.content, mode=file.mode)
 
 
-def _note_omissions(workload: Workload, resources: Sequence[Resource], references: References) -> None:
+def _note_omissions(workload: BrokerWorkload, resources: Sequence[Resource], references: References) -> None:
     notes = references.notes
     notes.substitute("Clients connect to a list of the brokers, instead of the Service.")
     notes.substitute("The copy has no probes, lifecycle hooks or resource limits.")
@@ -234,7 +236,9 @@ def _name(path: Path, references: References) -> str:
     return str(path.relative_to(references.manifests.folder))
 
 
-def _list_skipped_setup(workload: Workload, resources: Sequence[Resource], references: References) -> Iterator[str]:
+def _list_skipped_setup(
+    workload: BrokerWorkload, resources: Sequence[Resource], references: References
+) -> Iterator[str]:
     """Yield what sets policies or definitions in Kubernetes, but not in the copy."""
     yield from (str(resource) for resource in resources if resource.kind in topology.UNREAD_KINDS)
     for resource in topology.find_unassigned(references):
@@ -249,7 +253,7 @@ def _list_skipped_setup(workload: Workload, resources: Sequence[Resource], refer
                 yield str(job)
 
 
-def _list_ignored(workload: Workload, references: References) -> Iterator[str]:
+def _list_ignored(workload: BrokerWorkload, references: References) -> Iterator[str]:
     for container in workload.pod["containers"].items:
         if container is not workload.container:
             yield f"container {container['name'].text}"
@@ -262,7 +266,7 @@ def _build_broker(name: str, files: MemberFiles) -> BrokerSpec:
     return BrokerSpec(service=name, hostname=name, address=files.address, environment=tuple(files.environment.items()))
 
 
-def _build_host(workload: Workload, name: str, files: MemberFiles, node_name: str) -> HostSpec:
+def _build_host(workload: BrokerWorkload, name: str, files: MemberFiles, node_name: str) -> HostSpec:
     aliases = dict.fromkeys([*workload.list_dns_names(name), node_name.partition("@")[2]])
     return HostSpec(
         name, files.address, aliases=tuple(alias for alias in aliases if alias not in (name, files.address))

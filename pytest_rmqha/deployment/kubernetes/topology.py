@@ -74,7 +74,7 @@ class _Definitions(DerivedFile, Export):
 
 
 @dataclass(frozen=True)
-class _Entry:
+class _Declaration:
     """An entry of the definitions, and the resource that it comes from."""
 
     resource: Resource
@@ -167,7 +167,7 @@ def assemble_definitions(resources: Sequence[Resource], references: References) 
     )
 
 
-def _read_entry(resource: Resource) -> _Entry:
+def _read_entry(resource: Resource) -> _Declaration:
     body: dict[str, Any] = {}
     for field in FIELDS[resource.kind]:
         value = _read_field(resource.spec[field.key], field.default)
@@ -175,7 +175,7 @@ def _read_entry(resource: Resource) -> _Entry:
             *parents, key = field.path
             holder = body.setdefault(parents[0], {}) if parents else body
             holder[key] = value
-    return _Entry(resource, resource.kind, body)
+    return _Declaration(resource, resource.kind, body)
 
 
 def _read_field(value: Value, default: Any) -> Any:
@@ -191,7 +191,7 @@ def _read_field(value: Value, default: Any) -> Any:
     return value.text or default
 
 
-def _omit_loose_bindings(entries: Sequence[_Entry], references: References) -> list[_Entry]:
+def _omit_loose_bindings(entries: Sequence[_Declaration], references: References) -> list[_Declaration]:
     """Omit the bindings of what applications declare. The operator retries them, but an import would fail."""
     declared = {(entry.kind.lower(), entry.body.get("vhost"), entry.body.get("name")) for entry in entries}
     kept = []
@@ -207,7 +207,7 @@ def _omit_loose_bindings(entries: Sequence[_Entry], references: References) -> l
     return kept
 
 
-def _list_mentioned_vhosts(entries: Sequence[_Entry], references: References) -> list[_Entry]:
+def _list_mentioned_vhosts(entries: Sequence[_Declaration], references: References) -> list[_Declaration]:
     known = {DEFAULT_VHOST, *(entry.body["name"] for entry in entries if entry.kind == "Vhost")}
     vhosts = []
     for entry in entries:
@@ -215,11 +215,11 @@ def _list_mentioned_vhosts(entries: Sequence[_Entry], references: References) ->
         if name not in known:
             known.add(name)
             references.notes.assume(f"The vhost {name} exists, although no resource declares it.")
-            vhosts.append(_Entry(entry.resource, "Vhost", {"name": name}))
+            vhosts.append(_Declaration(entry.resource, "Vhost", {"name": name}))
     return vhosts
 
 
-def _format_definitions(entries: Sequence[_Entry]) -> Iterator[tuple[str, SourceLine]]:
+def _format_definitions(entries: Sequence[_Declaration]) -> Iterator[tuple[str, SourceLine]]:
     """Yield the lines of JSON, with one key on each, and the line of the resource that it comes from."""
     nowhere = (entries[0].resource.body.file, 0)
     yield "{", nowhere
@@ -233,7 +233,7 @@ def _format_definitions(entries: Sequence[_Entry]) -> Iterator[tuple[str, Source
 
 
 def _format_object(
-    entry: _Entry, path: KeyPath, members: Mapping[str, Any], prefix: str, suffix: str
+    entry: _Declaration, path: KeyPath, members: Mapping[str, Any], prefix: str, suffix: str
 ) -> Iterator[tuple[str, SourceLine]]:
     file = entry.resource.body.file
     place = (file, entry.find_value(path).line)
@@ -247,7 +247,7 @@ def _format_object(
     yield "}" + suffix, place
 
 
-def _write_back(entries: Sequence[_Entry], content: bytes) -> list[Splice]:
+def _write_back(entries: Sequence[_Declaration], content: bytes) -> list[Splice]:
     """Change the resources so that they yield these definitions. An edit changes entries, or appends policies."""
     definitions = json.loads(content)
     splices: list[Splice] = []
@@ -266,7 +266,9 @@ def _write_back(entries: Sequence[_Entry], content: bytes) -> list[Splice]:
     return splices
 
 
-def _change_object(entry: _Entry, path: KeyPath, old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[Splice]:
+def _change_object(
+    entry: _Declaration, path: KeyPath, old: Mapping[str, Any], new: Mapping[str, Any]
+) -> Iterator[Splice]:
     additions: dict[Value, dict[str, Any]] = {}
     for key in dict.fromkeys([*old, *new]):
         value = entry.find_value((*path, key))
@@ -285,7 +287,7 @@ def _change_object(entry: _Entry, path: KeyPath, old: Mapping[str, Any], new: Ma
         yield yaml_edits.add_members(mapping, members)
 
 
-def _add_policies(entries: Sequence[_Entry], policies: Sequence[Mapping[str, Any]]) -> Splice:
+def _add_policies(entries: Sequence[_Declaration], policies: Sequence[Mapping[str, Any]]) -> Splice:
     """Append Policy resources to the file of the first queue."""
     model = next((entry.resource for entry in entries if entry.kind == "Queue"), entries[0].resource)
     assert model.body.node is not None

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.deployment.kubernetes.references import CONFIG_MAP, SECRET, SUBSTITUTE, References
 from pytest_rmqha.deployment.kubernetes.values import Value
-from pytest_rmqha.deployment.kubernetes.workload import Workload
+from pytest_rmqha.deployment.kubernetes.workload import BrokerWorkload
 
 MAX_LENGTH = 131_072
 """Linux starts no program with a longer variable."""
@@ -17,7 +17,7 @@ _REFERENCE = re.compile(r"\$\$|\$\((?P<name>[^()]+)\)")
 _CONFIDENTIAL_NAME = re.compile(r"PASS|SECRET|COOKIE|TOKEN|KEY", re.IGNORECASE)
 
 
-def read_variables(workload: Workload, pod_name: str, address: str, references: References) -> dict[str, str]:
+def read_variables(workload: BrokerWorkload, pod_name: str, address: str, references: References) -> dict[str, str]:
     fields = {
         "metadata.name": pod_name,
         "metadata.namespace": workload.namespace,

@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.kubernetes.references import CONFIG_MAP, SECRET, References
 from pytest_rmqha.deployment.kubernetes.values import Value
-from pytest_rmqha.deployment.kubernetes.workload import Workload
+from pytest_rmqha.deployment.kubernetes.workload import BrokerWorkload
 
 EXECUTABLE = 0o100
 SETTINGS_ENDINGS = ("/rabbitmq", "/conf.d", ".conf", ".config", ".json")
@@ -23,7 +23,7 @@ _ROOT_FILE_SYSTEM = ""
 
 
 @dataclass(frozen=True)
-class Mount:
+class VolumeMount:
     """A volume, or its entry ``sub_path``, at a path of a container."""
 
     volume: str
@@ -32,17 +32,17 @@ class Mount:
     value: Value
 
 
-def list_mounts(container: Value) -> list[Mount]:
+def list_mounts(container: Value) -> list[VolumeMount]:
     """Return the mounts, the outermost first."""
     mounts = []
     for value in container["volumeMounts"].items:
         path = posixpath.normpath(posixpath.join("/", value["mountPath"].require_text()))
         sub_path = PurePosixPath(value["subPath"].text)
-        mounts.append(Mount(value["name"].require_text(), PurePosixPath(path), sub_path, value))
+        mounts.append(VolumeMount(value["name"].require_text(), PurePosixPath(path), sub_path, value))
     return sorted(mounts, key=lambda mount: len(mount.path.parts))
 
 
-def find_mount(container: Value, path: PurePosixPath) -> Mount | None:
+def find_mount(container: Value, path: PurePosixPath) -> VolumeMount | None:
     """Return the innermost mount around a path."""
     around = [mount for mount in list_mounts(container) if path.is_relative_to(mount.path)]
     return around[-1] if around else None
@@ -51,7 +51,7 @@ def find_mount(container: Value, path: PurePosixPath) -> Mount | None:
 class Volumes:
     """The files in a pod's volumes. The volumes of ConfigMaps and Secrets are read when they are first needed."""
 
-    def __init__(self, workload: Workload, references: References) -> None:
+    def __init__(self, workload: BrokerWorkload, references: References) -> None:
         self._workload = workload
         self._references = references
         self._files: dict[str, dict[PurePosixPath, ConfigFile]] = {_ROOT_FILE_SYSTEM: {}}

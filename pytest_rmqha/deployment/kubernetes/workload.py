@@ -25,7 +25,7 @@ _DNS_LABEL = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
 
 
 @dataclass(frozen=True, kw_only=True)
-class Workload:
+class BrokerWorkload:
     """The pods of one cluster. For the operator, the values are those of ``override``, and may be absent."""
 
     resource: Resource
@@ -111,13 +111,13 @@ def find_broker_container(resource: Resource) -> Value | None:
     return None
 
 
-def read_plain_workload(resource: Resource) -> Workload:
+def read_plain_workload(resource: Resource) -> BrokerWorkload:
     """Describe a StatefulSet or a Deployment that ``runs_brokers``."""
     container = find_broker_container(resource)
     assert container is not None
     name = read_label(resource.body["metadata"]["name"])
     read_label(resource.body["metadata"]["namespace"], DEFAULT_NAMESPACE)
-    return Workload(
+    return BrokerWorkload(
         resource=resource,
         pod_prefix=name,
         service_name=read_label(resource.spec["serviceName"], name),

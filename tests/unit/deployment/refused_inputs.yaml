@@ -26,6 +26,21 @@ texts:
       mq1: {image: "rabbitmq:4.1-management", hostname: mq1}
       mq2: {image: "rabbitmq:4.1-management", hostname: mq2}
       lb: {image: "haproxy:3.0", volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg"]}
+  - &cluster |
+    apiVersion: rabbitmq.com/v1beta1
+    kind: RabbitmqCluster
+    metadata: {name: bus}
+    spec: {replicas: 3}
+  - &stateful-set |
+    apiVersion: apps/v1
+    kind: StatefulSet
+    metadata: {name: bus}
+    spec:
+      replicas: 3
+      template:
+        spec:
+          containers: [{name: bus, image: "rabbitmq:4.1", volumeMounts: [{name: files, mountPath: /etc/rabbitmq}]}]
+          volumes: [{name: files, configMap: {name: bus}}]
 
 cases:
   one-service-for-three-peers:
@@ -605,6 +620,35 @@ cases:
     outputs:
       collect: {rabbitmq.conf: *peers, rmqha.yaml: *version}
     files: {site.yml: "- apt: {name: rabbitmq-server}"}
+
+  helm-chart:
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    outputs:
+      helm: {rmqha-rendered/resources.yaml: *cluster}
+    files: {.deploy/Chart.yaml: "name: bus", .deploy/templates/bus.yaml: "kind: RabbitmqCluster"}
+
+  kustomization:
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    outputs:
+      kubectl: {rmqha-rendered/resources.yaml: *cluster}
+    files: {bus.yaml: *cluster, kustomization.yaml: "{resources: [bus.yaml], patches: [{path: size.yaml}]}"}
+
+  clusters-of-two-environments:
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    files:
+      development/bus.yaml: "{apiVersion: rabbitmq.com/v1beta1, kind: RabbitmqCluster, metadata: {name: bus}}"
+      production/bus.yaml: *cluster
+
+  one-compose-broker-beside-resources:
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    files: {compose.yaml: 'services: {mq: {image: "rabbitmq:4.1-management"}}', k8s/bus.yaml: *cluster}
+
+  config-map-from-a-loose-file:
+    brokers: [bus-0, bus-1, bus-2]
+    outputs:
+      kubectl:
+        configmap-bus.yaml: "{apiVersion: v1, kind: ConfigMap, metadata: {name: bus}, data: {rabbitmq.conf: ''}}"
+    files: {bus.yaml: *stateful-set, rabbitmq.conf: *autoheal}
 
   unrelated-files:
     files: {README.md: "A shop.", shop.py: "print('open')"}

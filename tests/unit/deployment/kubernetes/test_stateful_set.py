@@ -64,7 +64,8 @@ def test_settings_are_read_only_where_the_broker_looks_for_them(tmp_path):
     folder = copy_resources(
         tmp_path,
         "statefulset",
-        (COMMAND, '"true"'), NO_DISCOVERY,
+        (COMMAND, '"true"'),
+        NO_DISCOVERY,
         (MOUNT, f"{MOUNT}            - {{name: settings, mountPath: /conf}}\n"),
     )
     assert "heartbeat" not in read_first_broker(folder)

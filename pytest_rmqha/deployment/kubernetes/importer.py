@@ -12,7 +12,7 @@ from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable, resolve_node_name
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
-from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles, read_file
+from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles, find_file, read_file
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.deployment.compose.broker_image import (
     BrokerImageChoice,
@@ -22,6 +22,7 @@ from pytest_rmqha.deployment.compose.broker_image import (
 )
 from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.discovery import find_peers, uses_node_list
+from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file
 from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.kubernetes import rendering, topology
 from pytest_rmqha.deployment.kubernetes.availability import inspect_pods
@@ -42,6 +43,7 @@ from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BrokerSpec, H
 
 KUBERNETES = "Kubernetes"
 MAX_FILES_SHOWN = 10
+PLUGINS_VARIABLE = "RABBITMQ_ENABLED_PLUGINS"
 COOKIE = "RABBITMQ_ERLANG_COOKIE"
 NEWEST_SERIES = list(SERIES)[-1]
 KEYS_WITHOUT_EFFECT = ("compose", "hosts", "vip", "entry_port", "build")
@@ -185,9 +187,9 @@ def _replace_discovery(pods: Mapping[str, MemberFiles], node_names: Mapping[str,
         notes.assume("The pods have no peer discovery, so the brokers are joined with rabbitmqctl join_cluster.")
         return BY_OPERATOR
 
-    _require_discovery_plugin(backend, first_pod)
-    notes.substitute(f"A list of the nodes replaces peer discovery by {get_backend_name(backend)}.")
+    notes.substitute(f"A list of the nodes replaces peer discovery by {get_backend_name(backend)}, and its plugin.")
     for files in pods.values():
+        _disable_discovery_plugin(backend, files)
         files.append(list_peers(list(node_names.values())))
     effective = read_settings(first_pod).values
     if any(key not in effective or effective[key].file.target != PEERS_FILE for key in (BACKEND, f"{NODES}1")):
@@ -197,15 +199,27 @@ def _replace_discovery(pods: Mapping[str, MemberFiles], node_names: Mapping[str,
     return BY_DISCOVERY
 
 
-def _require_discovery_plugin(backend: BrokerSetting, files: MemberFiles) -> None:
-    """Raise UserInputError if the real brokers lack the back end. The list of nodes would hide that."""
+def _disable_discovery_plugin(backend: BrokerSetting, files: MemberFiles) -> None:
+    """Remove the back end's plugin, which crashes on 3.13 if it cannot report a lost node to Kubernetes.
+
+    Raise UserInputError if the real brokers lack it, because the list of nodes would hide that.
+    """
     name = get_backend_name(backend).replace("kubernetes", "k8s")
     plugin = f"rabbitmq_peer_discovery_{name}"
-    enabled, _ = read_enabled_plugins(files) or ({plugin}, "")  # without a list, the image may enable it
-    if name != "dns" and enabled.isdisjoint({plugin, "ALL"}):
+    listed = read_enabled_plugins(files)
+    if name == "dns" or listed is None:  # without a list, the image may enable it
+        return
+    enabled, _ = listed
+    if enabled.isdisjoint({plugin, "ALL"}):
         what = f"peer discovery in {backend.file.where(backend.line)}"
         expected = "a back end whose plugin is enabled, or the brokers cannot form a cluster"
         raise UserInputError(what, backend.value, expected, f"add {plugin} to enabled_plugins")
+
+    remaining = ",".join(sorted(enabled - {plugin}))
+    if files.environment.get(PLUGINS_VARIABLE):
+        files.environment = {**files.environment, PLUGINS_VARIABLE: remaining}
+    elif original := find_file(files, PLUGINS_FILE):
+        files[files.index(original)] = make_file(original.target, f"[{remaining}].\n", name=PLUGINS_FILE)
 
 
 def _read_definitions(source: Source, resources: Sequence[Resource], references: References) -> ConfigFile | None:

@@ -47,7 +47,7 @@ def test_brokers_have_the_operators_names_and_defaults(tmp_path):
         "default_queue_type": "quorum",
     }
     plugins, _ = read_enabled_plugins(files.brokers["orders-server-0"])
-    assert plugins == {"rabbitmq_peer_discovery_k8s", "rabbitmq_prometheus", "rabbitmq_management", "rabbitmq_top"}
+    assert plugins == {"rabbitmq_prometheus", "rabbitmq_management", "rabbitmq_top"}
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ This is decided from the files, because a stack that is too small cannot run the
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
@@ -64,7 +63,7 @@ def check_redundancy(files: Configuration, series: Series, lossy: Sequence[Lossy
 def _locate_replicas(files: Configuration) -> list[Location]:
     """Return the line that sets the number of brokers, if one does."""
     orchestration = files.deployment.orchestration
-    return [replace(orchestration.replicas, fix=ADD_BROKERS)] if orchestration else []
+    return [orchestration.replicas] if orchestration else []
 
 
 def _find_stop_reasons(

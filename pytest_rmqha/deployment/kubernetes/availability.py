@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import PurePosixPath
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.config.diagnosis.redundancy import ADD_BROKERS
 from pytest_rmqha.config.rabbitmq.broker_environment import find_node_folder, get_variable
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Orchestration
@@ -44,7 +45,7 @@ _DELETES_DATA = re.compile(r"\brm -\w*[rR].* \S*(?:/mnesia(?:/\S*)?|/\*)(?: |$)|
 def inspect_pods(workload: BrokerWorkload, files: MemberFiles, node_names: Mapping[str, str]) -> Orchestration:
     """Return the findings. ``files`` are those of the first pod, and ``node_names`` has that of each pod."""
     return Orchestration(
-        replicas=workload.replicas.locate(),
+        replicas=workload.replicas.locate(fix=ADD_BROKERS),
         verdicts=(_check_data(workload, files, node_names), _check_start_order(workload)),
         risks=tuple(_list_risks(workload, files, node_names)),
     )

@@ -147,7 +147,7 @@ class Value:
         except (ValueError, KeyError):
             raise self.reject("a value of the type that its tag states") from None
 
-    def locate(self, why: str = "", fix: str = "") -> Location:
+    def locate(self, *, fix: str) -> Location:
         """Return the value's line. If the value is absent, that of its parent says so."""
         if not self.is_written:
             text = f"{self.key} is not set"
@@ -155,7 +155,7 @@ class Value:
             text = f"{self.key}: {truncate(self.node.value, MAX_SHOWN)}"
         else:
             text = self.key
-        return Location(self.file.short_origin, self.line, text, why=why, fix=fix)
+        return Location(self.file.short_origin, self.line, text, fix=fix)
 
     def reject(self, expected: str, remedy: str = "correct the value") -> UserInputError:
         got = truncate(describe_node(self.node), MAX_SHOWN) if self.node is not None else "nothing"

@@ -16,6 +16,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.generated import AmendedFile
+from pytest_rmqha.deployment.kubernetes.search import list_cluster_files
 from pytest_rmqha.deployment.listing import list_near_top, read_head, search_folder
 from pytest_rmqha.deployment.manual_setup import is_export
 from pytest_rmqha.model.notes import format_list
@@ -98,6 +99,10 @@ def _describe_unused_files(deployment: Deployment) -> Iterator[str]:
             f"The proxies in {format_list(proxy_projects, MAX_NAMED)} are NOT TESTED. If one serves these brokers, "
             "list both projects under 'include' in a new Compose file, and name that file."
         )
+    cluster_files = [] if deployment.orchestration else list_cluster_files(deployment.folder)
+    if cluster_files:
+        listed = format_list([os.path.relpath(path, deployment.folder) for path in cluster_files], MAX_NAMED)
+        yield f"The Kubernetes resources in {listed} are NOT TESTED. To test one, name its file or folder."
 
 
 def _list_files(folder: Path) -> list[Path]:

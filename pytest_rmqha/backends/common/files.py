@@ -9,6 +9,7 @@ from itertools import chain
 from pytest_rmqha.base.advice import (
     Draft,
     Step,
+    Untestable,
     advise,
     verify_command,
 )
@@ -22,12 +23,14 @@ from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.cluster_state import refuse_impossible_store
 from pytest_rmqha.deployment.compose.broker_image import is_official, read_version
 from pytest_rmqha.deployment.importer import ImportRefused
+from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, Series, find_series, format_series, parse_version
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues
-from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.model.topology import BY_SCRIPT, Topology
 from pytest_rmqha.settings.inputs import ComposeReader, import_deployment, import_for_series, read_topology
 from pytest_rmqha.settings.settings import DEFAULT, OF_IMAGE, Settings
 
@@ -146,7 +149,15 @@ def _check_version(deployment: Deployment, problems: Problems) -> None:
     if not deployment.version:
         advice = advise(Draft({"version": "SERIES"}), when="with the series that rabbitmqctl version prints")
         note = "You can also add --rmq-version=SERIES, or add a definitions export to the folder"
-        problems.add(UserInputError(what, "no version in any of its files", SUPPORTED_SERIES, [advice], note=note))
+        got = "no version in any of its files"
+        alternatives = [advice]
+        # A stated version would select the other files, although the resources are more likely to be deployed.
+        other = None if deployment.orchestration else explain_other_cluster(deployment.folder)
+        if other is not None and other.advice and not isinstance(other.advice[0].steps[0], Untestable):
+            got = f"brokers without a version, and {other.got}"
+            brokers = format_list([broker.service for broker in deployment.topology.brokers])
+            alternatives = [*other.advice, replace(advice, when=f"to test {brokers} instead, {advice.when}")]
+        problems.add(UserInputError(what, got, SUPPORTED_SERIES, alternatives, note=note))
         return
     problems.add(_explain_unsupported_version(deployment, what, deployment.version))
 
@@ -170,8 +181,23 @@ def _explain_unsupported_version(deployment: Deployment, what: str, version: str
         path = deployment.folder if lists_files else deployment.main_file or deployment.folder
         step = verify_command(path, f"--image rabbitmq:{series}-management")
         note = "If the tag is not RabbitMQ's version, pull the image, so that the run can ask it"
+        if _is_joined_by_image(deployment):
+            step = Untestable("only its old image knows how the brokers form a cluster")
+            return UserInputError(
+                what, f"{version}, which is not supported", SUPPORTED_SERIES, [advise(step)], note=note
+            )
     advice = advise(step, when=f"to test the same files on RabbitMQ {series}")
     return UserInputError(what, f"{version}, which is not supported", SUPPORTED_SERIES, [advice], note=note)
+
+
+def _is_joined_by_image(deployment: Deployment) -> bool:
+    """Return whether the script that joins the brokers is inside their image, so that another image would lack it."""
+    for broker in deployment.topology.brokers:
+        service = deployment.services[broker.service]
+        has_command = bool(service.settings.get("command") or service.settings.get("entrypoint"))
+        if has_command or any(file.is_script for file in service.files):
+            return False
+    return deployment.topology.joined_by == BY_SCRIPT
 
 
 def _raise_with_later_problems(deployment: Deployment, problems: Problems, validate: FileValidator) -> None:

@@ -23,6 +23,7 @@ CHECKER = "enough_brokers_remain"
 ADD_BROKERS = "Run at least three brokers, each on its own host."
 NO_EXPORT = "but no export of the definitions was given, so it is unknown whether a policy mirrors queues"
 ADD_EXPORT = "Run rabbitmqctl export_definitions export.json on a broker, and add that file to the folder."
+NAME_EXPORT = "Run rabbitmqctl export_definitions on a broker, and name the file under 'definitions:' in rmqha.yaml."
 LIST_HOSTS = "List nodes of two or more hosts."
 
 
@@ -50,7 +51,8 @@ def check_redundancy(files: Configuration, series: Series, lossy: Sequence[Lossy
         if reasons := _find_stop_reasons(files, remaining, series, lossy):
             loss = f"losing {host.name} leaves {len(remaining)} of {len(brokers)} brokers"
             if reasons == [_NO_MIRRORS] and _lacks_export(files):
-                return Verdict(Outcome.UNDECIDED, CHECKER, f"{loss}, {NO_EXPORT}", fix=ADD_EXPORT)
+                fix = ADD_EXPORT if files.deployment.software.is_package else NAME_EXPORT
+                return Verdict(Outcome.UNDECIDED, CHECKER, f"{loss}, {NO_EXPORT}", fix=fix)
             remedy = _choose_fix(files, remaining)
             locations = _locate_replicas(files) if remedy == ADD_BROKERS else []
             locations += [reason.location for reason in reasons if reason.location]
@@ -85,8 +87,9 @@ def _find_stop_reasons(
 
 
 def _lacks_export(files: Configuration) -> bool:
-    """Return whether the policies are unknown. Servers keep them in their database, which their files do not show."""
-    return files.deployment.software.is_package and not files.definitions
+    """Return whether the policies are unknown: servers keep them in their database, or a skipped job sets them."""
+    deployment = files.deployment
+    return bool(deployment.skipped_setup) or (deployment.software.is_package and not files.definitions)
 
 
 def _is_majority(files: Configuration, remaining: Sequence[str]) -> bool:

@@ -100,9 +100,7 @@ def _make_default_user(spec: Value, references: References) -> ConfigFile:
     items = references.find(SECRET, secret_name) if secret_name else None
     if items and "default_user.conf" in items:
         return items["default_user.conf"].extract(f"{DROP_INS}/{name}")
-    references.notes.substitute(
-        "The default user, whose Secret is not in the folder, has a substitute name and password."
-    )
+    references.notes.substitute("The default user that the operator generates has a substitute name and password.")
     return _make_drop_in(name, DEFAULT_USER)
 
 

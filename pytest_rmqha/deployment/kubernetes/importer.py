@@ -142,7 +142,8 @@ def _choose_image(workload: BrokerWorkload, stated_version: str, notes: Notes) -
 
     choice = choose_management_image(image, stated_version, notes)
     if choice.image != image:
-        reason = "" if "management" in image else ", because the checks read the management API"
+        is_only_variant = "management" not in image and choice.version == read_version(image)
+        reason = ", because the checks read the management API" if is_only_variant else ""
         notes.substitute(f"{choice.image} replaces {image}{reason}.")
     return choice
 

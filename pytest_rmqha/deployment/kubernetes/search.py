@@ -48,6 +48,14 @@ def names_resource(source: Source) -> bool:
     return any(not source.overrides.roles.keys().isdisjoint(list_names(cluster)) for cluster in clusters)
 
 
+def list_cluster_files(folder: Path) -> list[Path]:
+    """Return the files whose resources run brokers. Another kind of deployment is never refused for them."""
+    try:
+        return list(dict.fromkeys(cluster.path for cluster in find_clusters(Manifests(folder))))
+    except UserInputError:
+        return []
+
+
 def explain_other_cluster(folder: Path) -> UserInputError | None:
     """Return the error for a folder with one broker of another kind, whose Kubernetes resources may run more."""
     manifests = Manifests(folder)

@@ -643,6 +643,21 @@ cases:
     brokers: [bus-server-0, bus-server-1, bus-server-2]
     files: {compose.yaml: 'services: {mq: {image: "rabbitmq:4.1-management"}}', k8s/bus.yaml: *cluster}
 
+  tutorial-files-beside-resources:
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    files: {config/mq1/rabbitmq.conf: *peers, config/mq2/rabbitmq.conf: *peers, k8s/bus.yaml: *cluster}
+
+  old-image-that-joins-by-variables:
+    files:
+      compose.yaml: |
+        services:
+          oak: {image: "registry.invalid/rabbitmq-server:3.6.5", hostname: oak, ports: [5672]}
+          elm:
+            image: registry.invalid/rabbitmq-server:3.6.5
+            hostname: elm
+            ports: [5672]
+            environment: {CLUSTERED: "true", CLUSTER_WITH: oak}
+
   config-map-from-a-loose-file:
     brokers: [bus-0, bus-1, bus-2]
     outputs:

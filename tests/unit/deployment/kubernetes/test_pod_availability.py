@@ -1,5 +1,7 @@
 """The volumes, the start order and the placement of the pods are judged from the resources."""
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
@@ -106,3 +108,10 @@ def test_forced_boot_is_a_risk_instead_of_a_deadlock(tmp_path, script, fails):
     container = f"      initContainers:\n        - {{name: force, command: [sh, -c, '{script}']}}"
     failures, risks = inspect(tmp_path, "statefulset", ORDERED, ("      initContainers:", container))
     assert (bool(failures), bool(risks)) == (fails, not fails)
+
+
+def test_two_replicas_are_undecided_if_a_hook_may_mirror_their_queues(tmp_path):
+    hook = "          lifecycle: {postStart: {exec: {command: [rabbitmqctl, set_policy]}}}\n          env:\n"
+    changes = [("replicas: 3", "replicas: 2"), ("pause_minority", "autoheal"), ("          env:\n", hook)]
+    files = load(copy_resources(tmp_path, "statefulset", *changes))
+    assert check_redundancy(files, replace(Series("3.13"), may_mirror=False)).outcome is Outcome.UNDECIDED

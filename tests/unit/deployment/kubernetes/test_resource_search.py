@@ -139,3 +139,9 @@ def test_broken_file_of_an_application_is_not_read(tmp_path):
 def test_templated_topology_is_a_known_risk(tmp_path):
     folder = copy_resources(tmp_path, "operator", ("max-length: 1000", "max-length: {{ limit }}"))
     assert load(folder).deployment.skipped_setup == ("topology.yaml",)
+
+
+def test_resources_beside_another_deployment_are_named(tmp_path):
+    copy_resources(tmp_path, "operator")
+    write(tmp_path, {"rmqha.yaml": "{version: '4.3', roles: {mq1: broker, mq2: broker}}"})
+    assert "stack/cluster.yaml are NOT TESTED" in load(tmp_path).deployment.assumptions[0]

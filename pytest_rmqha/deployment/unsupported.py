@@ -11,6 +11,7 @@ from pytest_rmqha.base.advice import (
     advise,
 )
 from pytest_rmqha.deployment.collecting import advise_collecting
+from pytest_rmqha.deployment.kubernetes.rendering import BITNAMI_REASON
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.listing import Listing, read_head
 from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
@@ -25,7 +26,7 @@ ADVISED_BROKERS = ("mq1", "mq2", "mq3")
 """The names for brokers that have settings, but that no file names."""
 
 _SEARCHED_FILE_NAME = re.compile(
-    r"(?i)[^.]*|.*\.(?:ya?ml|conf|config|env|(?:ba)?sh|ps1|bat|cmd|tf|pp|rb|sls|md|adoc|rst|j2|erb|tpl)"
+    r"(?i)[^.]*|.*\.(?:ya?ml|conf|config|env|(?:ba)?sh|ps1|bat|cmd|tf|pp|rb|sls|md|adoc|rst|j2|erb|(?:tf)?tpl)"
 )
 """Matches ``Makefile``, ``site.yml`` or ``README.md``: the kinds of file that may describe a cluster."""
 _SIGN_OF_CLUSTER = re.compile(
@@ -73,8 +74,15 @@ def _explain_unrelated_files(listing: Listing) -> UserInputError:
     alternatives = [advise_collecting(when="if the brokers run on servers")]
     if not any(_mentions_rabbitmq(name, path) for name, path in listing.files.items()):
         alternatives.insert(0, advise(Untestable("none of its files describes the brokers")))
+    elif any(_installs_bitnami_chart(path) for path in listing.files.values()):
+        alternatives.insert(0, advise(Untestable(BITNAMI_REASON), when="if the brokers come from Bitnami's chart"))
     note = "If another folder holds their files, name that folder"
     return UserInputError(f"deployment {listing.folder}", got, expected, alternatives, note=note)
+
+
+def _installs_bitnami_chart(path: Path) -> bool:
+    head = read_head(path).lower() if _SEARCHED_FILE_NAME.fullmatch(path.name) else ""
+    return "bitnami" in head and "rabbitmq" in head
 
 
 def _mentions_rabbitmq(name: str, path: Path) -> bool:

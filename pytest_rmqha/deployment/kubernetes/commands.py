@@ -32,7 +32,8 @@ def follow_commands(container: Value, volumes: Volumes) -> str | None:
     unknown = []
     for words in _list_commands([*container["command"].texts, *container["args"].texts]):
         if not _follow(words, container, volumes):
-            unknown.append(words[0])
+            runs_script = posixpath.basename(words[0]) in SHELLS and len(words) > 1
+            unknown.append(words[-1] if runs_script else words[0])
     return unknown[0] if unknown else None
 
 

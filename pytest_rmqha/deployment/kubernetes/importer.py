@@ -20,6 +20,7 @@ from pytest_rmqha.deployment.compose.broker_image import (
     is_official,
     read_version,
 )
+from pytest_rmqha.deployment.compose.candidate import split_image
 from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.discovery import find_peers, uses_node_list
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file
@@ -47,6 +48,8 @@ PLUGINS_VARIABLE = "RABBITMQ_ENABLED_PLUGINS"
 COOKIE = "RABBITMQ_ERLANG_COOKIE"
 NEWEST_SERIES = list(SERIES)[-1]
 KEYS_WITHOUT_EFFECT = ("compose", "hosts", "vip", "entry_port", "build")
+_PUBLIC_REGISTRY = re.compile(r"docker\.io/|(?:.*/)?library/")
+"""Matches the start of ``docker.io/rabbitmq`` or ``mirror.example/library/rabbitmq``."""
 _SETS_DEFINITIONS = re.compile(
     r"set_(?:operator_)?policy|import_definitions|rabbitmqadmin|api/(?:policies|definitions)"
 )
@@ -90,7 +93,8 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
     resources = topology.find_topology(references)
     imported = _read_definitions(source, resources, references)
     _note_omissions(workload, resources, references)
-    if imported is None and not find_boot_definitions(first_pod):
+    skipped_setup = tuple(_list_skipped_setup(workload, first_pod, resources, references))
+    if imported is None and not find_boot_definitions(first_pod) and not skipped_setup:
         notes.assume(f"The cluster has no queues or policies of yours, because none were found in {source.folder}.")
 
     return Deployment(
@@ -116,9 +120,7 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
         substitutions=image_notes.substitutions + notes.substitutions,
         image_notes={"broker": image_notes.assumptions + image_notes.substitutions},
         ignored=tuple(_list_ignored(workload, references)),
-        skipped_setup=()
-        if source.overrides.definitions
-        else tuple(_list_skipped_setup(workload, resources, references)),
+        skipped_setup=() if source.overrides.definitions else skipped_setup,
         main_file=workload.resource.path,
         orchestration=inspect_pods(workload, first_pod, node_names),
     )
@@ -137,6 +139,10 @@ def _choose_image(workload: BrokerWorkload, stated_version: str, notes: Notes) -
         image = f"rabbitmq:{stated_version or NEWEST_SERIES}-management"
         if not stated_version:
             notes.assume(f"The operator chooses the image, taken to be {image}. State 'version:' in {FILE_NAME}.")
+    repository, tag = split_image(image)
+    is_private_build = "/" in repository and not _PUBLIC_REGISTRY.match(repository) and not tag[:1].isdecimal()
+    if is_private_build:  # a mirror of the official image would keep its tag
+        return BrokerImageChoice(image, stated_version)
     if not is_official(image):
         return BrokerImageChoice(image, stated_version or read_version(image))
 
@@ -252,7 +258,7 @@ def _name(path: Path, references: References) -> str:
 
 
 def _list_skipped_setup(
-    workload: BrokerWorkload, resources: Sequence[Resource], references: References
+    workload: BrokerWorkload, files: MemberFiles, resources: Sequence[Resource], references: References
 ) -> Iterator[str]:
     """Yield what sets policies or definitions in Kubernetes, but not in the copy."""
     yield from (str(resource) for resource in resources if resource.kind in topology.UNREAD_KINDS)
@@ -260,12 +266,20 @@ def _list_skipped_setup(
         yield f"{resource}, whose connectionSecret may lead to this cluster"
     yield from (_name(path, references) for path in references.manifests.templates)
     hook = workload.container["lifecycle"]["postStart"]
-    if _SETS_DEFINITIONS.search(" ".join(hook["exec"]["command"].texts)):
+    if _may_set_definitions(" ".join(hook["exec"]["command"].texts), files):
         yield f"the postStart hook in {_name(hook.file.origin, references)}"
     for job in references.manifests.find(["Job"], mentioning=_SETS_DEFINITIONS.pattern):
         for container in job.spec["template"]["spec"]["containers"].items:
             if _SETS_DEFINITIONS.search(" ".join([*container["command"].texts, *container["args"].texts])):
                 yield str(job)
+
+
+def _may_set_definitions(command: str, files: Sequence[ConfigFile]) -> bool:
+    """Return whether the command, or a script that it runs, sets definitions. A script in the image is unknown."""
+    scripts = [file for file in files if file.target in command]
+    if ".sh" in command and not scripts:
+        return True
+    return any(_SETS_DEFINITIONS.search(text) for text in (command, *(script.text for script in scripts)))
 
 
 def _list_ignored(workload: BrokerWorkload, references: References) -> Iterator[str]:

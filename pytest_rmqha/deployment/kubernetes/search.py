@@ -50,10 +50,12 @@ def names_resource(source: Source) -> bool:
 
 def list_cluster_files(folder: Path) -> list[Path]:
     """Return the files whose resources run brokers. Another kind of deployment is never refused for them."""
+    manifests = Manifests(folder)
     try:
-        return list(dict.fromkeys(cluster.path for cluster in find_clusters(Manifests(folder))))
+        paths = [cluster.path for cluster in find_clusters(manifests)]
     except UserInputError:
         return []
+    return list(dict.fromkeys([*paths, *manifests.templates]))
 
 
 def explain_other_cluster(folder: Path) -> UserInputError | None:

@@ -658,6 +658,9 @@ cases:
             ports: [5672]
             environment: {CLUSTERED: "true", CLUSTER_WITH: oak}
 
+  bitnami-chart-from-terraform:
+    files: {main.tf: 'resource "helm_release" "bus" { chart = "bitnami/rabbitmq" }'}
+
   config-map-from-a-loose-file:
     brokers: [bus-0, bus-1, bus-2]
     outputs:

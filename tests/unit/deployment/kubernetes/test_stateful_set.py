@@ -121,8 +121,15 @@ def test_missing_secret_is_refused_only_if_it_may_hold_settings(tmp_path, path, 
         )
 
 
-def test_hook_that_sets_a_policy_is_named(tmp_path):
-    hook = "          lifecycle: {postStart: {exec: {command: [rabbitmqctl, set_policy, ha, ., x]}}}\n"
+def test_private_image_without_a_version_is_not_taken_for_the_newest(tmp_path):
+    folder = copy_resources(tmp_path, "statefulset", ("rabbitmq:3.13-management", "registry.invalid/rabbitmq"))
+    deployment = load(folder).deployment
+    assert (deployment.version, deployment.topology.images) == ("", (("broker", "registry.invalid/rabbitmq"),))
+
+
+@pytest.mark.parametrize("command", ["rabbitmqctl, set_policy, ha", "/in-the-image/poststart.sh"])
+def test_hook_that_may_set_a_policy_is_named(tmp_path, command):
+    hook = f"          lifecycle: {{postStart: {{exec: {{command: [{command}]}}}}}}\n"
     folder = copy_resources(tmp_path, "statefulset", ("          env:\n", f"{hook}          env:\n"))
     assert load(folder).deployment.skipped_setup == ("the postStart hook in brokers.yaml",)
 

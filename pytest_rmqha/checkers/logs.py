@@ -94,6 +94,11 @@ _VOTE_DECLINED_REPEATEDLY = re.compile(
     r"(?:(?s:.)*?declining vote for \1 for term \d+,\s+candidate last log index term was: \2){4}"
 )
 
+# {failed_to_start_child,rabbit_mgmt_external_stats, ... {rabbit_net,dist_info,4,
+_TWO_SOCKETS_TO_PEER = re.compile(
+    r"\{failed_to_start_child,\s*rabbit_mgmt_external_stats,(?s:.{0,600}?)\{rabbit_net,\s*dist_info"
+)
+
 DEFECTS: Mapping[re.Pattern[str], str] = {
     _GLOBAL_HANG: "the boot hangs in Erlang's global module (rabbitmq-server issue 6034, fixed in 3.10.9)",
     _PEER_WITHOUT_FLAGS: (
@@ -113,6 +118,10 @@ DEFECTS: Mapping[re.Pattern[str], str] = {
     ),
     _ZEROED_SEGMENT: (
         "a stream cannot start, because a power cut has left zeros at the end of its segment (seen on 3.10.8)"
+    ),
+    _TWO_SOCKETS_TO_PEER: (
+        "a paused broker did not resume, because its management agent crashed on a socket from before the partition "
+        "(seen on 3.10.8)"
     ),
     _VOTE_DECLINED_REPEATEDLY: (
         "a quorum queue elects no leader: a member declined the same candidate at least five times "

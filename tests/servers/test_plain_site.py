@@ -1,7 +1,9 @@
 """Servers with the defaults and habits of an ordinary installation can be signed off."""
 
+import shlex
 from concurrent.futures import ThreadPoolExecutor
 
+from pytest_rmqha.backends.servers.management_agent import restart_stopped_brokers
 from pytest_rmqha.base.waiting import await_match, seconds
 from tests.servers.observations import count_commands, read_state
 
@@ -43,6 +45,18 @@ def test_management_agent_that_crashes_in_a_partition_runs_again(servers, accept
     timeline = max((servers.folder / "reports").glob("2*/timeline.jsonl")).read_text()
     assert "its management agent had crashed, and was started again" in timeline
     assert all(servers.run(host, FIND_AGENT).startswith("<") for host in brokers)
+
+
+def test_broker_that_has_not_resumed_is_started_through_a_peer(servers):
+    def evaluate(expression):
+        return servers.run("mq1", f"rabbitmqctl eval {shlex.quote(expression)}")
+
+    servers.run("mq2", "rabbitmqctl stop_app")
+
+    started = restart_stopped_brokers(evaluate)
+
+    assert started == ["rabbit@mq2"]
+    assert servers.run("mq2", "rabbitmqctl eval 'rabbit:is_running().'").strip() == "true"
 
 
 def test_unnamed_cluster_is_cleaned_through_another_broker_than_the_first(servers, folder, rmqha):

@@ -147,6 +147,7 @@ class FakeSite:
         self.counters = []
         self.blind_nodes = []
         self.crashed_agents = []  # the answers to successive attempts to start them
+        self.stopped_brokers = []  # likewise
         self.definitions = {"vhosts": [{"name": "/"}]}
         self.boot = {"has_url": False, "skips_unchanged": False, "files": []}
         self.strategy = "pause_minority"
@@ -193,6 +194,9 @@ class FakeSite:
     def format_crashed_agents(self, *_):
         return format_facts(self.crashed_agents.pop(0) if self.crashed_agents else [])
 
+    def format_stopped_brokers(self, *_):
+        return format_facts(self.stopped_brokers.pop(0) if self.stopped_brokers else [])
+
     def connect(self, name):
         host = self.hosts[name]
         answers = {
@@ -220,6 +224,7 @@ class FakeSite:
             "cluster_partition_handling": lambda *_: self.strategy,
             "rabbit_amqqueue:list()": lambda *_: format_facts(self.queues),
             "exometer_slide": self.format_counters,
+            "rabbit_outside_app_process": self.format_stopped_brokers,
             "rabbit_mgmt_agent_sup_sup": self.format_crashed_agents,
             "load_definitions": lambda *_: format_facts(self.boot),
             "rabbit_plugins:active()": lambda *_: format_facts(host.restart_facts),

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.servers.consent import Inspection
-from pytest_rmqha.backends.servers.management_agent import restart_crashed_agents
+from pytest_rmqha.backends.servers.management_agent import restart_crashed_agents, restart_stopped_brokers
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.traffic import read_traffic
@@ -99,7 +99,10 @@ class ServerGuard:
         self._undo_unhealed_faults()
         if self._has_cut_links:
             self._has_cut_links = False
-            for node in restart_crashed_agents(self._cluster.any_answering().evaluate):
+            evaluate = self._cluster.any_answering().evaluate
+            for node in restart_stopped_brokers(evaluate):
+                self._timeline.add(EventKind.NOTE, node, "it had not resumed after its pause, and was started again")
+            for node in restart_crashed_agents(evaluate):
                 self._timeline.add(EventKind.NOTE, node, "its management agent had crashed, and was started again")
 
     def _undo_unhealed_faults(self) -> None:

@@ -1,6 +1,7 @@
 """Starts a broker's management agent again after a partition has crashed it (see docs/known-behaviour.md).
 
-Nothing else would: the agent's supervisor is a temporary child, so the broker runs on without statistics.
+Nothing else would: the agent's supervisor is a temporary child, so the broker runs on without statistics. If the agent
+crashes while a paused broker resumes, the whole broker stays stopped.
 """
 
 from __future__ import annotations
@@ -27,22 +28,53 @@ Crashed
 """
 """Erlang that returns the nodes whose agent was not running. Only the next call shows whether it has started."""
 
+START_STOPPED_BROKERS = """
+Stopped = [
+  Node || Node <- [node() | nodes()],
+          rpc:call(Node, rabbit, is_running, [], 10000) =:= false,
+          rpc:call(Node, rabbit, is_booting, [], 10000) =:= false,
+          rpc:call(Node, erlang, whereis, [rabbit_outside_app_process], 10000) =:= undefined
+],
+[rpc:call(Node, rabbit, start, [], 40000) || Node <- Stopped],
+Stopped
+"""
+"""Erlang that returns the nodes that had given up resuming. A broker that is still paused has that outside process."""
+
+
+def restart_stopped_brokers(evaluate: Evaluate) -> list[str]:
+    """Return the nodes on which RabbitMQ was started again. Raise ToolFailed if one does not stay up."""
+    try:
+        return _repeat_until_none(evaluate, START_STOPPED_BROKERS, "the paused brokers to resume")
+    except _StillDown as error:
+        raise ToolFailed(f"{error} did not resume after the partition. Run rabbitmqctl start_app there") from None
+
 
 def restart_crashed_agents(evaluate: Evaluate) -> list[str]:
     """Return the nodes whose agent was started again. Raise ToolFailed if one does not stay up."""
-    crashed: list[str] = []
+    try:
+        return _repeat_until_none(evaluate, START_CRASHED_AGENTS, "the management agents to run")
+    except _StillDown as error:
+        raise ToolFailed(
+            f"the management agent of {error} has crashed, and could not be started again. "
+            "That broker reports no statistics until you restart it"
+        ) from None
 
-    def start_agents() -> list[str]:
-        nodes: list[str] = query_broker(evaluate, START_CRASHED_AGENTS)
-        crashed.extend(node for node in nodes if node not in crashed)
+
+class _StillDown(Exception):
+    """The message lists the nodes."""
+
+
+def _repeat_until_none(evaluate: Evaluate, statements: str, what: str) -> list[str]:
+    """Evaluate the statements until they return no node, and return all nodes that they have returned."""
+    all_nodes: list[str] = []
+
+    def start() -> list[str]:
+        nodes: list[str] = query_broker(evaluate, statements)
+        all_nodes.extend(node for node in nodes if node not in all_nodes)
         return nodes
 
     try:
-        what = "the management agents to run"
-        await_match(start_agents, lambda nodes: not nodes, what=what, within=RESTART_WITHIN, every=RETRY_INTERVAL)
+        await_match(start, lambda nodes: not nodes, what=what, within=RESTART_WITHIN, every=RETRY_INTERVAL)
     except BudgetSpent:
-        raise ToolFailed(
-            f"the management agent of {format_list(crashed)} has crashed, and could not be started again. "
-            "That broker reports no statistics until you restart it"
-        ) from None
-    return crashed
+        raise _StillDown(format_list(all_nodes)) from None
+    return all_nodes

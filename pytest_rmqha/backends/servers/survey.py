@@ -19,7 +19,7 @@ from pytest_rmqha.backends.servers.programs import KEEPALIVED as KEEPALIVED
 from pytest_rmqha.backends.servers.programs import RABBITMQ as RABBITMQ
 from pytest_rmqha.backends.servers.programs import Program as Program
 from pytest_rmqha.backends.servers.programs import identify
-from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
 from pytest_rmqha.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
@@ -225,7 +225,14 @@ def _add_broker_facts(host: Survey) -> None:
 
 
 def read_broker_facts(ssh: SshConnection) -> Mapping[str, Any]:
-    return dict(query_broker(partial(evaluate, ssh), BROKER_FACTS, str(ssh)))
+    try:
+        return dict(query_broker(partial(evaluate, ssh), BROKER_FACTS, str(ssh)))
+    except Unreachable:
+        raise
+    except ToolFailed:
+        if ssh.run("rabbitmqctl", "eval", "rabbit:is_running().", within=60).out.strip() == "false":
+            raise ToolFailed(f"{ssh}: RabbitMQ is stopped or paused. Start it with rabbitmqctl start_app") from None
+        raise
 
 
 def evaluate(ssh: SshConnection, expression: str) -> str:

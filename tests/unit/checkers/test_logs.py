@@ -223,3 +223,10 @@ def test_a_crash_dump_that_a_kill_cut_off_is_expected():
 
     assert find_unexpected_lines("broker", f"{dump}done")
     assert not find_unexpected_lines("broker", f"{dump}2026-01-01T10:00:09Z Starting RabbitMQ")
+
+
+def test_broker_that_does_not_resume_because_of_a_stale_socket_is_a_known_bug():
+    crash = "{{case_clause,[#Port<0.711>,#Port<0.1803>]},\n [{rabbit_net,dist_info,4,"
+    [bug] = find_known_bugs(f"{{failed_to_start_child,rabbit_mgmt_external_stats,\n {crash}")
+    assert "did not resume" in bug
+    assert find_known_bugs(crash) == ()

@@ -228,6 +228,17 @@ def test_management_agent_that_a_partition_has_crashed_is_started_again(site, mo
     assert bool(site.crashed_agents) != bool(subjects)
 
 
+def test_broker_that_has_not_resumed_after_a_partition_is_started(site):
+    timeline = Timeline()
+    guard = make_guard(site, timeline=timeline)
+    guard.before_fault(make_fault("links", "mq2"), ())
+    site.stopped_brokers = [["rabbit@mq2"]]
+
+    guard.after_scenario()
+
+    assert [event.subject for event in timeline.events] == ["rabbit@mq2"]
+
+
 def test_management_agent_that_does_not_stay_up_gives_no_verdict(site, monkeypatch):
     monkeypatch.setattr(management_agent, "RESTART_WITHIN", seconds(0))
     guard = make_guard(site)

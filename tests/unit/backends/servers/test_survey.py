@@ -4,7 +4,7 @@ import pytest
 
 from pytest_rmqha.backends.servers import backend, processes, programs
 from pytest_rmqha.backends.servers.ssh import Unreachable
-from pytest_rmqha.backends.servers.survey import on_each, require_one_cluster, survey_host
+from pytest_rmqha.backends.servers.survey import on_each, read_broker_facts, require_one_cluster, survey_host
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from tests.support.fake_servers import FakeConnection, make_broker
 
@@ -17,6 +17,12 @@ def test_report_is_parsed(site):
     assert broker.versions == {"rabbitmq": "3.10.8", "erlang": "25"}
     assert balancer.programs["haproxy"] == programs.Program("haproxy.service", 1000, ("program",), "2.6.12")
     assert not broker.programs["rabbitmq"].obstacle
+
+
+def test_stopped_application_is_named_instead_of_an_erlang_error():
+    ssh = FakeConnection("mq2", {"base64:encode": ToolFailed("badarg"), "rabbit:is_running().": "false\n"})
+    with pytest.raises(ToolFailed, match=r"mq2: RabbitMQ is stopped or paused"):
+        read_broker_facts(ssh)
 
 
 def test_error_message_is_not_taken_for_a_version(site):

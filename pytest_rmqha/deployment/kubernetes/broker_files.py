@@ -102,9 +102,8 @@ class PodFiles:
         """Refuse a command with an unknown effect if it may write the broker's settings."""
         setting_volumes = set()
         for mount in self._mounts:
-            if mount.path.is_relative_to(SETTINGS_FOLDER) or any(
-                path.is_relative_to(mount.path) for path in needed_paths
-            ):
+            holds_needed_path = any(path.is_relative_to(mount.path) for path in needed_paths)
+            if holds_needed_path or mount.path.is_relative_to(SETTINGS_FOLDER):
                 setting_volumes.add(mount.volume)
 
         for container, program in self._unknown_commands:

@@ -105,7 +105,7 @@ def _make_default_user(spec: Value, references: References) -> ConfigFile:
 
 
 def _derive_memory(spec: Value) -> dict[str, int]:
-    """Return the memory that the broker is told to have: the limit of its container, less some headroom."""
+    """Return the setting for the broker's total memory: the limit of its container, less some headroom."""
     resources = spec["resources"]
     if resources and not resources["limits"]["memory"]:
         return {}

@@ -62,7 +62,7 @@ def import_kubernetes(source: Source, manifests: Manifests, clusters: Sequence[R
     _reject_keys_without_effect(source.overrides)
     resource = choose_cluster(clusters, source.overrides, source.folder)
 
-    references = References(manifests, resource, Notes(), used_paths={resource.path})
+    references = References(manifests, resource, Notes())
     if resource.kind == OPERATOR_KIND:
         workload = read_operated_workload(resource, references)
     else:
@@ -234,7 +234,6 @@ def _read_definitions(source: Source, resources: Sequence[Resource], references:
     if not source.overrides.definitions:
         return topology.assemble_definitions(resources, references)
     file = read_file(source.folder / source.overrides.definitions, target="")
-    references.used_paths.add(file.origin)
     if resources:
         references.notes.substitute(f"{source.overrides.definitions} replaces the topology operator's resources.")
     return Export(name="definitions.json", origin=file.origin, target="", content=file.content, mode=file.mode)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -47,14 +47,13 @@ def require_one(namesakes: Sequence[Resource]) -> None:
         raise UserInputError(str(namesakes[0]), got, "one such resource", remedy)
 
 
-@dataclass
+@dataclass(frozen=True)
 class References:
-    """Resolves the references of the resource ``owner``, and records the files that they lead to."""
+    """Resolves the references of the resource ``owner``."""
 
     manifests: Manifests
     owner: Resource
     notes: Notes
-    used_paths: set[Path] = field(default_factory=set)
 
     def find(self, kind: str, name: Value) -> dict[str, Item] | None:
         """Return the keys of a ConfigMap or a Secret, or None if it is not in the folder."""
@@ -66,7 +65,6 @@ class References:
         require_one(nearest)
 
         body = nearest[0].body
-        self.used_paths.add(nearest[0].path)
         items = {key: Item(value, is_base64=kind == SECRET) for key, value in body["data"].entries.items()}
         items |= {key: Item(value, is_base64=True) for key, value in body["binaryData"].entries.items()}
         items |= {key: Item(value, is_base64=False) for key, value in body["stringData"].entries.items()}

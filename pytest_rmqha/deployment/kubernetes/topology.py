@@ -149,7 +149,6 @@ def assemble_definitions(resources: Sequence[Resource], references: References) 
         return None
     entries += _list_mentioned_vhosts(entries, references)
     sources = {entry.resource.path: entry.resource.body.file for entry in entries}
-    references.used_paths.update(sources)
 
     lines = list(_format_definitions(entries))
     content = "".join(f"{text}\n" for text, _ in lines).encode()

@@ -3,49 +3,22 @@
 from __future__ import annotations
 
 import argparse
+import difflib
 import os
+import shlex
 import sys
 from collections.abc import Sequence
-from importlib import import_module
 
 from pytest_rmqha.base.masking.known import learn_environment
+from pytest_rmqha.commands.examples import add_examples
+from pytest_rmqha.commands.index import SUMMARIES, add_command, get_module_name
 from pytest_rmqha.commands.words import HELP_OPTIONS, expand_short_options
 from pytest_rmqha.errors import HarnessError, UserInputError
 
-COMMANDS = (
-    "verify",
-    "fix",
-    "upgrade",
-    "collect",
-    "accept",
-    "shrink",
-    "init",
-    "doctor",
-    "images",
-    "config",
-    "run",
-    "up",
-    "report",
-    "clean",
-)
+COMMANDS = tuple(dict.fromkeys(get_module_name(command) for command in SUMMARIES))
 """The modules that provide the subcommands. ``up`` also provides ``down``."""
-SUMMARIES = {
-    "verify": "test a deployment, or the reference stack",
-    "fix": "correct a copy of a deployment, test it, and write the patch",
-    "upgrade": "rehearse an upgrade on a copy, and say what will break",
-    "collect": "read servers over SSH into a deployment folder, or check one for drift",
-    "accept": "test the delivered servers themselves",
-    "shrink": "reduce a failing schedule to the steps that matter",
-    "init": "draft the rmqha.yaml of a deployment",
-    "doctor": "check that this machine meets the requirements of a run",
-    "images": "list, build or verify the images",
-    "config": "export the reference configuration, or check a folder of your own",
-    "run": "run pytest in the current project",
-    "up": "start a stack, print how to connect to it, and leave it running",
-    "down": "remove a stack that was left running",
-    "report": "merge, render and compare finished runs",
-    "clean": "remove what dead runs have left, on the engine and on servers",
-}
+DESCRIPTION = "Test a highly available RabbitMQ stack under real faults."
+EPILOGUE = "'rmqha COMMAND --help' shows the options of a command."
 EXIT_ERROR = 2
 EXIT_INTERRUPTED = 130
 
@@ -67,8 +40,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _parse_arguments(argv: Sequence[str]) -> argparse.Namespace:
+    if argv and argv[0] == "help":
+        argv = [*argv[1:], "--help"]
     command = argv[0] if argv else ""
     parser = _build_parser(command)
+    if not argv:
+        parser.exit(EXIT_ERROR, parser.format_help())
+    if command not in SUMMARIES and not command.startswith("-"):
+        parser.exit(EXIT_ERROR, f"rmqha: {_explain_unknown_command(command)}\n")
     if command.startswith("-") and len(argv) > 1 and command not in HELP_OPTIONS:
         # argparse would print the version for "rmqha --version 4.3 verify", and exit with 0.
         parser.error(f"got {command.partition('=')[0]} first; expected a command: write the options after it")
@@ -83,13 +62,26 @@ def _parse_arguments(argv: Sequence[str]) -> argparse.Namespace:
     return parsed
 
 
+def _explain_unknown_command(word: str) -> str:
+    problem = f"there is no command {word!r}."
+    if similar := difflib.get_close_matches(word.lower(), SUMMARIES, n=1):
+        return f"{problem} Did you mean 'rmqha {similar[0]}'?"
+    if os.path.lexists(word):
+        return f"{problem} To test that deployment, run: {shlex.join(['rmqha', 'verify', word])}"
+    return f"{problem} 'rmqha --help' lists the commands."
+
+
 def _build_parser(command: str) -> argparse.ArgumentParser:
     """Return the parser of this command alone, or one that only lists the commands if it is unknown."""
-    parser = argparse.ArgumentParser(prog="rmqha", description="Verify a RabbitMQ high-availability stack.")
-    subparsers = parser.add_subparsers(required=True, metavar="COMMAND")
-    if command in SUMMARIES:  # importing every command takes longer than most of them run
-        module = "up" if command == "down" else command
-        import_module(f"pytest_rmqha.commands.{module}").add(subparsers)
+    parser = argparse.ArgumentParser(
+        prog="rmqha",
+        description=add_examples(DESCRIPTION, ""),
+        epilog=EPILOGUE,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    subparsers = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
+    if command in SUMMARIES:
+        add_command(subparsers, command)
     else:
         parser.add_argument("--version", action="version", version=f"rmqha {_read_version()}")
         for name, summary in SUMMARIES.items():

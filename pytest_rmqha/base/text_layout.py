@@ -6,13 +6,14 @@ import shutil
 import textwrap
 from collections.abc import Container, Iterable, Sequence
 
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean, list_exempt
 from pytest_rmqha.base.masking.words import sanitise
 
 FALLBACK_SIZE = (100, 24)
 """The columns and lines to assume if the output is redirected."""
 MIN_WIDTH = 60
 COLUMN_SEPARATOR = "  "
+NO_BREAK_SPACE = "\u00a0"
 
 
 def get_width() -> int:
@@ -24,15 +25,18 @@ def wrap(text: str, width: int, first: str = "", rest: str = "  ") -> list[str]:
     """Wrap text at spaces. The first line starts with the unbroken prefix ``first``, and the others with ``rest``."""
     # Secrets are masked first, because a line break could split one.
     words = clean(text).split()
+    paragraph = sanitise(" ".join(words))
+    for phrase in list_exempt(paragraph):
+        paragraph = paragraph.replace(phrase, phrase.replace(" ", NO_BREAK_SPACE))
     lines = textwrap.wrap(
-        sanitise(" ".join(words)),
+        paragraph,
         width,
         initial_indent=first,
         subsequent_indent=rest,
         break_long_words=False,
         break_on_hyphens=False,
     )
-    return lines or [first.rstrip()]
+    return [line.replace(NO_BREAK_SPACE, " ") for line in lines] or [first.rstrip()]
 
 
 def wrap_all(texts: Iterable[str], width: int, first: str = "", rest: str = "  ") -> list[str]:

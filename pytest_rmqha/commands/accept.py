@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
 
 from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.examples import add_examples
+from pytest_rmqha.commands.output.spelling import ACCEPT
 from pytest_rmqha.commands.words import asks_for_help
-from pytest_rmqha.settings.options import OPTIONS, TASKS, Option
+from pytest_rmqha.settings.options import OPTIONS, TASKS
 
 HELP = """\
 Reboot every server that DIR was collected from, inject faults into them, and write the sign-off document.
@@ -16,6 +17,7 @@ Without --confirm, it only reads, and prints what it would do. The exit codes ar
 SERVER_OPTIONS = [name for name in TASKS["test the servers themselves"] if name != "servers"]  # DIR replaces that one
 SHOWN = (*SERVER_OPTIONS, "agreement", "scenario", "plan", "reports", "lang")
 """The options that the help lists. Any other is passed on to ``rmqha verify`` as it is."""
+SHOWN_OPTIONS = [option for option in OPTIONS if option.name in SHOWN]
 REPEATABLE = "also_affect"
 
 
@@ -28,15 +30,13 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def run(arguments: argparse.Namespace) -> int:
     """Translate the arguments into those of ``rmqha verify``, and run that."""
-    options = [option for option in OPTIONS if option.name in SHOWN]
-    parser = _build_parser(options)
     if asks_for_help(arguments.words):
-        parser.print_help()
+        build_help_parser().print_help()
         raise SystemExit(0)
 
-    known, others = parser.parse_known_args(arguments.words)
+    known, others = _build_parser().parse_known_args(arguments.words)
     words = [f"--rmq-servers={known.folder}"]
-    for option in options:
+    for option in SHOWN_OPTIONS:
         value = getattr(known, option.name)
         if value is None:
             continue
@@ -46,13 +46,19 @@ def run(arguments: argparse.Namespace) -> int:
             words.append(f"{option.option}={','.join(value)}")
         else:
             words.append(f"{option.option}={value}")
-    return verify.run(argparse.Namespace(words=[*words, *others]), command=verify.ACCEPT)
+    return verify.run(argparse.Namespace(words=[*words, *others]), command=ACCEPT)
 
 
-def _build_parser(options: Sequence[Option]) -> argparse.ArgumentParser:
-    parser = verify.UsageParser(verify.ACCEPT, HELP)
+def build_help_parser() -> argparse.ArgumentParser:
+    parser = _build_parser()
+    verify.add_output_options_to_help(parser)
+    return parser
+
+
+def _build_parser() -> argparse.ArgumentParser:
+    parser = verify.UsageParser(ACCEPT, add_examples(HELP, "accept"), usage=f"{ACCEPT} DIR [OPTIONS]")
     parser.add_argument("folder", metavar="DIR", help="a folder that rmqha collect has written")
-    for option in options:
+    for option in SHOWN_OPTIONS:
         names = (option.short, option.option)
         text = option.help.removeprefix("with --rmq-servers, ").replace("--rmq-", "--")
         if option.is_flag:

@@ -18,13 +18,14 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.settings import parsers
 from pytest_rmqha.settings.settings import refuse_empty
 
+HELP = "Read servers over SSH into a deployment folder, or compare them with one. Nothing on them is changed."
 DRIFTED = 1
 FAILED = 2
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     usage = "rmqha collect HOST... --into DIR\n       rmqha collect --check DIR"
-    parser = subparsers.add_parser("collect", usage=usage, description=__doc__.replace("``", ""))
+    parser = subparsers.add_parser("collect", usage=usage, description=HELP)
     parser.add_argument("hosts", nargs="*", metavar="HOST", help="as for ssh; with --inventory, a host or a group")
     goal = parser.add_mutually_exclusive_group(required=True)
     goal.add_argument("--into", type=Path, metavar="DIR", help="a new or empty folder")

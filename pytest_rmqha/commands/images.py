@@ -54,7 +54,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         help="use the images and the series of this deployment (default: RMQ_DEPLOYMENT)",
     )
     parser.add_argument("--all-lines", action="store_true", help=f"every locally built series: {', '.join(PACKAGED)}")
-    parser.add_argument("--runner", action="store_true", help="has no effect; 'rmqha run' needs no image")
+    parser.add_argument("--runner", action="store_true", help=argparse.SUPPRESS)  # released, but has no effect
     parser.add_argument("--registry", default=os.environ.get("RMQ_REGISTRY"), help="registry and path to pull from")
     for role in ROLES:
         _add_image_option(parser, role)

@@ -8,10 +8,11 @@ the package is imported only afterwards, so that the plugin loads it as in any o
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 import traceback
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 import pytest
@@ -19,6 +20,7 @@ import pytest
 if TYPE_CHECKING:
     from pytest_rmqha.results.model import Manifest
 
+JSON = "--json"
 LISTING_OPTIONS = frozenset({"--rmq-plan", "--collect-only", "--collectonly", "--co"})
 HELP_OPTIONS = {"--markers": "markers", "--fixtures": "showfixtures", "--fixtures-per-test": "show_fixtures_per_test"}
 """pytest's options that print help, each with the name under which pytest stores it."""
@@ -50,6 +52,41 @@ class _Observer:
 def main(arguments: Sequence[str]) -> int:
     """Run pytest with these arguments, and return the exit code of the command."""
     observer = _Observer()
+    if JSON not in arguments:
+        return _run(arguments, observer)
+
+    with _redirect_output_to_stderr():
+        exit_code = _run([word for word in arguments if word != JSON], observer)
+    try:
+        _print_json(observer.config, exit_code)
+    except Exception:  # Python would exit with 1, which means NOT SAFE
+        traceback.print_exc()
+        return pytest.ExitCode.INTERNAL_ERROR
+    return exit_code
+
+
+@contextlib.contextmanager
+def _redirect_output_to_stderr() -> Iterator[None]:
+    """Redirect the file descriptor, which the status line and child processes use too."""
+    descriptor = sys.stdout.fileno()
+    original = os.dup(descriptor)
+    os.dup2(sys.stderr.fileno(), descriptor)
+    try:
+        yield
+    finally:
+        sys.stdout.flush()
+        os.dup2(original, descriptor)
+        os.close(original)
+
+
+def _print_json(config: pytest.Config | None, exit_code: int) -> None:
+    from pytest_rmqha.commands.output.json_document import format_document
+
+    result = _read_result(config) if config is not None else None
+    print(format_document(config, result, exit_code), flush=True)
+
+
+def _run(arguments: Sequence[str], observer: _Observer) -> int:
     status = _run_pytest(arguments, observer)
     try:
         return _choose_exit_code(observer, status, arguments)

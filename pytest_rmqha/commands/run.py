@@ -10,11 +10,12 @@ import sys
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser(
         "run",
-        description="Run pytest on this machine; the engine may be remote. Before --, the options of 'rmqha verify', "
-        "such as --deployment, are accepted too.",
+        description="Run pytest on this machine; the engine may be remote.\n"
+        "Before --, the options of 'rmqha verify', such as --deployment, are accepted too.",
     )
-    parser.add_argument("--engine-socket", metavar="PATH", help="has no effect; DOCKER_HOST selects the engine")
-    parser.add_argument("--registry", help="has no effect; pass it to 'rmqha images build'")
+    # These two have no effect, but released scripts may pass them.
+    parser.add_argument("--engine-socket", metavar="PATH", help=argparse.SUPPRESS)
+    parser.add_argument("--registry", help=argparse.SUPPRESS)
     parser.add_argument("pytest_arguments", nargs=argparse.REMAINDER, metavar="[--] PYTEST-ARGUMENTS")
     parser.set_defaults(run=run)
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 
 from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.examples import add_examples
+from pytest_rmqha.commands.output.spelling import UPGRADE
 from pytest_rmqha.commands.words import asks_for_help
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.options import OPTIONS
@@ -27,7 +29,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 def run(arguments: argparse.Namespace) -> int:
     """Translate the arguments into those of ``rmqha verify``, and run that."""
     if asks_for_help(arguments.words):
-        _print_help()
+        build_help_parser().print_help()
         raise SystemExit(0)
 
     _refuse_repeated_alerts(arguments.words)
@@ -35,7 +37,7 @@ def run(arguments: argparse.Namespace) -> int:
     words = [*others, verify.UPGRADE_FIRST, f"--rmq-upgrade-to={known.to}"]
     if known.via:
         words.append(f"--rmq-upgrade-via={','.join(known.via)}")
-    return verify.run(argparse.Namespace(words=words), command=verify.UPGRADE)
+    return verify.run(argparse.Namespace(words=words), command=UPGRADE)
 
 
 def _refuse_repeated_alerts(words: list[str]) -> None:
@@ -48,16 +50,19 @@ def _refuse_repeated_alerts(words: list[str]) -> None:
 
 
 def _build_parser() -> argparse.ArgumentParser:
-    parser = verify.UsageParser(verify.UPGRADE, HELP, usage="rmqha upgrade [DEPLOYMENT] --to SERIES|IMAGE [OPTIONS]")
+    usage = f"{UPGRADE} [DEPLOYMENT] --to SERIES|IMAGE [OPTIONS]"
+    parser = verify.UsageParser(UPGRADE, add_examples(HELP, "upgrade"), usage)
     parser.add_argument("--to", required=True, metavar="SERIES|IMAGE", help="the version to upgrade to")
     parser.add_argument("--via", action="append", metavar="SERIES|IMAGE", help="a version on the way; may be repeated")
     return parser
 
 
-def _print_help() -> None:
+def build_help_parser() -> argparse.ArgumentParser:
     parser = _build_parser()
+    verify.add_deployment_to_help(parser)
     group = parser.add_argument_group("further options")
     for option in OPTIONS:
         if option.name in SHOWN:
             verify.add_to_help(group, option)
-    parser.print_help()
+    verify.add_output_options_to_help(group)
+    return parser

@@ -11,47 +11,41 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.commands.verify import (
+from pytest_rmqha.commands.output.spelling import (
     ACCEPT,
-    AS_ACCEPT,
     UPGRADE,
-    UPGRADE_FIRST,
     VERIFY,
     format_message,
     shorten_options,
     shorten_upgrade_options,
 )
+from pytest_rmqha.commands.verify import UPGRADE_FIRST
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.results.exit_code import NO_VERDICT, WRONG_USE, get_exit_code, get_exit_code_without_run
-from pytest_rmqha.session.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, get_verbosity, is_dry_run
 from pytest_rmqha.session.uncollected import list_collection_errors
 
 ALLURE_TO_CLEAN: pytest.StashKey[Path] = pytest.StashKey()
 """The results of the previous run, which are removed only once the servers have accepted this one."""
 IS_PREVIEW: pytest.StashKey[bool] = pytest.StashKey()
 """Set for servers without ``--confirm``, where the session only prints what a run would do."""
-SILENT = -2
-"""The verbosity of ``-qq``, at which pytest prints neither its header nor its counts."""
 
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(AS_ACCEPT, action="store_true", help="word the messages for rmqha accept")
+pytest_plugins = ("pytest_rmqha.commands.output.console",)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     """Print the preview of a run on servers as output, and a refusal in the words of the command."""
-    if not (config.getoption("rmq_servers", None) or os.environ.get("RMQ_SERVERS")):
-        return (yield)
-    _spare_previous_reports(config)
+    if config.getoption("rmq_servers", None) or os.environ.get("RMQ_SERVERS"):
+        _spare_previous_reports(config)
     try:
         return (yield)
     except pytest.UsageError as error:
-        is_accept = config.getoption(AS_ACCEPT)
         if isinstance(error.__cause__, ConsentRequired):
             print(shorten_options(str(error)))
         else:
-            print(format_message(ACCEPT if is_accept else VERIFY, str(error)), file=sys.stderr)
+            for message in error.args:
+                print(format_message(config.getoption("rmqha_command"), str(message)), file=sys.stderr)
         return WRONG_USE
 
 
@@ -62,8 +56,6 @@ def _spare_previous_reports(config: pytest.Config) -> None:
     if not config.getoption("rmq_confirm") and not only_lists:
         config.stash[IS_PREVIEW] = True
         option.allure_report_dir = None
-        if option.verbose <= 0:
-            option.verbose = SILENT
     elif option.allure_report_dir:
         _protect_allure_folder(config, Path(option.allure_report_dir).absolute())
     option.clean_alluredir = False
@@ -150,7 +142,7 @@ def pytest_report_collectionfinish(config: pytest.Config) -> Generator[None, lis
     if ENGINE in config.stash:
         del config.stash[ENGINE]
     lines = yield
-    return [] if IS_PREVIEW in config.stash and config.get_verbosity() <= 0 else lines
+    return [] if IS_PREVIEW in config.stash and get_verbosity(config) <= 0 else lines
 
 
 @pytest.hookimpl(wrapper=True)
@@ -171,6 +163,8 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]
     try:
         yield
         session.exitstatus = _choose_exit_code(session.config, int(session.exitstatus))
+    except BrokenPipeError:  # as with "| head"; the launcher ends quietly
+        raise
     except Exception as error:  # unwritable evidence, for example, is neither a usage error nor an unsafe stack
         raise pytest.exit.Exception(str(error), returncode=NO_VERDICT) from error
 

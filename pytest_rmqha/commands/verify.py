@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import json
 import os
-import re
 import shlex
 import signal
 import sys
@@ -15,6 +15,8 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import NoReturn
 
+from pytest_rmqha.commands.examples import add_examples
+from pytest_rmqha.commands.output.spelling import VERIFY, format_message
 from pytest_rmqha.commands.words import (
     asks_for_help,
     expand_short_options,
@@ -32,13 +34,9 @@ from pytest_rmqha.settings import parsers
 from pytest_rmqha.settings.options import OPTIONS, TASKS
 from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve
 
-VERIFY = "rmqha verify"
-ACCEPT = "rmqha accept"
-UPGRADE = "rmqha upgrade"
 UPGRADE_FIRST = "--rmq-upgrade-first"
 INSTALL = "--install-engine"
-FOLDER_OPTION = re.compile(r"--rmq-(?:servers|deployment)(?![\w-])")
-"""Matches ``--rmq-servers``, for which ``rmqha accept`` takes DIR."""
+JSON = "--json"
 INFO_OPTIONS = {
     "--collect-only",
     "--collectonly",
@@ -53,17 +51,15 @@ INFO_OPTIONS = {
 STACK_VARIABLES = ("RMQ_DEPLOYMENT", "RMQ_CONFIG", "RMQ_SERVERS")
 LAUNCHER = "pytest_rmqha.commands.launcher"
 PLUGIN = "pytest_rmqha.commands.verification"  # named, not imported: pytest starts in a new interpreter
-AS_ACCEPT = "--as-rmqha-accept"
-"""The option by which that plugin knows which command was typed."""
 INI = Path(__file__).with_name("verification.ini")
 HELP = """\
-Test a deployment with the shipped scenarios. Missing images are pulled or built first. The results are written to
-./reports: a folder for the run with verdict.html, and junit.xml and allure-results.
+Test a copy of a deployment under faults, and write a report into ./reports.
 
-DEPLOYMENT is a folder or a Compose file; without one, the reference stack is tested. A path of tests adds those tests.
-Each --name is short for pytest's --rmq-name, and can also be set in the environment as RMQ_NAME."""
+DEPLOYMENT is a folder, a Compose file or a file of Kubernetes resources. Without one, the reference stack is tested."""
+COMMON_OPTIONS = ("plan", "version", "profile", "scenario", "agreement", "app", "lang")
 EPILOGUE = """\
-Every option of pytest is accepted too, such as -n auto (parallel stacks), -k EXPRESSION, -x and -v; see pytest --help.
+Each --name can also be set in the environment as RMQ_NAME, and is short for pytest's --rmq-name.
+Every option of pytest is accepted too, such as -n auto (parallel stacks) and -x. A path of tests adds those tests.
 
 exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; \
 4 usage error; 5 nothing ran
@@ -91,30 +87,42 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         add_help=False,
     )
     parser.add_argument("words", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
-    parser.set_defaults(run=run, show_help=print_help)
+    parser.set_defaults(run=run, show_help=lambda: build_help_parser().print_help())
 
 
-def print_help() -> None:
-    """Print every option, grouped by task."""
-    parser = argparse.ArgumentParser(
-        usage="rmqha verify [DEPLOYMENT] [OPTIONS]",
-        description=HELP,
-        epilog=EPILOGUE,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-        add_help=False,
-    )
+def build_help_parser() -> argparse.ArgumentParser:
+    """Return a parser that shows every option: the common ones first, and then the others by task."""
+    parser = UsageParser(VERIFY, add_examples(HELP, "verify"), usage=f"{VERIFY} [DEPLOYMENT] [OPTIONS]")
+    parser.epilog = EPILOGUE
+    add_deployment_to_help(parser)
     remaining = {option.name: option for option in OPTIONS}
+
+    group = parser.add_argument_group("common options")
+    for name in COMMON_OPTIONS:
+        add_to_help(group, remaining.pop(name))
+    add_output_options_to_help(group)
+
     for title, names in TASKS.items():
         group = parser.add_argument_group(title)
         for name in names:
-            add_to_help(group, remaining.pop(name))
+            if name in remaining:
+                add_to_help(group, remaining.pop(name))
 
     group = parser.add_argument_group("prepare the machine")
     for option in remaining.values():
         add_to_help(group, option)
     text = "install and start a Docker engine if none responds (as root on Debian)"
     group.add_argument(INSTALL, action="store_true", help=text)
-    parser.print_help()
+    return parser
+
+
+def add_deployment_to_help(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("path", metavar="DEPLOYMENT", nargs="?", help="the files that describe the stack")
+
+
+def add_output_options_to_help(group: argparse._ActionsContainer) -> None:
+    group.add_argument(JSON, action="store_true", help="print the plan or the verdict as JSON, and all else to stderr")
+    group.add_argument("-v", action="store_true", help="show more detail; -vv also shows pytest's own output")
 
 
 def add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
@@ -128,11 +136,22 @@ def add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
 
 def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
     """Prepare the machine and replace this process with pytest. Return an exit code only if that fails."""
-    words = [word for word in arguments.words if word != INSTALL]
-    if asks_for_help(words):
+    if asks_for_help(arguments.words):
         arguments.show_help()
         raise SystemExit(0)
 
+    start = _prepare_pytest(arguments.words, command)
+    wants_json = JSON in arguments.words
+    if isinstance(start, int):
+        if wants_json:
+            print(json.dumps({"exit_code": start}))
+        return start
+    return _become_pytest([JSON, *start] if wants_json else start)
+
+
+def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int:
+    """Prepare the machine, and return pytest's arguments. If the run cannot start, say why and return the exit code."""
+    words = [word for word in typed_words if word not in (INSTALL, JSON)]
     log = partial(_print_message, command)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat it like Ctrl-C
     try:
@@ -140,10 +159,10 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
         words = name_deployment(expand_short_options(words), _list_fixed_options())
         settings = parse_settings(words)
         if _tests_reference_by_default(settings):
-            refuse_swallowed_deployment(arguments.words)
+            refuse_swallowed_deployment([word for word in typed_words if word != JSON])
         runs_scenarios = not settings.plan and INFO_OPTIONS.isdisjoint(words)
         if runs_scenarios:
-            _prepare_run(words, settings, log, install_engine=INSTALL in arguments.words)
+            _prepare_run(words, settings, log, install_engine=INSTALL in typed_words)
     except UserInputError as error:
         log(str(error))
         return WRONG_USE
@@ -160,10 +179,7 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
         signal.signal(signal.SIGTERM, previous_handler)
 
     writes_reports = runs_scenarios and not _lacks_consent(settings)
-    pytest_arguments = command_line(words, settings, reports=writes_reports)
-    if command == ACCEPT:
-        pytest_arguments.insert(0, AS_ACCEPT)
-    return _become_pytest(pytest_arguments)
+    return [f"--rmqha-command={command}", *command_line(words, settings, reports=writes_reports)]
 
 
 def _tests_reference_by_default(settings: Settings) -> bool:
@@ -257,22 +273,3 @@ def command_line(words: Sequence[str], settings: Settings, *, reports: bool) -> 
         if not any(word.startswith("--alluredir") for word in words):  # never clean a user-supplied folder
             arguments += [f"--alluredir={settings.reports / 'allure-results'}", "--clean-alluredir"]
     return [*arguments, "-p", PLUGIN, *words]
-
-
-def format_message(command: str, text: str) -> str:
-    """Return a message that names the command, and the options as that command takes them."""
-    if command == ACCEPT:
-        text = shorten_options(FOLDER_OPTION.sub("DIR", text))
-    if command == UPGRADE:
-        text = shorten_options(shorten_upgrade_options(text))
-    return f"{command}: {text}"
-
-
-def shorten_options(text: str) -> str:
-    for option in OPTIONS:
-        text = text.replace(option.option, option.short)
-    return text
-
-
-def shorten_upgrade_options(text: str) -> str:
-    return text.replace("--rmq-upgrade-to", "--to").replace("--rmq-upgrade-via", "--via")

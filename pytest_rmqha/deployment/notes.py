@@ -34,5 +34,6 @@ def _format_notes(services_by_text: Mapping[str, list[str]]) -> tuple[str, ...]:
     sentences = []
     for text, services in services_by_text.items():
         names = ", ".join(dict.fromkeys(services))
-        sentences.append(f"{names}: {text}" if names else text)
+        sentence = f"{names}: {text}" if names else text
+        sentences.append(type(text)(sentence))  # a UsualSubstitution stays one
     return tuple(sentences)

@@ -18,7 +18,7 @@ from pytest_rmqha.results.compare.files import deployed_changes
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.session.output import plan
-from pytest_rmqha.session.stash import CONFIGURATION, NEW_FILES, SETTINGS
+from pytest_rmqha.session.stash import CONFIGURATION, NEW_FILES, SETTINGS, get_verbosity
 from pytest_rmqha.settings.settings import Settings
 
 WARNINGS: pytest.StashKey[Sequence[Finding]] = pytest.StashKey()
@@ -47,7 +47,7 @@ def format_header(config: pytest.Config) -> list[str]:
     """Return the changed files and lines, with secrets masked, and the warnings about the new files."""
     if NEW_FILES not in config.stash:
         return []
-    verbose = config.get_verbosity() > 0
+    verbose = get_verbosity(config) > 0
     changes = _find_changes(config.stash[CONFIGURATION], config.stash[NEW_FILES])
     summary = "changes:" if changes else "changes nothing"
     lines = [f"new configuration {config.stash[SETTINGS].new_config} {summary}"]

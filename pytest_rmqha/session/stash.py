@@ -36,6 +36,17 @@ ACCEPTED: pytest.StashKey[bool] = pytest.StashKey()
 """Set once collection has ended without a usage error; only then does the session have a run."""
 NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
 """The markers of the scenarios that -k, -m or --deselect removed, by node id."""
+COMMAND_VERBOSITY: pytest.StashKey[int] = pytest.StashKey()
+"""The verbosity that the user asked for; set only if an ``rmqha`` command has silenced pytest."""
+
+
+def is_command_output(config: pytest.Config) -> bool:
+    """Return whether an ``rmqha`` command prints in pytest's place."""
+    return COMMAND_VERBOSITY in config.stash
+
+
+def get_verbosity(config: pytest.Config) -> int:
+    return config.stash.get(COMMAND_VERBOSITY, config.get_verbosity())
 
 
 def is_dry_run(config: pytest.Config) -> bool:

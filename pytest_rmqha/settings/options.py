@@ -50,6 +50,11 @@ class Option:
     def is_flag(self) -> bool:
         return self.read.__name__ == "flag"
 
+    @property
+    def choices(self) -> tuple[str, ...]:
+        """The usual values, for the completion in a shell."""
+        return getattr(self.read, "choices", ())
+
 
 def _parser(name: str, *choices: str) -> Callable[[str, Path], object]:
     """Return the parser of this name in ``parsers``, which is imported on the first call.
@@ -66,6 +71,7 @@ def _parser(name: str, *choices: str) -> Callable[[str, Path], object]:
         return parser(text, base)
 
     read.__name__ = name  # for Option.is_flag
+    read.choices = choices  # type: ignore[attr-defined]
     return read
 
 
@@ -80,7 +86,7 @@ OPTIONS: tuple[Option, ...] = (
         default="",
         read=_parser("deployment"),
         metavar="DIR",
-        help="deployment to test as it is: a Compose project, or files copied from servers",
+        help="deployment to test as it is: a Compose project, Kubernetes resources, or files from servers",
     ),
     Option(
         name="topology",
@@ -386,7 +392,7 @@ OPTIONS: tuple[Option, ...] = (
         default="0",
         read=_parser("flag"),
         metavar="",
-        help="list the scenarios, and with -v the tests, without running them; needs no Docker",
+        help="show what would be tested, without starting anything; needs no Docker",
     ),
 )
 

@@ -12,7 +12,7 @@ from pytest_rmqha.base.masking.values import Values
 @pytest.fixture(autouse=True)
 def no_secret_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(known, "_known", Values(()))
-    monkeypatch.setattr(known, "_paths", set())
+    monkeypatch.setattr(known, "_exempt", set())
 
 
 @pytest.fixture(autouse=True)

@@ -13,7 +13,7 @@ from pytest_rmqha.base.advice import (
     advise,
     verify_command,
 )
-from pytest_rmqha.base.masking.known import exempt_names, learn
+from pytest_rmqha.base.masking.known import exempt_name, learn
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.passwords import extract_secrets
@@ -60,7 +60,8 @@ def load_configuration(settings: Settings, topology: Topology, *, checks_layout:
     if configuration.imported is not None:
         files.append(configuration.imported)
     learn(extract_secrets(files))
-    exempt_names(configuration.vhosts)
+    for kind, name in configuration.names:
+        exempt_name(kind, name)
     return configuration
 
 

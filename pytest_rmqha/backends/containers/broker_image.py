@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.deployment import BrokerSoftware, Deployment
+from pytest_rmqha.config.source.deployment import BrokerSoftware, Deployment, UsualSubstitution
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.image_spec import PACKAGED, find_packaged_series, official_image
@@ -64,8 +64,10 @@ def describe_broker_image(settings: Settings, topology: Topology, deployment: De
             choice += f" It is Debian's build, which is used unless {official_image(settings.version)} can be pulled."
         elif packaged_series:
             choice += " It is Debian's build."
-        yield choice
+        is_other_build = runs_debian_build and not packaged_series
+        yield choice if is_other_build else UsualSubstitution(choice)
     if packaged_series in PERMITS_TRANSIENT_QUEUES and not runs_debian_build:
-        yield f"Unless your files set it, upstream's default replaces Debian's: {UPSTREAM_DEFAULT}."
+        yield UsualSubstitution(f"Unless your files set it, upstream's default replaces Debian's: {UPSTREAM_DEFAULT}.")
     if not packaged_series and hides_image_settings(settings, topology, deployment):
-        yield "The image's own files in /etc/rabbitmq/conf.d are hidden; the official ones open guest to the network."
+        text = "The image's own files in /etc/rabbitmq/conf.d are hidden; the official ones open guest to the network."
+        yield UsualSubstitution(text)

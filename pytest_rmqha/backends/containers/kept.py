@@ -76,7 +76,7 @@ def _format_reuse(stack: Parts) -> str:
     if stack.needs_rebuild:
         return "it cannot be reused: a scenario left it unhealthy"
 
-    command = f"pytest --rmq-reuse={stack.run}"
+    command = f"rmqha verify --rmq-reuse={stack.run}"
     if stack.series.name != REFERENCE:
         command += f" --rmq-version={stack.series.name}"
     if not stack.series.store_is_by_default:

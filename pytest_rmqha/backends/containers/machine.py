@@ -21,12 +21,14 @@ from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import Settings, list_image_specs
 
 Say = Callable[[str], None]
+STDERR = 2
+"""A file descriptor. The standard output is reserved for the result."""
 
 
 def install_engine() -> None:
     """Install Docker and Compose if they are missing. This requires root on Debian; a failure raises ToolFailed."""
     try:
-        code = subprocess.run(["bash", str(shipped.engine_script())]).returncode
+        code = subprocess.run(["bash", str(shipped.engine_script())], stdout=STDERR).returncode
     except OSError as error:
         raise ToolFailed(f"could not install Docker: bash cannot be run ({error.strerror})") from error
     if code != 0:

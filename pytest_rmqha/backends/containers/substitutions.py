@@ -9,7 +9,7 @@ from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.config.source.deployment import Deployment, UsualSubstitution
 from pytest_rmqha.deployment.cluster_state import describe_disabled_flags
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.describe import Description, describe
@@ -43,7 +43,7 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
         substitutions.append(f"RabbitMQ {series} replaces the deployment's version, {deployment.version}.")
 
     substitutions += _describe_images(deployment, settings)
-    substitutions += _list_additions(deployment)
+    substitutions += map(UsualSubstitution, _list_additions(deployment))
     return replace(
         description,
         version="" if settings.image or is_other_series else description.version,
@@ -81,7 +81,7 @@ def _describe_images(deployment: Deployment, settings: Settings) -> Iterator[str
     if topology.balancers and not settings.balancer_image and "balancer" not in stated_images:
         tags = {spec.role: spec.tag for spec in image_specs(settings.version, {})}
         programs = "HAProxy and keepalived run" if topology.vip else "HAProxy runs"
-        yield f"{programs} from Debian's packages, in the image {tags['balancer']}."
+        yield UsualSubstitution(f"{programs} from Debian's packages, in the image {tags['balancer']}.")
 
 
 def _list_additions(deployment: Deployment) -> Iterator[str]:

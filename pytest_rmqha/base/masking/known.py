@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.base.masking.values import Values, is_distinctive, join_alternatives
+from pytest_rmqha.base.masking.values import Values, join_alternatives
 from pytest_rmqha.base.masking.words import MASKED, find_secrets_in_data, redact
 
 _LINE_BREAK = r"(?:\s|\\[nr])"  # real, or escaped as in JSON
@@ -25,7 +25,8 @@ _PRIVATE_KEY = re.compile(
 _WHITE_SPACE = re.compile(r"\s")
 
 _known = Values(())
-_paths: set[str] = set()
+_exempt: set[str] = set()
+"""Paths, and names with the word that introduces them, which are not masked by value."""
 
 
 def learn(values: Iterable[str]) -> None:
@@ -36,15 +37,21 @@ def learn(values: Iterable[str]) -> None:
         _known = combined
 
 
-def exempt_names(names: Iterable[str]) -> None:
-    """Stop masking by value the plain words that are also one of these names. After a keyword, they stay masked.
+def exempt_name(kind: str, name: str) -> None:
+    """Show a secret's text where it is the name of a vhost, a user or the like: in our messages and in definitions.
 
-    Masking a name that the reader knows would reveal that it is a password.
+    Masking a name that the reader knows would reveal that it is a password. Elsewhere, as in logs, it stays masked.
     """
-    global _known  # noqa: PLW0603
-    words = {name for name in names if not is_distinctive(name)}
-    if not words.isdisjoint(_known.known):
-        _known = Values(_known.known - words)
+    if _known.masked(name) == name:
+        return
+    _exempt.add(f"{kind} {name}")
+    for key in ("name", kind):
+        _exempt.update((f'"{key}": "{name}"', f'"{key}":"{name}"'))
+
+
+def list_exempt(text: str) -> list[str]:
+    """Return the exempt phrases in a text. A line break within one would end its exemption."""
+    return [phrase for phrase in tuple(_exempt) if phrase in text]
 
 
 def exempt_path(path: str | Path) -> None:
@@ -52,33 +59,33 @@ def exempt_path(path: str | Path) -> None:
 
     Masking a part of a known path would reveal that this part is a secret.
     """
-    _paths.add(str(path))
+    _exempt.add(str(path))
 
 
-def _mask_outside_paths(text: str, mask: Callable[[str], str]) -> str:
-    """Apply ``mask`` to the text between the exempt paths. A path that is a secret, or a part of one, is not exempt."""
+def _mask_outside_exempt(text: str, mask: Callable[[str], str]) -> str:
+    """Apply ``mask`` to the text between the exempt phrases. One that is a secret, or a part of one, is not exempt."""
     masked_text = mask(text)
     if masked_text == text:
         return text
 
     # The set is copied, because another thread may add to it.
-    damaged_paths = [path for path in tuple(_paths) if path in text and mask(path) != path]
-    exempt_paths = [path for path in damaged_paths if not _is_part_of_secret(path)]
-    if not exempt_paths:
+    damaged = [phrase for phrase in tuple(_exempt) if phrase in text and mask(phrase) != phrase]
+    phrases = [phrase for phrase in damaged if not _is_part_of_secret(phrase)]
+    if not phrases:
         return masked_text
-    return _mask_between(text, exempt_paths, mask)
+    return _mask_between(text, phrases, mask)
 
 
-def _mask_between(text: str, exempt_paths: Sequence[str], mask: Callable[[str], str]) -> str:
-    whole_path = rf"(?<![\w-])({join_alternatives(exempt_paths)})(?![\w-])"  # /srv/mq in /srv/mq/a, not in /srv/mq-2
-    parts = re.split(whole_path, text)  # text, path, text, and so on
+def _mask_between(text: str, phrases: Sequence[str], mask: Callable[[str], str]) -> str:
+    whole_phrase = rf"(?<![\w-])({join_alternatives(phrases)})(?![\w-])"  # /srv/mq in /srv/mq/a, not in /srv/mq-2
+    parts = re.split(whole_phrase, text)  # text, phrase, text, and so on
     for index in range(0, len(parts), 2):
         parts[index] = mask(parts[index])
     return "".join(parts)
 
 
-def _is_part_of_secret(path: str) -> bool:
-    return any(path in secret for secret in _known.known)
+def _is_part_of_secret(phrase: str) -> bool:
+    return any(phrase in secret for secret in _known.known)
 
 
 def list_known() -> list[str]:
@@ -94,7 +101,7 @@ def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] =
 
 def masked(text: str) -> str:
     """Mask private keys and known secrets, except plain words. This is safe for any text, including code."""
-    text = _mask_outside_paths(text, _known.mask_distinctive)
+    text = _mask_outside_exempt(text, _known.mask_distinctive)
     if "PRIVATE KEY" in text:
         text = _PRIVATE_KEY.sub(rf"\1{MASKED}", text)
     return text
@@ -103,7 +110,7 @@ def masked(text: str) -> str:
 def clean(text: str) -> str:
     """Mask all known secrets in a message, and every value that follows a keyword such as "password"."""
     redacted = "\n".join(map(redact, text.split("\n")))
-    return masked(_mask_outside_paths(redacted, _known.masked))
+    return masked(_mask_outside_exempt(redacted, _known.masked))
 
 
 def masked_data(value: Any) -> Any:

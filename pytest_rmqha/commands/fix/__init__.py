@@ -13,7 +13,6 @@ from pathlib import Path
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width
-from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.fix.delivery import deliver, shorten
 from pytest_rmqha.commands.fix.request import (
     COMMAND,
@@ -25,6 +24,7 @@ from pytest_rmqha.commands.fix.request import (
     read_request,
 )
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
+from pytest_rmqha.commands.output.spelling import shorten_options
 from pytest_rmqha.commands.words import asks_for_help
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.procedures.fix import patch
@@ -39,6 +39,10 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     parser = subparsers.add_parser("fix", prefix_chars="\0", add_help=False)
     parser.add_argument("words", nargs=argparse.REMAINDER)
     parser.set_defaults(run=run)
+
+
+def build_help_parser() -> argparse.ArgumentParser:
+    return build_parser()
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -56,7 +60,7 @@ def run(arguments: argparse.Namespace) -> int:
         with tempfile.TemporaryDirectory(prefix="rmqha-fix-") as scratch:
             return _fix(read_request(parsed), Path(scratch))
     except UserInputError as error:
-        _say(verify.shorten_options(str(error)))
+        _say(str(error))
         return WRONG_USE
     except HarnessError as error:
         _say(str(error))
@@ -73,7 +77,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _say(text: str) -> None:
-    print(f"{COMMAND}: {text}", file=sys.stderr, flush=True)
+    print(f"{COMMAND}: {shorten_options(text)}", file=sys.stderr, flush=True)
 
 
 def _fix(request: Request, scratch: Path) -> int:

@@ -11,6 +11,7 @@ from pathlib import Path, PurePosixPath
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology, resolve_series, validate_files
 from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.fix.runs import read_trial
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
@@ -30,13 +31,6 @@ COMMAND = "rmqha fix"
 HELP = """\
 Correct a private copy of DEPLOYMENT, test the copy with the gate, and write the edits as a patch. What only you can
 decide, such as a new password, goes into a second patch. Without --write, your files are not changed.
-
-examples:
-  rmqha fix my-stack                   write fix.patch, and the report of the patched copy
-  rmqha fix my-stack --write           also apply the patch, if it made nothing worse
-  rmqha fix my-stack --from RUN        start from the failures of an earlier run
-  rmqha fix --config my-folder --plan  show the edits that the files alone justify
-
 The exit codes are those of rmqha verify, for the patched files."""
 STACK_OPTIONS = ("topology", "version", "store", "image", "balancer_image", "agreement", "app", "disks", "budget_scale")
 """The options that say how the files are tested. Every run gets them, and so does the command for the rollout."""
@@ -80,7 +74,7 @@ class Request:
 
 
 def build_parser() -> argparse.ArgumentParser:
-    parser = verify.UsageParser(COMMAND, HELP, usage=f"{COMMAND} DEPLOYMENT [OPTIONS]")
+    parser = verify.UsageParser(COMMAND, add_examples(HELP, "fix"), usage=f"{COMMAND} DEPLOYMENT [OPTIONS]")
     parser.add_argument("path", metavar="DEPLOYMENT", nargs="?", help="a folder or a Compose file")
     parser.add_argument("--write", action="store_true", help="apply the patch to your files, if it made nothing worse")
     parser.add_argument("--from", dest="earlier", metavar="RUN", help="start from the failures of this run")

@@ -48,6 +48,9 @@ def read_layers(deployment: Deployment, folders: Sequence[Path]) -> Deployment:
     return replace(deployment, services=services, imported=imported, layers=tuple(folders))
 
 
+NAMED_SECTIONS = {"vhosts": "vhost", "users": "user", "queues": "queue", "exchanges": "exchange", "policies": "policy"}
+
+
 @dataclass(frozen=True)
 class Configuration:
     """A deployment with the files of all its members, by service, brokers first."""
@@ -119,11 +122,13 @@ class Configuration:
         return len(queues)
 
     @property
-    def vhosts(self) -> set[str]:
-        """Return the names of the virtual hosts in the definitions."""
+    def names(self) -> set[tuple[str, str]]:
+        """Return the kind and the name of each object in the definitions, such as ("vhost", "orders")."""
         names = set()
         for file in self.definitions:
-            names |= {str(vhost.get("name")) for vhost in read_definitions(file).get("vhosts", ())}
+            definitions = read_definitions(file)
+            for section, kind in NAMED_SECTIONS.items():
+                names |= {(kind, str(entry.get("name"))) for entry in definitions.get(section, ())}
         return names
 
     @property

@@ -98,6 +98,12 @@ class Orchestration:
     risks: tuple[Note, ...]
 
 
+class UsualSubstitution(str):
+    """A substitution that says nothing about this deployment in particular. ``rmqha`` prints it only with -v."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True)
 class Deployment:
     """Everything needed to run a private copy of a stack, and to say how the copy differs from it."""

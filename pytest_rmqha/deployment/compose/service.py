@@ -14,7 +14,7 @@ from typing import Any
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.config.source.deployment import Service, UsualSubstitution
 from pytest_rmqha.deployment.compose.dockerfile import BuildStage, list_image_files, read_dockerfile
 from pytest_rmqha.deployment.compose.files import EXAMPLES, FOLDER, MISSING
 from pytest_rmqha.deployment.compose.mounts import (
@@ -196,7 +196,7 @@ def _note_differences(name: str, body: Mapping[str, Any], notes: Notes) -> None:
     if platform := body.get("platform"):
         notes.substitute(f"the copy runs on the engine's own platform, whether or not that is {platform}.", name)
     if body.get("ports"):
-        notes.substitute("no port is published.", name)
+        notes.substitute(UsualSubstitution("no port is published."), name)
 
 
 def _read_restart(body: Mapping[str, Any]) -> str:

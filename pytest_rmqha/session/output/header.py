@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.describe import format_description
+from pytest_rmqha.config.source.deployment import UsualSubstitution
+from pytest_rmqha.deployment.describe import describe, format_description
 from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.session import config_base, new_config
 from pytest_rmqha.session.notes import describe_series_assumptions
-from pytest_rmqha.session.stash import ACCEPTED, CONFIGURATION, ENGINE, SETTINGS
+from pytest_rmqha.session.stash import ACCEPTED, CONFIGURATION, ENGINE, SETTINGS, get_verbosity, is_command_output
 from pytest_rmqha.session.upgrade import format_steps
 from pytest_rmqha.settings.settings import Settings, list_compose_images
 
@@ -25,7 +28,7 @@ def describe_tested_stack(config: pytest.Config) -> list[str]:
     files = config.stash[CONFIGURATION]
     lines = _describe_engine(config)
     lines += _describe_images(settings, files)
-    lines += _describe_files(settings, files)
+    lines += _describe_files(config, files)
     lines += format_steps(config)
     lines += new_config.format_header(config)
     lines += describe_two_node_cluster(files.brokers, settings.series)
@@ -58,12 +61,27 @@ def _describe_images(settings: Settings, files: Configuration) -> list[str]:
     return lines
 
 
-def _describe_files(settings: Settings, files: Configuration) -> list[str]:
-    if settings.own_files is None:
-        hint = "configuration: reference files only; use --rmq-deployment to test yours"
-        return [] if settings.is_reference else [hint]
+def _describe_files(config: pytest.Config, files: Configuration) -> list[str]:
+    settings = config.stash[SETTINGS]
     lines = []
     if files.deployment.is_inferred:
         description = get_backend(settings).describe_deployment(files.deployment, settings)
-        lines = [clean(line) for line in format_description(description)]
-    return [*lines, *files.origin()]
+        if is_command_output(config) and get_verbosity(config) <= 0:
+            unusual = [text for text in description.substitutions if not isinstance(text, UsualSubstitution)]
+            description = replace(description, substitutions=tuple(unusual))
+        lines = format_description(description)
+    elif is_command_output(config):  # pytest's header, which names the topology, is not printed
+        lines = _describe_topology(settings, files)
+
+    if settings.own_files is not None:
+        lines += files.origin()
+    elif not settings.is_reference:
+        lines.append("configuration: reference files only; use --rmq-deployment to test yours")
+    return [clean(line) for line in lines]
+
+
+def _describe_topology(settings: Settings, files: Configuration) -> list[str]:
+    title = "the reference stack" if settings.is_reference else "the topology"
+    description = replace(describe(files.deployment), version=str(settings.series))
+    _, *details = format_description(description)
+    return [f"{title} {settings.subject}", *details]

@@ -16,6 +16,7 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output.causes import CausePrinter
 from pytest_rmqha.session.output.display import Display, StatusSender, WorkersDisplay, is_terminal
 from pytest_rmqha.session.output.status import MessageRates, PlannedTest, Status, WorkerProgress, WorkersStatus
+from pytest_rmqha.session.stash import get_verbosity
 
 QUIET = -1  # the verbosity of -q
 OUTPUT: pytest.StashKey[int] = pytest.StashKey()
@@ -55,7 +56,7 @@ def relay(
 
 def _is_wanted(config: pytest.Config) -> bool:
     can_write = config.pluginmanager.hasplugin("terminalreporter") and OUTPUT in config.stash
-    return can_write and config.get_verbosity() >= QUIET
+    return can_write and get_verbosity(config) >= QUIET
 
 
 def _start(config: pytest.Config, display: Display) -> None:

@@ -41,7 +41,7 @@ def format_plan(
         return []
     durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
     tests_per_id = _count_tests_per_id(experiments)
-    lines = list(_format_application(settings.app)) if settings.app else []
+    lines = list(format_application(settings.app)) if settings.app else []
     if verbose:
         for number, (experiment, duration) in enumerate(zip(experiments, durations, strict=True), 1):
             lines += _format_heading(number, experiment, duration)
@@ -130,7 +130,7 @@ def format_problems(findings: Sequence[Finding], *, verbose: bool) -> list[str]:
     return lines
 
 
-def _format_application(file: Path) -> Iterator[str]:
+def format_application(file: Path) -> Iterator[str]:
     application = read_application(file)
     yield f"application {file}"
     for name, service in application.services.items():

@@ -30,7 +30,7 @@ from pytest_rmqha.session.parallel.messages import WorkerOrders
 from pytest_rmqha.session.parallel.peer import STOP_TIMEOUT, Peer
 from pytest_rmqha.session.parallel.scheduling import ShardScheduling
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, DESELECTED, RECORDS, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, DESELECTED, RECORDS, RUN, SETTINGS, get_verbosity, is_dry_run
 from pytest_rmqha.settings.parsers import ShardSelection
 from pytest_rmqha.settings.settings import Settings
 
@@ -239,7 +239,7 @@ class Controller:
         for peer in self._peers.values():
             count = len(plan[peer.node])
             counts.append(f"{peer.id} {count}" if count else f"{peer.id} idle")
-        if self._config.get_verbosity() >= 0:
+        if get_verbosity(self._config) >= 0:
             self._write(f"tests per worker: {', '.join(counts)}", red=False)
 
     def _require_same_input(self) -> None:

@@ -66,7 +66,7 @@ def test_words_become_pytest_arguments(started, words, expected):
         ("both", "write --deployment=both"),
         ("--deployment ''", "an empty value"),
         ("stack --version", "--version: got no value"),
-        ("--version stack", "--rmq-version: got stack"),
+        ("--version stack", "--version: got stack"),
         ("--reports stack", "--reports: got the deployment stack as its value"),
         ("--junitxml stack/compose.yaml", "write --junitxml=stack/compose.yaml"),
         *((f"--rmq-{name.replace('_', '-')}=", "an empty value") for name in NEVER_EMPTY),
@@ -118,7 +118,7 @@ def test_help_of_verify_has_every_option(capsys):
         cli.main(["verify", "--help"])
 
     listed = {text.split()[0] for text in capsys.readouterr().out.splitlines() if text.startswith("  --")}
-    assert listed == {"--install-engine", *(option.short for option in options.OPTIONS)}
+    assert listed == {"--install-engine", "--json", *(option.short for option in options.OPTIONS)}
 
 
 @pytest.mark.parametrize("word", ["--help", "--version"])

@@ -1,33 +1,44 @@
-"""A password that is also the name of a virtual host is hidden as a password, and shown as a name."""
+"""A password that is also the name of a virtual host is shown as that name, and masked everywhere else."""
 
 import pytest
 
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text_layout import wrap
 from tests.support.fix_folders import PRINTED, copy_example, replace_text
 from tests.support.read_folders import format_findings, read
 
 
+@pytest.fixture(params=["hrsystem", "balancer-02"], ids=["a plain word", "a distinctive text"])
+def password(request, tmp_path):
+    """Load a stack whose vhost is named like one of its passwords."""
+    folder = copy_example(PRINTED, tmp_path)
+    replace_text(folder / "definitions.json", "hrsystem", request.param)
+    read(folder)
+    return request.param
+
+
+@pytest.mark.parametrize("text", ["queue jobs in vhost {}", '"name": "jobs", "vhost": "{}"', '"name":"{}"'])
+def test_name_is_shown(password, text):
+    assert clean(text.format(password)) == text.format(password)
+
+
 @pytest.mark.parametrize(
-    ("text", "cleaned"),
-    [
-        ("queue jobs in vhost hrsystem", "queue jobs in vhost hrsystem"),
-        ("auth_pass hrsystem", "auth_pass ***"),
-        ("the other one is balancer-02", "the other one is ***"),
-    ],
+    "text", ["auth_pass {}", '"password": "{}"', "login with {} was refused", "access to vhost '{}'", "user {}"]
 )
-def test_plain_word_is_masked_only_after_its_keyword(text, cleaned):
-    read(PRINTED)
-    assert clean(text) == cleaned
+def test_password_is_masked_in_logs_and_free_text(password, text):
+    assert clean(text.format(password)) == text.format("***")
+
+
+def test_one_line_shows_the_name_and_masks_the_password(password):
+    assert clean(f"vhost {password} refused {password}") == f"vhost {password} refused ***"
+
+
+def test_name_is_shown_at_the_end_of_a_wrapped_line(password):
+    lines = wrap(f"queue jobs in vhost {password}", width=len("queue jobs in vhost"))
+    assert [clean(line) for line in lines] == ["queue jobs in", f"  vhost {password}"]
 
 
 def test_findings_do_not_quote_the_password():
     findings = [line for line in format_findings(PRINTED).splitlines() if "auth_pass" in line]
     assert findings
     assert "hrsystem" not in clean("\n".join(findings))
-
-
-def test_distinctive_password_stays_masked_as_a_name(tmp_path):
-    folder = copy_example(PRINTED, tmp_path)
-    replace_text(folder / "definitions.json", "hrsystem", "balancer-02")
-    read(folder)
-    assert clean("queue jobs in vhost balancer-02") == "queue jobs in vhost ***"

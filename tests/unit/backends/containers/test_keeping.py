@@ -53,7 +53,7 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
         "shell: docker exec -it rmqha-r7-rmq1-1 bash",
         "shell: docker exec -it rmqha-r7-rmq2-1 bash",
         "shell: docker exec -it rmqha-r7-lb1-1 bash",
-        "reuse it: pytest --rmq-reuse=r7 --rmq-version=4.0 --rmq-store=khepri",
+        "reuse it: rmqha verify --rmq-reuse=r7 --rmq-version=4.0 --rmq-store=khepri",
         "remove it: rmqha down r7",
     ]
 

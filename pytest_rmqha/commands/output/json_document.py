@@ -1,0 +1,91 @@
+"""Builds what ``--json`` prints: a plan or a verdict, with the exit code. docs/commands.md describes the keys."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.base.masking.known import masked_data
+from pytest_rmqha.commands.output.console import get_command, has_plan
+from pytest_rmqha.commands.output.plan import Plan, build_plan
+from pytest_rmqha.commands.output.spelling import spell_options
+from pytest_rmqha.deployment.describe import COLUMNS
+from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
+from pytest_rmqha.results.causes import list_changes, list_problems
+from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
+from pytest_rmqha.results.model import SUCCESSFUL, Deselected, Manifest, ScenarioRecord, name_outcome
+from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.results.runs.folder import MANIFEST
+from pytest_rmqha.results.runs.manifest import DOCUMENT
+from pytest_rmqha.session.output.summary import predict_problems
+from pytest_rmqha.session.stash import FINDINGS, RUN
+
+Document = dict[str, Any]
+
+
+def format_document(config: pytest.Config | None, result: Manifest | None, exit_code: int) -> str:
+    """Return the JSON text. ``result`` is the manifest on disk. Without a plan or a result, it has only the code."""
+    document: Document = {"exit_code": exit_code}
+    if config is not None and result is not None:
+        document |= _describe_result(result, config.stash[RUN].folder, get_command(config))
+    elif config is not None and has_plan(config):
+        document |= _describe_plan(build_plan(config))
+        document["findings"] = [str(finding) for finding in config.stash.get(FINDINGS, [])]
+        document["obstacles"] = predict_problems(config)
+    return json.dumps(masked_data(document), indent=2)
+
+
+def _describe_plan(plan: Plan) -> Document:
+    experiments = []
+    for experiment in plan.experiments:
+        scenarios = [{"id": scenario.id, "title": scenario.title} for scenario in experiment.scenarios]
+        experiments.append({"fault": experiment.fault, "scenarios": scenarios, "seconds": round(experiment.seconds)})
+    return {
+        "series": plan.series,
+        "hosts": [dict(zip(COLUMNS, row, strict=True)) for row in plan.stack.rows],
+        "entry_point": plan.stack.entry_point,
+        "assumptions": plan.stack.assumptions,
+        "substitutions": plan.stack.substitutions,
+        "ignored": plan.stack.ignored,
+        "experiments": experiments,
+        "seconds": round(plan.seconds),
+        "deselected": [_describe_deselected(test) for test in plan.deselected],
+    }
+
+
+def _describe_deselected(test: Deselected) -> Document:
+    return {"ids": test.ids, "reason": test.reason}
+
+
+def _describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
+    records = manifest.scenarios
+    report = folder / DOCUMENT
+    changes = [{"fix": change.fix, "lines": change.positions, "ids": change.ids} for change in list_changes(records)]
+    return {
+        "verdict": name_result(overall_result(manifest)),
+        "summary": spell_options(command, " ".join(format_final_lines(manifest))),
+        "report": str(report) if report.is_file() else None,
+        "manifest": str(folder / MANIFEST),
+        "experiments": [_describe_experiment(experiment) for experiment in group_experiments(records)],
+        "problems": [_describe_problems(record) for record in records if record.outcome not in SUCCESSFUL],
+        "changes": changes,
+    }
+
+
+def _describe_experiment(experiment: Experiment) -> Document:
+    return {
+        "fault": experiment.title,
+        "ids": list_ids(experiment.records),
+        "result": name_outcome(experiment.outcome),
+        "lost": experiment.lost,
+        "unverified": experiment.undecided,
+        "outage": experiment.outage,
+    }
+
+
+def _describe_problems(record: ScenarioRecord) -> Document:
+    messages = [problem.message for problem in list_problems(record)]
+    return {"ids": record.ids, "result": name_outcome(record.outcome), "messages": messages}

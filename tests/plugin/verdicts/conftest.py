@@ -1,0 +1,48 @@
+"""Runs ``rmqha`` on a suite of one scenario, which needs no engine."""
+
+import os
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.plugin.bad_input import machine
+from tests.plugin.conftest import HEAD, REQUIRE_NO_PROMISES
+from tests.support.upgrades import write_cluster
+
+SUITE = f"""{HEAD}
+import os, pathlib, shutil, signal
+{REQUIRE_NO_PROMISES}
+from pytest_rmqha.session import upgrade; upgrade.is_upgrade = lambda item: True  # lets it serve as the rehearsal
+
+@pytest.mark.rmq_scenario("R9")
+def test_one():
+    pathlib.Path("called").touch()
+    exec(os.environ.get("PLANTED", ""))
+    holds()
+"""
+
+
+def use_suite_without_engine(suites: Path) -> None:
+    """Replace the shipped scenarios with one that passes, and leave out the preparation of the engine."""
+    from pytest_rmqha.commands import verify
+    from pytest_rmqha.config.source import shipped
+
+    shipped.suites_folder = lambda: suites
+    verify._prepare_machine = lambda *_, **__: None
+    machine.keep_interpreter()
+
+
+@pytest.fixture
+def rmqha(tmp_path):
+    """Return a function that runs the command in a folder with the deployment ``shop``."""
+    (tmp_path / "suites").mkdir()
+    (tmp_path / "suites/test_one.py").write_text(SUITE)
+    (tmp_path / "arguments").write_text("--collect-only\n")
+    write_cluster(tmp_path / "shop")
+
+    def run(words, **variables):
+        change = partial(use_suite_without_engine, tmp_path / "suites")
+        return machine.run("rmqha", words, tmp_path, {**os.environ, **variables}, change)
+
+    return run

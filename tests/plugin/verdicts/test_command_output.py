@@ -1,0 +1,109 @@
+"""``rmqha verify`` prints in its own words, or as JSON. Plain pytest keeps its output."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, WRONG_USE
+from tests.plugin.bad_input import machine
+
+FIVE_HOSTS = str(Path(__file__).parents[3] / "examples" / "five-hosts")
+WORDS_OF_PYTEST = ("test session starts", "plugins:", "collected", "SKIPPED", "====", "generated xml", "--rmq-")
+
+
+def plan(folder, *words):
+    return machine.run("rmqha", ["verify", FIVE_HOSTS, "--plan", *words], folder, os.environ, machine.keep_interpreter)
+
+
+def list_words_of_pytest(text):
+    return [word for word in WORDS_OF_PYTEST if word in text]
+
+
+def test_plan_shows_the_stack_and_the_faults_in_words(tmp_path):
+    result = plan(tmp_path)
+
+    assert result.code == SAFE, result.text
+    assert list_words_of_pytest(result.text) == []
+    assert "entry point: VIP 198.18.70.100" in result.out
+    assert "  - queue leader killed\n" in result.out
+    assert "G4" not in result.out
+    assert "substituted:" not in result.out
+    assert result.out.splitlines()[-1].startswith("Nothing was started.")
+
+
+def test_verbose_plan_adds_the_ids_and_the_usual_substitutions(tmp_path):
+    result = plan(tmp_path, "-v")
+
+    assert "G4" in result.out
+    assert "substituted: Connections between the brokers pass through Toxiproxy." in result.out
+    assert "test session starts" not in result.out
+
+
+def test_unusual_substitution_is_shown_without_being_asked_for(tmp_path):
+    assert "substituted: RabbitMQ 4.2 replaces the deployment's version" in plan(tmp_path, "--version=4.2").out
+
+
+def test_second_v_gives_the_output_of_pytest(tmp_path):
+    assert "test session starts" in plan(tmp_path, "-vv").out
+
+
+def test_plan_as_json(tmp_path):
+    result = plan(tmp_path, "--json")
+
+    document = json.loads(result.out)
+    assert (document["exit_code"], document["series"], document["obstacles"]) == (SAFE, "4.3", [])
+    assert [host["host"] for host in document["hosts"]] == ["mq1", "mq2", "mq3", "edge1", "edge2"]
+    [killed] = [experiment for experiment in document["experiments"] if experiment["fault"] == "queue leader killed"]
+    assert "N1" in [scenario["id"] for scenario in killed["scenarios"]]
+
+
+@pytest.mark.parametrize("workers", [[], ["-n", "2"]], ids=["serial", "parallel"])
+def test_run_ends_with_the_verdict_and_the_report(rmqha, tmp_path, workers):
+    result = rmqha(["verify", "shop", *workers])
+
+    lines = result.out.splitlines()
+    assert lines[-1].startswith("SAFE: "), result.text
+    assert (tmp_path / lines[-1].rpartition("Report: ")[2]).is_file()
+    assert sum(line.startswith("R9 passed: ") for line in lines) == 1
+    assert list_words_of_pytest(result.text) == []
+
+
+@pytest.mark.parametrize(
+    ("planted", "verdict"), [("broken()", "NOT SAFE"), ("os.kill(os.getpid(), signal.SIGTERM)", "INCOMPLETE")]
+)
+def test_unsuccessful_run_ends_with_its_verdict(rmqha, planted, verdict):
+    result = rmqha(["verify", "shop"], PLANTED=planted)
+
+    assert result.out.splitlines()[-1].startswith(f"{verdict}: "), result.text
+    assert "R9 passed" not in result.out
+
+
+@pytest.mark.parametrize(
+    ("planted", "code", "verdict"),
+    [("", SAFE, "SAFE"), ("broken()", UNSAFE, "NOT SAFE"), ("raise OSError", NO_VERDICT, "UNDECIDED")],
+)
+def test_verdict_as_json(rmqha, planted, code, verdict):
+    result = rmqha(["verify", "--json", "shop"], PLANTED=planted)
+
+    document = json.loads(result.out)
+    assert (result.code, document["exit_code"], document["verdict"]) == (code, code, verdict)
+    assert Path(document["report"]).is_file()
+    assert [problem["ids"] for problem in document["problems"]] == ([["R9"]] if planted else [])
+    assert f"{verdict}: " in result.err
+
+
+@pytest.mark.parametrize("mistake", ["--profile=daily", "--scenario=Z9", "--config=shop"])
+def test_refusal_as_json_has_no_verdict(rmqha, mistake):
+    result = rmqha(["verify", "shop", "--json", mistake])
+
+    assert json.loads(result.out) == {"exit_code": WRONG_USE}
+    assert result.err.splitlines()[-1].startswith("rmqha verify: ")
+
+
+def test_refusal_names_the_option_as_it_was_typed(rmqha):
+    result = rmqha(["upgrade", "shop", "--to", "3.13", "--plan"])
+
+    assert result.code == WRONG_USE
+    assert result.err.startswith("rmqha upgrade: --to: got 3.13")

@@ -123,7 +123,7 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
 @experiment(seconds=8, under_load=True)
 def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_diagnose):
     """The holder's host dies under load and boots again. Its peer must take over in time and keep the VIP."""
-    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2])
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
     old_holder = run_failover(rmq_stage, workload, balancer_host_killed)
 
@@ -138,7 +138,7 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
 @experiment(seconds=6, under_load=True)
 def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
-    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2])
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
     kill = HaproxyKill(rmq_stage, haproxy_killed)
 
     old_holder = run_failover(rmq_stage, workload, kill.make_fault)

@@ -103,8 +103,7 @@ def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseExcep
     stage.is_broken_off = True
     if isinstance(error, InvariantNotUpheld):
         add_diagnosis(stack, error, stage)
-    reported_error = None if isinstance(error, FaultWithheld) else error  # withholding a fault is no failure
-    _save_evidence(stack, stage.name, reported_error)
+    _save_evidence(stack, stage.name, error if _is_failure(error) else None)
 
     try:
         if isinstance(error, ENDS_THE_SESSION):
@@ -116,6 +115,11 @@ def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseExcep
         if isinstance(failure, InvariantNotUpheld) and is_harness_error:
             raise failure from error  # a failure of the stack outweighs an error of the harness
         error.add_note(f"The stack was also unhealthy afterwards: {type(failure).__name__}: {failure}")
+
+
+def _is_failure(error: BaseException) -> bool:
+    """Withholding a fault is no failure, and neither is a skip. This layer cannot import pytest's class for that."""
+    return not isinstance(error, FaultWithheld) and type(error).__name__ != "Skipped"
 
 
 def _end_completed(stack: ManagedStack, stage: Stage, vhost: str) -> None:

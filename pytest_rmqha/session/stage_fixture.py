@@ -94,7 +94,7 @@ def _run_test(item: pytest.Function) -> Generator[None, object, object]:
     try:
         with end_lease_afterwards(item), excuse_time_limits(lambda: _describe_overload(item)):
             return (yield)
-    except ENDS_THE_SESSION:
+    except (*ENDS_THE_SESSION, pytest.skip.Exception):
         raise
     except FaultWithheld as withheld:
         needs_rebuild = item.config.stash[STACK].needs_rebuild

@@ -562,3 +562,10 @@ def test_a_scenario_about_quorum_queues_leaves_a_stopped_classic_queue_to_a_rebu
         world.has_queue("idle", type=kind, state="stopped")
 
     assert stack.needs_rebuild
+
+
+def test_skipped_scenario_leaves_no_evidence(stack: FakeStack) -> None:
+    with pytest.raises(pytest.skip.Exception), open_lease(stack):
+        pytest.skip("requires a TLS port")
+
+    assert stack.dumps == [""]

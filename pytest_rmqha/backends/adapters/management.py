@@ -98,7 +98,7 @@ def _explain_not_found(request: str, path: str, response: requests.Response) -> 
 def _explain_error_status(request: str, response: requests.Response) -> ToolFailed:
     message = f"{request}: {response.status_code} {response.text[:QUOTED_CHARACTERS]}"
     if response.status_code == HTTPStatus.UNAUTHORIZED:
-        return Unauthorised(message)
+        return Unauthorised(f"{request}: the broker refused the login (401)")
     if response.status_code >= HTTPStatus.INTERNAL_SERVER_ERROR:
         return ToolFailed(message)
     rejected = Rejected(message)

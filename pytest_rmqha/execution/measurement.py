@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.execution.observation import Observed
-from pytest_rmqha.results.metrics.figures import Figures, figures
+from pytest_rmqha.results.metrics.figures import Figures, figures, measure_rate
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import MilestoneKind, OutageMilestones, describe_longest_phase
 from pytest_rmqha.results.model import FaultOutage, Phase
@@ -28,6 +28,7 @@ def measure(observed: Observed) -> Measured:
         play=observed.name,
         undecided=sum(load.undecided for load in loads),
         why_undecided=doubts[0] if doubts else "",
+        rate=max(measure_rate(history) for history in observed.histories),
     )
 
 
@@ -54,6 +55,7 @@ def to_fault_outages(outages: Sequence[OutageMilestones]) -> list[FaultOutage]:
             phases=_to_phases(outage),
             at=clock.utc(outage.struck).isoformat(timespec="milliseconds"),
             lasted=_find_fault_duration(outage),
+            is_combined=outage.is_combined,
         )
         for outage in outages
     ]

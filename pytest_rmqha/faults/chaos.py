@@ -208,7 +208,13 @@ class Chaos:
                 raise
             raise FaultNotInjected(f"injecting “{fault}” failed: {type(error).__name__}: {error}") from error
         self._confirmed.append(fault)
-        self._record(EventKind.FAULT_SEEN, fault, after=self._clock() - began, stops_cluster=fault.stops_cluster)
+        self._record(
+            EventKind.FAULT_SEEN,
+            fault,
+            after=self._clock() - began,
+            stops_cluster=fault.stops_cluster,
+            is_combined=fault.is_combined,
+        )
 
     def _record_injection(self, fault: Fault, began: float, reported_at: object) -> None:
         """Record the injection at the time that ``fault.inject`` returned, or else at the start of that call."""

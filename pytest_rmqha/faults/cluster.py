@@ -71,6 +71,7 @@ def killed_whole(cluster: Cluster) -> Fault:
         undone=lambda: all(node.state() == ServiceState.RUNNING for node in cluster.nodes),
         kinds=(FaultKind.BROKER,),
         stops_cluster=True,
+        is_combined=len(cluster.nodes) > 1,
     )
 
 

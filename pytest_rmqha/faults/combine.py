@@ -85,6 +85,7 @@ def _combine(
         undone=lambda: all(fault.undone() for fault in faults),
         measures=_merge(fault.measures for fault in faults),
         kinds=_merge(fault.kinds for fault in faults),
+        is_combined=len(faults) > 1 or faults[0].is_combined,
     )
 
 

@@ -57,6 +57,8 @@ class Fault:
     """Whether most or all brokers are stopped until the heal. Reports then attribute the outage to that."""
     explain_no_recovery: Callable[[], str] = lambda: ""
     """Returns why ``is_gone`` can no longer become true, or an empty string. A reason ends the wait for it early."""
+    is_combined: bool = False
+    """Whether it consists of several failures. Reports do not count its outage as that of a single failure."""
 
     def __str__(self) -> str:
         return self.title

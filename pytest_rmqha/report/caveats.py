@@ -58,13 +58,19 @@ def describe_audit(words: Words, manifest: Manifest) -> str:
     return words("audit_clean")
 
 
-def describe_caveats(words: Words, manifest: Manifest) -> list[str]:
-    """Return the sentences that qualify the result."""
+def describe_scope(words: Words, manifest: Manifest) -> list[str]:
+    """Return the sentences that limit what the result is about."""
     sentences = []
     if _tolerates_single_broker(manifest):
         sentences.append(words("single_broker"))
     if manifest.deployment and manifest.deployment.orchestrator:
         sentences.append(words("orchestrator_untested", name=manifest.deployment.orchestrator))
+    return sentences
+
+
+def describe_caveats(words: Words, manifest: Manifest) -> list[str]:
+    """Return the sentences that qualify the result."""
+    sentences = describe_scope(words, manifest)
     counts = [words.count(f"n_{kind}", number) for kind, number in count_caveats(manifest).items()]
     if counts:
         sentences.append(words("caveats", counts=words("comma").join(counts)))

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pytest_rmqha.model.notes import Note, merge_notes
 from pytest_rmqha.procedures.upgrade.script.rendering import FILE_NAME as SCRIPT_NAME
-from pytest_rmqha.report.caveats import collect_notes, describe_audit, describe_caveats
+from pytest_rmqha.report.caveats import collect_notes, describe_audit
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.upgrade import UpgradeView, view_upgrade
 from pytest_rmqha.results.causes import Change, list_changes
@@ -135,6 +135,10 @@ class Document:
             candidates.append(("logs", f"evidence/{name}"))
         return [(kind, file) for kind, file in candidates if self.evidence.has(file)]
 
+    def find_plot(self, experiment: str) -> str:
+        """Return the experiment's chart, or "" if the run's folder has none."""
+        return dict(self.find_files(experiment)).get("plot", "")
+
     def read_upgrade_script(self) -> str:
         """Return upgrade.sh, or "" if the run's folder has none."""
         file = self.evidence.folder / SCRIPT_NAME
@@ -172,8 +176,10 @@ class Document:
         records = omit_upgrade_findings(self.promises)
         return list_changes(record for record in records if self.result(record) != ACCEPTED)
 
-    def describe_caveats(self) -> list[str]:
-        return describe_caveats(self.words, self.manifest)
+    def describe_open_item(self, item: OpenItem) -> str:
+        if item.why is OpenReason.AUDIT:
+            return self.describe_audit()
+        return self.words(f"open_{item.why}", ids=" ".join(item.ids) or self.words("none"), detail=item.detail)
 
     def describe_audit(self) -> str:
         return describe_audit(self.words, self.manifest)

@@ -16,26 +16,27 @@ def list_load_rows(words: Words, manifest: Manifest) -> list[tuple[str, str]]:
     if stated is None:
         return []
 
-    rows = [(words("load_asked"), _describe(words, stated))]
-    achieved = [record.measured.load for record in manifest.scenarios if record.measured.load]
-    if achieved:
-        lowest = _describe(words, _find_lowest(achieved))
+    rows = [(words("load_asked"), describe_load(words, stated))]
+    if lowest := find_lowest_load(manifest):
         ids = list_ids(record for record in manifest.scenarios if record.measured.load)
-        rows.append((words("load_achieved"), words("load_lowest", load=lowest)))
+        rows.append((words("load_achieved"), words("load_lowest", load=describe_load(words, lowest))))
         rows.append((words("load_scenarios"), " ".join(ids)))
     else:
         rows.append((words("load_achieved"), words("load_none")))
     return rows
 
 
-def _find_lowest(loads: list[Load]) -> Load:
-    """Return a load with the lowest value of each figure."""
+def find_lowest_load(manifest: Manifest) -> Load | None:
+    """Return the lowest value that was achieved of each figure, or None if no scenario ran under the stated load."""
+    loads = [record.measured.load for record in manifest.scenarios if record.measured.load]
+    if not loads:
+        return None
     lowest = {}
     for field in fields(Load):
         lowest[field.name] = min(getattr(load, field.name) for load in loads)
     return Load(**lowest)
 
 
-def _describe(words: Words, load: Load) -> str:
+def describe_load(words: Words, load: Load) -> str:
     figures = {name: f"{value:,}" for name, value in asdict(load).items()}
     return words("load_figures", **figures)

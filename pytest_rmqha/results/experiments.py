@@ -89,7 +89,7 @@ class Experiment:
 
 @dataclass(frozen=True)
 class Impact:
-    """The loss and the longest outage of a run, without those that demonstrations cause on purpose."""
+    """The experiments and the loss of a run, without what demonstrations cause on purpose."""
 
     experiments: tuple[Experiment, ...]
 
@@ -113,12 +113,6 @@ class Impact:
     @property
     def unverified(self) -> int:
         return sum(experiment.undecided for experiment in self.experiments)
-
-    @property
-    def longest(self) -> Experiment | None:
-        """The experiment with the longest outage, or None if none was measured."""
-        measured = [experiment for experiment in self.experiments if experiment.outage is not None]
-        return max(measured, key=lambda experiment: experiment.outage or 0.0, default=None)
 
 
 def _sum_known(counts: Iterable[int | None]) -> int | None:

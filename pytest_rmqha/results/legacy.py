@@ -257,7 +257,8 @@ def _parse_reason(text: str) -> Reason:
         if match := re.match(pattern, text):
             if code == "profile":
                 return requires_profile(match["profile"])
-            return Reason(text, code, **match.groupdict())
+            details = match.groupdict()
+            return Reason(text, code, shard=details.get("shard", ""), run=details.get("run", ""))
     return Reason(text)
 
 

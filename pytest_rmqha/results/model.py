@@ -170,6 +170,8 @@ class Measured:
     why_undecided: str = ""
     load: Load | None = None
     """What was achieved of the agreement's load."""
+    rate: int = 0
+    """The messages per second that the scenario's own publishers typically had confirmed, or 0 if it is not known."""
 
     @property
     def experiment(self) -> str:
@@ -312,6 +314,8 @@ class Reason:
     """For the code "shard", the shard that runs the test, such as "2/3"."""
     run: str = ""
     """For the codes "passed_earlier" and "failed_earlier", the run that has the verdict."""
+    suits_stack: bool = True
+    """For the code "profile", whether that profile would run the test on this stack."""
 
 
 @dataclass(frozen=True)
@@ -330,6 +334,8 @@ class Deselected:
     """For the code "shard", the shard that runs the test, such as "2/3"."""
     run: str = ""
     """For the codes "passed_earlier" and "failed_earlier", the run that has the verdict."""
+    suits_stack: bool = True
+    """For the code "profile", whether that profile would run the test on this stack."""
 
     @classmethod
     def because(cls, reason: Reason | str, nodeid: str, ids: tuple[str, ...], kind: str = PROMISE) -> Deselected:
@@ -345,6 +351,7 @@ class Deselected:
             profile=reason.profile,
             shard=reason.shard,
             run=reason.run,
+            suits_stack=reason.suits_stack,
         )
 
     @property
@@ -388,6 +395,8 @@ class FaultOutage:
     """The time of injection in UTC, or "" if it is not known."""
     lasted: Number | None = None
     """The seconds until the fault was healed, if it was."""
+    is_combined: bool = False
+    """Whether the fault consists of several failures."""
 
     @property
     def longest(self) -> Phase:
@@ -471,6 +480,29 @@ class Agreement:
 
 
 @dataclass(frozen=True)
+class StackHost:
+    """A host of the stack, and what runs on it. ``address`` is "" if it is not known."""
+
+    name: str
+    address: str = ""
+    brokers: int = 0
+    proxies: tuple[str, ...] = ()
+    """The program of each proxy, such as "haproxy"."""
+
+
+@dataclass(frozen=True)
+class StackLayout:
+    """The hosts of the stack, and its VIP or ""."""
+
+    hosts: tuple[StackHost, ...] = ()
+    vip: str = ""
+
+    @property
+    def broker_count(self) -> int:
+        return sum(host.brokers for host in self.hosts)
+
+
+@dataclass(frozen=True)
 class ServerHost:
     name: str
     address: str
@@ -523,7 +555,7 @@ class StackIdentity(BaseModel):
 
     images: dict[str, Any] = Field({}, description="Service -> image id")
     image_tags: dict[str, Any] = Field({}, description="Service -> image tag")
-    stack: dict[str, Any] = Field({}, description="Versions of the programs in the stack, the engine and Compose")
+    stack: dict[str, Any] = Field({}, description="Versions of programs, and the size of the engine's machine")
     made_of: dict[str, Any] = Field({}, description="Digest of the resolved Compose file")
 
 
@@ -556,8 +588,10 @@ class Manifest(StackIdentity):
     outages: dict[str, list[FaultOutage]] = Field({}, description="Experiment -> its faults, in order of injection")
     shard: Shard | None = None
     judges_every_loss: bool = Field(False, description="An undeclared loss failed its test, however the test ended")
+    outages_under_load: bool = Field(False, description="No outage includes a wait that began after the load had ended")
 
     # What was tested
+    layout: StackLayout | None = Field(None, description="The hosts, what runs on them, and the VIP")
     deployment: Description | None = Field(None, description="What was understood of --rmq-deployment")
     servers: ServersReport | None = Field(None, description="Set if the servers themselves were tested, not a copy")
     missing_parts: list[MissingPart] = Field([], description="The brokers' plugins and files that the copy lacked")

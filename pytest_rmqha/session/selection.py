@@ -123,8 +123,17 @@ def _explain_inapplicable(
     return (
         _check_options(marks, settings, files)
         or _check_consent(marks, settings)
-        or _check_profile(marks, settings, files)
-        or _check_reference(marks, settings)
+        or _check_profile(marks, settings, files, user_capabilities)
+        or _check_stack(marks, settings, files, user_capabilities)
+    )
+
+
+def _check_stack(
+    marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
+) -> Objection:
+    """Check what the test requires of the stack, in any profile."""
+    return (
+        _check_reference(marks, settings)
         or _check_proxied_services(marks, files)
         or _check_variant(marks, settings)
         or _check_backend(marks, settings)
@@ -158,14 +167,17 @@ def _check_consent(marks: Marks, settings: Settings) -> Objection:
     return NO_OBJECTION
 
 
-def _check_profile(marks: Marks, settings: Settings, files: Configuration) -> Objection:
+def _check_profile(
+    marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
+) -> Objection:
     """Check the profile. On a stack that is not disposable, ``rmq_on_servers`` takes its place."""
     if not is_disposable(settings):
         return NO_OBJECTION if marks.on_servers else _check_backend(marks, settings)
     if marks.has(Trait.ALARM_CHECKS) and find_alarm_checks(files.topology, files.members):
         return NO_OBJECTION
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
-        return requires_profile(marks.profile)
+        suits_stack = not _check_stack(marks, settings, files, user_capabilities)
+        return replace(requires_profile(marks.profile), suits_stack=suits_stack)
     return NO_OBJECTION
 
 

@@ -21,6 +21,8 @@ class FaultInterval:
     gone: float
     stops_cluster: bool = False
     """Whether a probe confirmed that the fault had stopped the cluster."""
+    is_combined: bool = False
+    """Whether the fault consists of several failures."""
 
 
 def began_at(history: History, events: Sequence[Event]) -> float:
@@ -71,6 +73,7 @@ def _build_interval(injection: Event, later_events: Sequence[Event], end: float)
         healed=min(healed, gone),
         gone=gone,
         stops_cluster=any(event.data.get("stops_cluster") for event in of_this_injection),
+        is_combined=any(event.data.get("is_combined") for event in of_this_injection),
     )
 
 

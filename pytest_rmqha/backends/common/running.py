@@ -28,6 +28,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.protocols import ClientWire, ServiceControl
 from pytest_rmqha.model.topology import ServiceEndpoint, Services, Topology
 from pytest_rmqha.procedures.rollout.state import State, read_state
+from pytest_rmqha.results.layout import build_layout
 from pytest_rmqha.results.runs import saved_config
 from pytest_rmqha.results.runs.commit import read_commit
 from pytest_rmqha.results.runs.records import Facts
@@ -129,9 +130,9 @@ class RunningStack:
             api.ask("PUT", f"vhosts/{quote(vhost, safe='')}", {"default_queue_type": queue_type}, timeout=15)
 
     def describe_files(self) -> Facts:
-        """Return the manifest entries that need no running stack: digests, and the commit of the user's folder."""
+        """Return the manifest entries that need no running stack: its layout, digests, and the user's commit."""
         digests = {member: compute_digests(files) for member, files in self.config_files.items()}
-        facts: Facts = {"config_sha256": digests}
+        facts: Facts = {"layout": build_layout(self.topology), "config_sha256": digests}
         if self.imported is not None:
             facts["imported_sha256"] = {self.imported.name: self.imported.sha256}
         if self.configuration.own is not None:

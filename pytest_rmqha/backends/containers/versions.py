@@ -59,7 +59,7 @@ def image_tags(engine: Engine) -> Mapping[str, str]:
 
 
 def read_versions(stack: Parts) -> dict[str, str]:
-    """Return the versions of the stack's programs, Docker and Compose, with the names of the topology and run."""
+    """Return the versions of the stack's programs, Docker and Compose, the machine's size, and the stack's names."""
     versions = {"topology": stack.topology.name, "run": stack.run, "vip": stack.topology.vip or "none"}
     if stack.nodes:
         overview = stack.nodes[0].api.get("overview")
@@ -73,7 +73,16 @@ def read_versions(stack: Parts) -> dict[str, str]:
             versions["keepalived"] = (result.err or result.out).splitlines()[0]
     if stack.proxies is not None:
         versions["toxiproxy"] = stack.proxies.version()
-    return versions | read_docker_versions(stack.engine)
+    return versions | read_docker_versions(stack.engine) | read_machine_size(stack.engine)
+
+
+def read_machine_size(engine: Engine) -> dict[str, str]:
+    """Return the cores and the memory of the engine's machine, or nothing if the engine does not tell them."""
+    try:
+        info = engine.client.info()
+        return {"cores": str(info["NCPU"]), "memory": f"{info['MemTotal'] / 2**30:.1f} GiB"}
+    except (*ENGINE_ERRORS, KeyError):
+        return {}
 
 
 def read_docker_versions(engine: Engine) -> dict[str, str]:

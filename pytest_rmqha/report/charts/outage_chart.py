@@ -45,11 +45,12 @@ class BarSegment(NamedTuple):
 
 @dataclass(frozen=True)
 class Bar:
-    """The outage that one fault caused, with the ids of its ``scenarios`` as a caption."""
+    """The outage that one fault caused, with the ids of its ``scenarios`` as a caption, and its ``plot`` or ""."""
 
     outage: FaultOutage
     scenarios: str
     segments: list[BarSegment]
+    plot: str
 
 
 @dataclass(frozen=True)
@@ -74,7 +75,13 @@ def build_outage_chart(doc: Document) -> OutageChart:
     unmeasured = []
     for experiment, outage in outages:
         if outage.seconds:
-            bars.append(Bar(outage, _format_scenarios(doc, experiment), list(_divide_into_phases(outage, longest))))
+            bar = Bar(
+                outage=outage,
+                scenarios=_format_scenarios(doc, experiment),
+                segments=list(_divide_into_phases(outage, longest)),
+                plot=doc.find_plot(experiment),
+            )
+            bars.append(bar)
         elif experiment not in under_load and outage.fault not in unmeasured:
             unmeasured.append(outage.fault)
 
@@ -114,7 +121,7 @@ def _format_ids(records: list[ScenarioRecord], experiment: str) -> str:
 
 def _divide_into_phases(outage: FaultOutage, longest: float) -> Iterator[BarSegment]:
     left = 0.0
-    for phase in outage.phases:
+    for phase in outage.phases or (Phase("", outage.seconds),):
         width = phase.seconds / longest * 100
         yield BarSegment(
             phase=phase,

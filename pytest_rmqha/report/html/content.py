@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import PurePath
 
@@ -11,7 +11,7 @@ from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
-from pytest_rmqha.results.experiments import Impact, list_ids
+from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import (
     PASSED,
     STALL_CHECKS,
@@ -49,61 +49,45 @@ TRANSLATED_REASONS = (
 """The reason codes that have a sentence in the locales. Other reasons are shown as the run recorded them."""
 
 
-def list_figures(doc: Document) -> Iterator[tuple[str, str]]:
-    """Yield the label and value of each headline figure."""
-    words = doc.words
-    impact = doc.impact
-    outcomes = [record.outcome for record in doc.manifest.scenarios]
-    yield words("tests_passed"), words("n_of_m", n=outcomes.count(PASSED), m=len(outcomes))
-    yield _build_loss_figure(words, impact)
-    yield _build_outage_figure(words, impact)
-    yield words("duration"), _format_duration(words, doc.manifest)
-
-
-def _build_loss_figure(words: Words, impact: Impact) -> tuple[str, str]:
-    label = words("messages_lost")
-    if impact.unverified:
-        reasons = [experiment.why_undecided for experiment in impact.experiments if experiment.undecided]
-        note = words("messages_undecided", n=f"{impact.unverified:,}", why=reasons[0])
-        label += f" ({note})"
-    value = words("not_measured") if impact.lost is None else f"{impact.lost:,}"
-    return label, value
-
-
-def _build_outage_figure(words: Words, impact: Impact) -> tuple[str, str]:
-    label = words("longest_outage")
-    longest = impact.longest
-    if longest is None:
-        return label, words("not_measured")
-    if longest.outage:
-        first_id = list_ids(longest.records)[0]
-        label += f" ({first_id})"
-    return label, words.outage(longest.outage)
-
-
-def _format_duration(words: Words, manifest: Manifest) -> str:
-    start = _parse_time(manifest.started)
-    end = _parse_time(manifest.finished)
-    if start is None or end is None:
-        return words("not_measured")
-    minutes = (end - start).total_seconds() / 60
-    return words("minutes", n=f"{minutes:.0f}")
-
-
 def list_facts(doc: Document) -> Iterator[tuple[str, str]]:
     """Yield the rows that identify the run, the stack and its configuration."""
     manifest = doc.manifest
     words = doc.words
-    yield words("when"), words("from_to", start=_format_time(manifest.started), end=_format_time(manifest.finished))
+    yield words("when"), describe_period(doc)
     yield words("run"), _describe_run(words, manifest)
     yield words("stack"), describe_stack(doc)
     programs = words("programs_before_upgrade" if manifest.setting("upgrade_first") else "programs")
     yield programs, _describe_programs(manifest) or words("never_started")
     yield words("tested_with"), _describe_tools(manifest)
+    yield words("machine"), describe_machine(doc)
     yield words("configuration"), describe_configuration(doc)
     if application := manifest.setting("app"):
         yield words("application"), application
     yield from list_load_rows(words, manifest)
+
+
+def describe_period(doc: Document) -> str:
+    manifest = doc.manifest
+    period = doc.words("from_to", start=_format_time(manifest.started), end=_format_time(manifest.finished))
+    start = _parse_time(manifest.started)
+    end = _parse_time(manifest.finished)
+    if start is None or end is None:
+        return period
+    minutes = (end - start).total_seconds() / 60
+    return period + doc.words("comma") + doc.words("minutes", n=f"{minutes:.0f}")
+
+
+def describe_machine(doc: Document) -> str:
+    """Describe what the stack ran on, because the times depend on it."""
+    manifest = doc.manifest
+    words = doc.words
+    if manifest.cluster:
+        hosts = manifest.servers.hosts if manifest.servers else ()
+        systems = "; ".join(dict.fromkeys(host.system for host in hosts))
+        return words("machine_servers", n=len(hosts), systems=systems) if hosts else words("machine_unreached")
+    if "cores" in manifest.stack and "memory" in manifest.stack:
+        return words("machine_containers", cores=manifest.stack["cores"], memory=manifest.stack["memory"])
+    return words("machine_unknown")
 
 
 def _describe_run(words: Words, manifest: Manifest) -> str:
@@ -178,11 +162,11 @@ def group_files(manifest: Manifest) -> Mapping[tuple[str, str], list[str]]:
     return members | {file: [] for file in manifest.imported_sha256.items()}
 
 
-def group_deselected(doc: Document) -> Mapping[str, list[str]]:
+def group_deselected(words: Words, tests: Iterable[Deselected]) -> Mapping[str, list[str]]:
     """Return reason -> scenario ids."""
     ids: dict[str, list[str]] = {}
-    for test in doc.manifest.left_out:
-        ids.setdefault(translate_reason(doc.words, test), []).extend(test.ids)
+    for test in tests:
+        ids.setdefault(translate_reason(words, test), []).extend(test.ids)
     return ids
 
 

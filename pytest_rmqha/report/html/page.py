@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from pathlib import Path
 
 from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
+from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
 from pytest_rmqha.report.document import AcceptedFailure, Document, build_document
-from pytest_rmqha.report.html import content
+from pytest_rmqha.report.html import content, untested
+from pytest_rmqha.report.html.contents import Contents
+from pytest_rmqha.report.html.cover import build_cover
 from pytest_rmqha.report.html.rendering import quote_path, render
 from pytest_rmqha.report.upgrade import STEP_HEADS
+from pytest_rmqha.results.layout import find_layout
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 
@@ -25,16 +30,21 @@ def write(
 ) -> Document:
     """Write the document of the run in ``folder``, by default into that folder and in the language of the run."""
     doc = build_document(manifest, folder, lang, deviations)
+    file = into or folder / DOCUMENT
+    way_to_folder = Path(os.path.relpath(folder, file.parent))
     html = render(
         "verdict.html",
         doc=doc,
         words=doc.words,
+        cover=build_cover(doc),
+        diagram=build_stack_diagram(doc.words, find_layout(manifest)),
+        contents=Contents(),
+        untested=untested,
         chart=build_outage_chart(doc),
         coverage=sum_coverage(manifest),
         content=content,
         step_heads=STEP_HEADS,
-        quote_path=quote_path,
+        link=lambda name: quote_path((way_to_folder / name).as_posix()),
     )
-    file = into or folder / DOCUMENT
     file.write_text(html, encoding="utf-8")
     return doc

@@ -24,6 +24,8 @@ TEXTS: Mapping[str, str] = {
     ),
     "counts": "{tests}: {kinds}; {results}",
     "comma": ", ",
+    "semicolon": "; ",
+    "and_more": "{shown} and {n} more",
     "n_tests": "{n} tests",
     "n_tests_one": "{n} test",
     "n_promises": "{n} promise tests",
@@ -78,15 +80,40 @@ TEXTS: Mapping[str, str] = {
     "open_altered": "Files were changed or removed after the run: {detail}",
     "none": "none",
     # Headline figures
-    "tests_passed": "tests passed",
     "messages_lost": "confirmed messages lost",
     "messages_undecided": "{n} could not be verified: {why}",
-    "longest_outage": "longest outage",
-    "duration": "duration of the run",
+    "outage_single_failure": "longest outage from a single failure",
+    "outage_several_failures": "longest outage from several failures at once",
+    "outage_planned_change": "longest outage during a planned change",
+    "outage_no_fault": "longest outage without a fault",
     "n_of_m": "{n} of {m}",
     "minutes": "{n} min",
     "seconds": "{n} s",
     "not_measured": "not measured",
+    # The rest of the first page
+    "diagram": "Diagram of the stack",
+    "diagram_clients": "Clients",
+    "diagram_shared": "A broker and a proxy share each of these hosts: {hosts}",
+    "load": "Load",
+    "load_as_stated": "{load} (the lowest values achieved of the stated load)",
+    "load_not_applied": "A load was stated, but no scenario was measured under it.",
+    "load_own": "A light test load. No production load was stated.",
+    "load_own_rate": "A test load of typically {rate} messages/s. No production load was stated.",
+    "machine": "Machine",
+    "machine_containers": "Containers on one machine (cores: {cores}, memory: {memory})",
+    "machine_unknown": "Containers on one machine, whose size was not recorded",
+    "machine_servers": "The servers themselves ({n}): {systems}",
+    "machine_unreached": "The servers were not reached.",
+    "cover_findings": "Upgrade findings",
+    "cover_causes": "Problems",
+    "cover_accepted": "Accepted failures",
+    "cover_lossy": "Lossy queues",
+    "cover_not_tested": "Not tested",
+    "accepted_until": "accepted by {owner} until {until}: {reason}",
+    "see_section": "see section {section}",
+    "more_in_section": "{n} more in section {section}",
+    "evidence_digest": "Checksum of the evidence:",
+    "contents": "Contents",
     # Failures
     "failures": "Failures",
     "undecided_tests": "Undecided tests",
@@ -107,6 +134,7 @@ TEXTS: Mapping[str, str] = {
     "evidence": "Evidence",
     "test": "Test:",
     "plot": "Timeline chart:",
+    "plot_link": "plot",
     "logs": "Logs and state of every member:",
     # Conditions and notes
     "conditions": "Conditions",
@@ -125,6 +153,8 @@ TEXTS: Mapping[str, str] = {
     "note_names": "Applies to",
     "note_text": "Details",
     "note_more": "{n} more",
+    "whole_stack": "the whole stack",
+    "assumed_from_files": "Assumed when reading the deployment",
     # The stated load
     "load_asked": "Load asked",
     "load_achieved": "Load achieved",
@@ -135,9 +165,9 @@ TEXTS: Mapping[str, str] = {
     # The chart of outages
     "outages": "Outages",
     "outages_lead": (
-        "Each bar is a fault that stalled a client for 0.25 s or more, in the order of the run. "
-        "A bar can be longer than the value in the table of promises, "
-        "because it includes the wait for messages that a dead connection still held when the workload ended."
+        "An outage is the longest time for which one client under load got no confirm or no delivery. "
+        "Each bar is a fault that caused one of 0.25 s or more, in the order of the run, and links to its plot. "
+        "Single messages can arrive later, if a dead connection holds them: the plots show that as latency."
     ),
     "outages_none": "No client stalled for 0.25 s or more.",
     "outages_unknown": "Outages were not measured: no fault was recorded under load.",
@@ -184,7 +214,6 @@ TEXTS: Mapping[str, str] = {
     "joined_by": "Cluster formed by",
     "stated_version": "Version in the files",
     "imported": "Imported definitions",
-    "assumed": "Assumed",
     "substituted": "Substituted",
     "ignored": "Ignored",
     # Servers
@@ -390,7 +419,13 @@ TEXTS: Mapping[str, str] = {
     "effect": "messages lost: {lost}; outage: {outage}",
     # What was not tested
     "not_tested": "What was not tested",
-    "not_tested_none": "All collected tests were run.",
+    "area_servers": "real servers and their network",
+    "area_disposable": "faults that need a disposable copy",
+    "area_power_cuts": "power cuts",
+    "area_application": "your application",
+    "area_rollout": "the rollout",
+    "area_profiles": "promises of larger profiles ({n})",
+    "inapplicable": "Scenarios that need another stack or option",
     "scenarios": "Scenarios",
     "why_profile": "Requires the profile “{profile}”",
     "why_not_selected": "Deselected on the command line",

@@ -20,6 +20,8 @@ TEXTS: Mapping[str, str] = {
     "summary_incomplete": "没有承诺未通过，但配置档“{profile}”尚未全部覆盖。目前不能放行。",
     "counts": "共 {tests}：{kinds}；{results}",
     "comma": "，",
+    "semicolon": "；",
+    "and_more": "{shown} 及另外 {n} 项",
     "n_tests": "{n} 个测试",
     "n_tests_one": "{n} 个测试",
     "n_promises": "{n} 个承诺测试",
@@ -70,15 +72,40 @@ TEXTS: Mapping[str, str] = {
     "open_altered": "运行结束后被改动或丢失的文件：{detail}",
     "none": "无",
     # Headline figures
-    "tests_passed": "通过的测试",
     "messages_lost": "丢失的已确认消息",
     "messages_undecided": "{n} 条无法核实：{why}",
-    "longest_outage": "最长中断",
-    "duration": "运行时长",
+    "outage_single_failure": "单一故障造成的最长中断",
+    "outage_several_failures": "多个故障同时发生时的最长中断",
+    "outage_planned_change": "计划内变更期间的最长中断",
+    "outage_no_fault": "无故障时的最长中断",
     "n_of_m": "{n} / {m}",
     "minutes": "{n} 分钟",
     "seconds": "{n} 秒",
     "not_measured": "未测量",
+    # The rest of the first page
+    "diagram": "系统结构图",
+    "diagram_clients": "客户端",
+    "diagram_shared": "以下主机同时运行节点和代理：{hosts}",
+    "load": "负载",
+    "load_as_stated": "{load}（约定负载下达到的最低值）",
+    "load_not_applied": "已约定负载，但没有场景在该负载下测量。",
+    "load_own": "轻量测试负载。未约定生产负载。",
+    "load_own_rate": "测试负载，通常为每秒 {rate} 条消息。未约定生产负载。",
+    "machine": "机器",
+    "machine_containers": "同一台机器上的容器（{cores} 核，内存 {memory}）",
+    "machine_unknown": "同一台机器上的容器，未记录机器规格",
+    "machine_servers": "服务器本身（{n} 台）：{systems}",
+    "machine_unreached": "未能连接到服务器。",
+    "cover_findings": "升级中的发现",
+    "cover_causes": "问题",
+    "cover_accepted": "已接受的未通过项",
+    "cover_lossy": "允许丢失的队列",
+    "cover_not_tested": "未检验",
+    "accepted_until": "由 {owner} 接受，有效期至 {until}：{reason}",
+    "see_section": "见第 {section} 节",
+    "more_in_section": "另有 {n} 项，见第 {section} 节",
+    "evidence_digest": "证据的校验和：",
+    "contents": "目录",
     # Failures
     "failures": "未通过的测试",
     "undecided_tests": "无法判定的测试",
@@ -99,6 +126,7 @@ TEXTS: Mapping[str, str] = {
     "evidence": "证据",
     "test": "测试：",
     "plot": "时间线图：",
+    "plot_link": "图表",
     "logs": "各成员的日志与状态：",
     # Conditions and notes
     "conditions": "条件",
@@ -117,6 +145,8 @@ TEXTS: Mapping[str, str] = {
     "note_names": "适用对象",
     "note_text": "说明",
     "note_more": "另有 {n} 项",
+    "whole_stack": "整个系统",
+    "assumed_from_files": "读取部署文件时所作的假设",
     # The stated load
     "load_asked": "要求的负载",
     "load_achieved": "达到的负载",
@@ -127,8 +157,9 @@ TEXTS: Mapping[str, str] = {
     # The chart of outages
     "outages": "中断",
     "outages_lead": (
-        "每条横条表示一次使客户端停滞 0.25 秒以上的故障，按运行顺序排列。横条可能长于承诺表中的数值，"
-        "因为它还包括负载结束后等待失效连接所持消息的时间。"
+        "中断是指负载下某个客户端收不到确认或投递的最长时间。"
+        "每条横条表示一次造成 0.25 秒以上中断的故障，按运行顺序排列，并链接到其图表。"
+        "被失效连接持有的个别消息可能更晚到达，图表中将其显示为延迟。"
     ),
     "outages_none": "没有客户端停滞 0.25 秒以上。",
     "outages_unknown": "未测量中断：没有在负载下记录到故障。",
@@ -173,7 +204,6 @@ TEXTS: Mapping[str, str] = {
     "joined_by": "集群组建方式",
     "stated_version": "文件中的版本",
     "imported": "导入的定义",
-    "assumed": "假定",
     "substituted": "替换",
     "ignored": "忽略",
     # Servers
@@ -336,7 +366,13 @@ TEXTS: Mapping[str, str] = {
     "effect": "丢失的消息：{lost}；中断：{outage}",
     # What was not tested
     "not_tested": "未检验的内容",
-    "not_tested_none": "收集到的测试全部执行。",
+    "area_servers": "真实的服务器及其网络",
+    "area_disposable": "需要一次性副本的故障",
+    "area_power_cuts": "断电",
+    "area_application": "您的应用程序",
+    "area_rollout": "变更的发布过程",
+    "area_profiles": "更大配置档中的承诺（{n} 项）",
+    "inapplicable": "需要其他系统或选项的场景",
     "scenarios": "场景",
     "why_profile": "仅在配置档“{profile}”中执行",
     "why_not_selected": "命令行中未选择",

@@ -24,6 +24,7 @@ from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
+from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 MAX_IDS = 8
@@ -125,17 +126,16 @@ def _explain_with_upgrade(manifest: Manifest, result: OverallResult) -> list[str
 
 def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
     """Return the sentences that follow the verdict."""
-    impact = Impact.of(manifest.scenarios)
     if result.verdict is RunVerdict.SAFE:
-        return ["every promise passed.", *_describe_impact(impact)]
+        return ["every promise passed.", *_describe_impact(manifest)]
     if result.verdict is RunVerdict.CONDITIONS:
-        return _describe_conditions(manifest.scenarios, impact)
+        return _describe_conditions(manifest)
     if result.verdict is RunVerdict.INCOMPLETE:
         return _explain_incomplete(manifest, result)
 
     failed = [record for record in manifest.scenarios if record.kind == PROMISE and record.outcome == FAILED]
     if failed:
-        return _describe_failure(failed, impact)
+        return _describe_failure(failed, Impact.of(manifest.scenarios))
     if result.failed:
         earlier_runs = [test.run for test in manifest.left_out if test.has_failed]
         return [f"{_format_ids(result.failed)} already failed in {earlier_runs[0]}, and a failure is never retried."]
@@ -236,20 +236,20 @@ def _format_ids(ids: Sequence[str]) -> str:
     return format_list(ids, MAX_IDS, " ")
 
 
-def _describe_conditions(records: Sequence[ScenarioRecord], impact: Impact) -> list[str]:
-    accepted = [record for record in records if record.outcome == ACCEPTED]
+def _describe_conditions(manifest: Manifest) -> list[str]:
+    accepted = [record for record in manifest.scenarios if record.outcome == ACCEPTED]
     losing_ids = list_ids(record for record in accepted if _uses_recovery_point(record))
     deviating_ids = list_ids(record for record in accepted if _uses_deviation(record))
 
     failures = format_count(len(deviating_ids), "failure")
     deviations = f"{failures} accepted as a deviation ({_format_ids(deviating_ids)})"
     if not losing_ids:
-        return [f"{deviations}.", *_describe_impact(impact)]
+        return [f"{deviations}.", *_describe_impact(manifest)]
 
     conditions = f"a power cut loses messages within the agreed recovery point ({_format_ids(losing_ids)})"
     if deviating_ids:
         conditions += f"; {deviations}"
-    return [f"{conditions}.", *_describe_impact(impact, excuse="as agreed")]
+    return [f"{conditions}.", *_describe_impact(manifest, excuse="as agreed")]
 
 
 def _uses_recovery_point(record: ScenarioRecord) -> bool:
@@ -263,17 +263,24 @@ def _uses_deviation(record: ScenarioRecord) -> bool:
     return any(check.accepted and not check.is_about_recovery_point for check in record.checks)
 
 
-def _describe_impact(impact: Impact, excuse: str = "which no promise forbids") -> list[str]:
-    """Describe the loss and the longest outage of a safe run, as far as they were measured."""
+def _describe_impact(manifest: Manifest, excuse: str = "which no promise forbids") -> list[str]:
+    """Describe the loss and the longest outages of a safe run, as far as they were measured."""
+    impact = Impact.of(manifest.scenarios)
     sentences = []
     if impact.lost is not None or impact.unverified:
         sentences.append(f"{_describe_tolerated_loss(impact, excuse)}.")
-    if longest := impact.longest:
-        if longest.outage:
-            sentences.append(f"Longest outage: {longest.outage:.1f} s ({longest.title}).")
-        else:
-            sentences.append("No outage.")
+
+    outages = find_worst_outages(manifest)
+    if outages.longer or (outages.single and outages.single.seconds):
+        sentences += [_describe_outage(outage) for outage in (outages.single, outages.longer) if outage]
+    elif any(experiment.outage is not None for experiment in impact.experiments):
+        sentences.append("No outage.")
     return sentences
+
+
+def _describe_outage(outage: WorstOutage) -> str:
+    label = ENGLISH(f"outage_{outage.disruption}").capitalize()
+    return f"{label}: {ENGLISH.outage(outage.seconds)} ({outage.experiment.title})."
 
 
 def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:

@@ -5,6 +5,9 @@ Times are in seconds and counts in messages. Events before ``scenario.begin`` ar
 
 from __future__ import annotations
 
+import math
+import statistics
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -73,6 +76,15 @@ def figures(history: History, events: Sequence[Event]) -> Figures:
         outages=outages(history, events),
         why_undecided=history.why_undecided,
     )
+
+
+def measure_rate(history: History) -> int:
+    """Return the confirms per second: the median of the seconds that had any, so that an outage does not lower it."""
+    confirms_by_second: Counter[int] = Counter()
+    for at, count in history.rates.get(TrafficKind.PUBLISH, ()):
+        if count:
+            confirms_by_second[math.floor(at)] += count
+    return statistics.median_high(confirms_by_second.values()) if confirms_by_second else 0
 
 
 def _measure_longest_stall(history: History, kind: TrafficKind) -> float | None:

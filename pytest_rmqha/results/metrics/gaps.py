@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import replace
 
+from pytest_rmqha.checkers.availability import IN_FLIGHT_SECONDS, gaps_under_load
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 BUCKET = 0.2
@@ -14,16 +15,35 @@ SAME_MOMENT = 0.001
 
 
 def closed_gaps(history: History, kind: str) -> tuple[TrafficGap, ...]:
-    """Return the gaps of one kind, without the consumers' final wait. An open gap ends with the workload."""
+    """Return the gaps of one kind that count as stalls. An open gap ends with the workload."""
     _, workload_end = history.window
     gaps = tuple(_close(gap, workload_end) for gap in history.gaps if gap.kind == kind)
     if kind == TrafficKind.PUBLISH:
         return gaps
+
+    under_load = {(gap.role, gap.start) for gap in gaps_under_load(history, kind)}
+    gaps = tuple(gap for gap in gaps if (gap.role, gap.start) in under_load or not _is_late_wait(history, gap))
     if any(stream.lost.count() or stream.unseen.count() for stream in history.streams):
         return gaps  # the final wait was for missing messages, so it counts
 
     last_moved = _find_last_movement(history)
     return tuple(gap for gap in gaps if not _is_idle_after(history, gap, last_moved))
+
+
+def _is_late_wait(history: History, gap: TrafficGap) -> bool:
+    """Return whether a consumer's gap after the load is a wait for the last few messages, and not a stall.
+
+    Such messages are missing, or a dead connection still holds them. The checks of stalls ignore this wait too.
+    It is a stall if a publisher stalled as well, or if a fault struck while the consumers emptied their queues.
+    """
+    last_confirm = max(at for at, _ in history.rates[TrafficKind.PUBLISH])
+    was_struck = any(last_confirm - IN_FLIGHT_SECONDS <= fault.start < gap.end for fault in history.faults)
+    return not was_struck and not _has_stalled_publisher(history, gap)
+
+
+def _has_stalled_publisher(history: History, gap: TrafficGap) -> bool:
+    publisher_gaps = (other for other in history.gaps if other.kind == TrafficKind.PUBLISH)
+    return any(other.start < gap.end and other.end > gap.start for other in publisher_gaps)
 
 
 def _close(gap: TrafficGap, end: float) -> TrafficGap:
@@ -43,10 +63,7 @@ def _find_last_movement(history: History) -> float:
 
 def _is_idle_after(history: History, gap: TrafficGap, last_moved: float) -> bool:
     """Return whether the gap began with the last message, and no publisher stalled during it."""
-    if gap.start < last_moved - BUCKET:
-        return False
-    publisher_gaps = (other for other in history.gaps if other.kind == TrafficKind.PUBLISH)
-    return not any(other.start < gap.end and other.end > gap.start for other in publisher_gaps)
+    return gap.start >= last_moved - BUCKET and not _has_stalled_publisher(history, gap)
 
 
 def worst_gap(history: History, kind: str) -> TrafficGap | None:

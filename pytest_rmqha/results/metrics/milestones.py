@@ -184,15 +184,18 @@ class _MilestoneFinder:
             milestones=tuple(milestones),
             stall=self._measure_stall(),
             restart=_find_restart(fault, milestones) if fault.stops_cluster else None,
+            is_combined=fault.is_combined,
         )
 
     def _measure_stall(self) -> StallInterval | None:
-        """Return the start and end of the stalls, in seconds after the injection."""
+        """Return the start and end of the longest stall, in seconds after the injection.
+
+        A stall begins with the client's last confirm or delivery, which can be just before the injection.
+        """
         if not self._stalls:
             return None
-        start = min(stall.start for stall in self._stalls) - self._fault.injected
-        end = max(stall.end for stall in self._stalls) - self._fault.injected
-        return StallInterval(max(start, 0.0), end)
+        longest = max(self._stalls, key=lambda stall: stall.seconds)
+        return StallInterval(longest.start - self._fault.injected, longest.end - self._fault.injected)
 
     def _is_waited_for(self, observation: _Observation, observations: Sequence[_Observation]) -> bool:
         """Return whether a stalled client waited for this. Only a reconnecting one waits for HAProxy or the VIP.

@@ -121,8 +121,8 @@ class _PhaseEnd(NamedTuple):
 class OutageMilestones:
     """The milestones that followed one fault, which was injected at ``struck``.
 
-    ``stall`` is the interval, in seconds after the injection, in which the worst publisher and consumer stalled. It is
-    None if no client stalled for 0.25 s. ``restart`` is set if the fault stopped the cluster.
+    ``stall`` is the interval, in seconds after the injection, of the longest stall of any client. It is None if no
+    client stalled for 0.25 s. ``restart`` is set if the fault stopped the cluster.
     """
 
     fault: str
@@ -130,6 +130,7 @@ class OutageMilestones:
     milestones: tuple[Milestone, ...]
     stall: StallInterval | None = None
     restart: RestartTimes | None = None
+    is_combined: bool = False
 
     @property
     def phases(self) -> tuple[OutagePhase, ...]:

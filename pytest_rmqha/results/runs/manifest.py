@@ -20,7 +20,7 @@ from pydantic import ConfigDict, ValidationError
 
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results import former_names, legacy
+from pytest_rmqha.results import former_names, late_waits, legacy
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.records import Run
@@ -94,6 +94,7 @@ def build(
         "versions": tool_versions(),
         "promises": list_promises(settings.profile),
         "judges_every_loss": True,
+        "outages_under_load": True,
         "scenarios": records,
         "left_out": deselected,
         "not_reached": [nodeid for nodeid in selected if nodeid not in done],
@@ -175,6 +176,7 @@ def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manif
     is_legacy = data.get("format", 1) in LEGACY_FORMATS  # format 1 had no number
     manifest = legacy.upgrade(data, folder) if is_legacy else Manifest.model_validate(data)
     manifest = legacy.fail_unjudged_losses(manifest)
+    manifest = late_waits.remove_late_waits(manifest)
     return former_names.rename(manifest)
 
 

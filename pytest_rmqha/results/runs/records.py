@@ -27,6 +27,7 @@ class Facts(TypedDict, total=False):
     narrowed: list[str]
     uncollected: list[str]
     shard: model.Shard
+    layout: model.StackLayout
     deployment: Description
     servers: model.ServersReport
     missing_parts: list[MissingPart]

@@ -110,3 +110,12 @@ def test_the_selection_asks_the_back_end(monkeypatch):
     monkeypatch.setattr(lifecycle.get_backend(settings), "CAPABILITIES", frozenset())
 
     assert "this back end does not provide" in explain_deselection(marks, settings, files, {})
+
+
+@pytest.mark.parametrize(("requires", "suits_stack"), [((), True), (("vip",), False)])
+def test_a_scenario_of_a_larger_profile_records_whether_it_suits_the_stack(requires, suits_stack):
+    marks = Marks(profile="weekly", requires=requires)
+
+    reason = explain_deselection(marks, read_settings(), Mock(topology=Mock(balancers=(), vip=None)), {})
+
+    assert (reason.code, reason.suits_stack) == ("profile", suits_stack)

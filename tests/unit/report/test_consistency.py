@@ -9,7 +9,8 @@ import pytest
 
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.document import build_document
-from pytest_rmqha.report.html import content, page
+from pytest_rmqha.report.html import page
+from pytest_rmqha.report.html.cover import build_cover
 from pytest_rmqha.results.model import Check, Error, Manifest, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.summaries import LOSS, make_failed_record, make_record, summarise
@@ -23,15 +24,15 @@ def render(folder: Path, *records: ScenarioRecord) -> tuple[list[str], str]:
     """Return the headline figures and the markup."""
     doc = page.write(Manifest(run="r", settings={}, scenarios=list(records), left_out=[]), folder)
     assert doc.describe_counts() in summarise(*records)
-    return [value for _, value in content.list_figures(doc)], (folder / "verdict.html").read_text(encoding="utf-8")
+    return [figure.value for figure in build_cover(doc).figures], (folder / "verdict.html").read_text(encoding="utf-8")
 
 
 def test_the_outage_of_a_promise_counts_if_a_demonstration_shares_its_experiment(tmp_path: Path) -> None:
     promise = replace(make_record("N1", play="kill", outage=90.0, lost=500), checks=(NO_LOSS, STALL))
     records = promise, DEMONSTRATED, make_record("N2", play="stop", outage=0.5)
 
-    assert render(tmp_path, *records)[0][1:3] == ["0", "12.0 s"]
-    assert "No confirmed message was lost. Longest outage: 12.0 s" in summarise(*records)[-1]
+    assert render(tmp_path, *records)[0] == ["12.0 s", "0"]
+    assert "No confirmed message was lost. Longest outage from a single failure: 12.0 s" in summarise(*records)[-1]
 
 
 def test_the_loss_of_a_promise_counts_if_a_demonstration_shares_its_experiment(tmp_path: Path) -> None:

@@ -51,8 +51,9 @@ def render_final_lines(*records: ScenarioRecord, **more: Any) -> str:
 def test_passing_run_is_safe_and_shows_its_worst_figures() -> None:
     shares = record("S2", outage=90.0, lost=500, experiment="restarts")
     assert render_final_lines(KILL, COLD, SHOWN, shares) == (
-        "SAFE: every promise passed. No confirmed message was lost. Longest outage: 38.0 s "
-        "(cluster restarted in reverse order)."
+        "SAFE: every promise passed. No confirmed message was lost. "
+        "Longest outage from a single failure: 4.2 s (queue leader killed). "
+        "Longest outage from several failures at once: 38.0 s (cluster restarted in reverse order)."
     )
 
 

@@ -45,8 +45,7 @@ def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
             "SAFE Every applicable promise of the profile “gate” was tested and has passed. "
             "12 tests: 12 promise tests; 12 passed"
         ),
-        "tests passed 12 of 12",
-        "confirmed messages lost 0 longest outage (N1) 6.3 s",
+        "longest outage from a single failure 6.3 s N1: rmq3 killed confirmed messages lost 0",
         "2025-01-01 00:00 to 2025-01-01 01:00 UTC",
         "RabbitMQ 3.10, topology 3node, VIP 198.18.40.46",
         "RabbitMQ 3.10.8 · HAProxy 2.6.12-1",
@@ -64,7 +63,7 @@ def test_promise_is_shown_with_its_value_and_limit(tmp_path: Path) -> None:
     text = render_document(tmp_path, old_manifest()).text
     row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
     assert row.startswith(
-        "N1 a synchronised replica takes over from a killed queue leader passed longest publishing stall 6.3 "
+        "N1 a synchronised replica takes over from a killed queue leader passed plot longest publishing stall 6.3 "
         "s, limit 15 s "
         "confirmed messages lost 0 of 98, limit 0"
     )
@@ -84,7 +83,7 @@ def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
     )
     text = render_document(tmp_path, old_manifest("old", measured(outcome="failed", verdicts=[message]))).text
 
-    story = text[text.index("Failures") : text.index("Outages")]
+    story = text[text.rindex("Failures") : text.rindex(". Outages")]
     assert "failed N1 a synchronised" in story
     assert "Injected faults 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed" in story
     assert "What happened lb1 took the VIP not at all, budget 10 s" in story
@@ -240,7 +239,7 @@ def test_document_is_self_contained(tmp_path: Path) -> None:
     read = render_document(tmp_path, old_manifest("old", measured(outcome="failed")))
     addresses = {value for name, value in read.attributes if name in ("src", "href", "srcset", "xlink:href", "data")}
     style = (TEMPLATES / "page.css").read_text()
-    assert addresses == {f"scenarios/{EXPERIMENT}.svg"}
+    assert {address for address in addresses if not str(address).startswith("#")} == {f"scenarios/{EXPERIMENT}.svg"}
     assert not FETCHING_TAGS & set(read.tags) and not [name for name, _ in read.attributes if name.startswith("on")]
     assert not re.search(r"url\(|@import|//", style)
 
@@ -278,7 +277,7 @@ def test_undecided_messages_stand_beside_the_lost_ones(tmp_path: Path) -> None:
     found["scenarios"][0]["measured"].update(unread)
 
     assert (
-        "confirmed messages lost (12 could not be verified: big could not be read to the end)"
+        "confirmed messages lost 0 12 could not be verified: big could not be read to the end"
         in render_document(tmp_path, found).text
     )
 
@@ -297,9 +296,10 @@ def test_failures_conditions_and_outages_come_first_and_checksums_last(tmp_path:
     record = ScenarioRecord(("N1",), "t::a", "promise", "failed", 1, checks=(check,), notes=notes, costs=("5 s more",))
     text = with_records(tmp_path, record)
 
-    parts = ("NOT SAFE Failed: N1", "too slow", "lb1 logged a timeout", "a.cfg:3 : inter 60s", "Why: checks are rare")
-    parts += ("Fix: set inter 2s", "Conditions", "a race", "clients reconnect", "5 s more", "Outages")
-    positions = [text.index(part) for part in (*parts, "Promises and measurements", "Signatures", "sha256:aa")]
+    parts = ("NOT SAFE Failed: N1", "Signatures", "Contents", "What happened too slow", "hosts reported lb1 logged")
+    parts += ("a.cfg:3 : inter 60s", "Why: checks are rare", "Fix: set inter 2s")
+    parts += ("Conditions", "a race", "clients reconnect", "5 s more")
+    positions = [text.rindex(part) for part in (*parts, ". Outages", "Promises and measurements", "sha256:aa")]
     assert positions == sorted(positions)
 
 
@@ -323,7 +323,7 @@ def test_without_a_workload_nothing_is_shown_as_measured(tmp_path: Path) -> None
         ScenarioRecord(("S1",), "t::b", "demonstration", "passed", 1),
     )
 
-    assert "confirmed messages lost not measured longest outage not measured" in text
+    assert "from a single failure not measured confirmed messages lost not measured" in text
     assert "messages lost: not measured; outage: not measured" in text and "0 of 0" not in text
 
 

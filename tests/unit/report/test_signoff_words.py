@@ -14,9 +14,10 @@ from pytest_rmqha.report.html.content import TRANSLATED_REASONS, translate_reaso
 from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.metrics.phases import PhaseKind
-from pytest_rmqha.results.model import RESULTS, Deselected, Reason
+from pytest_rmqha.results.model import RESULTS, Deselected, Reason, requires_profile
 from pytest_rmqha.results.overall import OpenReason
 from pytest_rmqha.results.runs import records, shards
+from pytest_rmqha.results.worst_outages import Disruption
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.session.markers import Marks
 from pytest_rmqha.session.selection import explain_deselection
@@ -59,6 +60,7 @@ def test_every_computed_key_exists(words: Words) -> None:
     wanted = {f"{key}_{verdict}" for key in ("verdict", "summary") for verdict in verdicts} | set(RESULTS)
     wanted |= (
         {f"open_{why}" for why in OpenReason if why is not OpenReason.AUDIT}
+        | {f"outage_{disruption}" for disruption in Disruption}
         | {f"group_{group}" for group in GROUPS}
         | {f"why_{code}" for code in TRANSLATED_REASONS}
     )
@@ -71,9 +73,9 @@ def test_built_in_reasons_are_translated() -> None:
         profile="gate", campaign=None, replay=None, servers=None, allow_clients=False, upgrade_first=False
     )
     own = SimpleNamespace(**vars(gate), is_reference=False)
-    nightly, shown = Marks(profile="nightly"), Marks(kind=catalogue.DEMONSTRATION)
+    shown = Marks(kind=catalogue.DEMONSTRATION)
     reasons = [
-        explain_deselection(nightly, gate, None, {}),  # type: ignore[arg-type]
+        requires_profile("nightly"),
         explain_deselection(shown, own, None, {}),  # type: ignore[arg-type]
         shards.why_elsewhere(2, 3),
         records.NOT_CHOSEN,

@@ -34,7 +34,8 @@ def test_safe_run_is_summarised() -> None:
         "to repeat: rmqha verify",
         "",
         (
-            "SAFE: every promise passed. No confirmed message was lost. Longest outage: 4.2 s (queue leader killed). "
+            "SAFE: every promise passed. No confirmed message was lost. "
+            "Longest outage from a single failure: 4.2 s (queue leader killed). "
             "Report: reports/r/verdict.html"
         ),
     ]

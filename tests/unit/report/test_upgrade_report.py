@@ -153,6 +153,7 @@ def test_missing_step_leaves_the_run_without_a_verdict():
 
 def test_each_finding_is_listed_once(render):
     text = render(make_manifest(FIRST, BLOCKED, make_failed_record("R9", STOPPED)))
+    text = text.rpartition("</nav>")[2]  # the first page of verdict.html quotes the findings
 
     assert text.count(LINE.fix) == text.count(STOPS.text) == 1
     assert "1 finding stops the upgrade, 1 finding changes behaviour" in text

@@ -8,12 +8,12 @@ import pytest
 
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.results.metrics.figures import figures
+from pytest_rmqha.results.metrics.figures import figures, measure_rate
 from pytest_rmqha.results.metrics.gaps import closed_gaps, merge_gaps
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import OutageMilestones
 from pytest_rmqha.workload.fault_intervals import began_at
-from pytest_rmqha.workload.history import Connect, History, Sample, Stream, TrafficGap
+from pytest_rmqha.workload.history import Connect, History, Interval, Sample, Stream, TrafficGap
 
 KILL = "rmq2 killed"
 Rates = dict[str, tuple[tuple[float, int], ...]]
@@ -109,10 +109,16 @@ def test_wait_after_the_last_published_message_is_not_a_gap() -> None:
 
 
 @pytest.mark.parametrize(
-    "missing",
-    ["a publisher stood still", "a confirmed one is missing", "one may be in its queue", "it went on afterwards"],
+    ("missing", "is_stall"),
+    [
+        ("a publisher stood still", True),
+        ("a fault struck after the load", True),
+        ("a confirmed one is missing", False),
+        ("one may be in its queue", False),
+        ("a dead connection held it", False),
+    ],
 )
-def test_final_wait_for_outstanding_messages_is_a_gap(missing: str) -> None:
+def test_wait_after_the_load_is_a_stall_only_with_another_cause(missing: str, is_stall: bool) -> None:
     rates: Rates = {"publish": ((157.8, 60), (158.0, 30)), "deliver": ((157.8, 60), (158.0, 30))}
     gaps = [TrafficGap("c", "deliver", 158.1, 159.2)]
     stream = Stream("p.q", "q", 1, confirmed=Bitmap.of(0), delivered=Bitmap.of(0))
@@ -125,7 +131,18 @@ def test_final_wait_for_outstanding_messages_is_a_gap(missing: str) -> None:
     else:
         rates["deliver"] += ((159.2, 5),)
 
-    assert merge_gaps(History((stream,), gaps=tuple(gaps), rates=rates, window=(100, 160)), "deliver")
+    struck_at = 158.1 if missing == "a fault struck after the load" else 150.0
+    faults = (Interval(name="kill", kind="fault", start=struck_at, end=159.0),)
+    history = History((stream,), gaps=tuple(gaps), rates=rates, window=(100, 160), faults=faults)
+
+    assert bool(merge_gaps(history, "deliver")) is is_stall
+
+
+def test_rate_is_that_of_a_typical_second() -> None:
+    buckets = ((100.0, 5), (101.0, 40), (101.5, 60), (102.0, 0), (103.0, 0), (104.0, 100), (105.0, 900))
+
+    assert measure_rate(make_history(rates={"publish": buckets})) == 100
+    assert measure_rate(make_history()) == 0
 
 
 def test_the_milestones_of_an_outage_come_in_order_of_time() -> None:

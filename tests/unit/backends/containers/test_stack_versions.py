@@ -89,3 +89,11 @@ def test_a_user_supplied_image_may_use_the_nearest_series(running: str, series: 
 def test_an_unknown_series_is_never_confused_with_the_newest_known_one(running: str, stated: str) -> None:
     with pytest.raises(UserInputError, match=f"expected {stated}.x.*--rmq-version={running}"):
         start_stack([f"{running}.1"], f"--rmq-version={stated}", "--rmq-image=broker:1")
+
+
+def test_size_of_the_machine_is_recorded_if_the_engine_tells_it() -> None:
+    engine: Any = SimpleNamespace(client=SimpleNamespace(info=lambda: {"NCPU": 2, "MemTotal": 2**33}))
+    assert versions.read_machine_size(engine) == {"cores": "2", "memory": "8.0 GiB"}
+
+    engine.client.info = dict
+    assert versions.read_machine_size(engine) == {}

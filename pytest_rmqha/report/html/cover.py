@@ -1,0 +1,324 @@
+"""The first page of the sign-off document, which must be enough to sign.
+
+Its lists share a budget of lines, so that the signatures stay on the page. Every list appears with its length and its
+first entry, and every open item appears, whatever the budget.
+"""
+
+from __future__ import annotations
+
+import math
+import statistics
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, Note
+from pytest_rmqha.report.caveats import count_caveats, describe_scope, list_substitutions
+from pytest_rmqha.report.document import Document
+from pytest_rmqha.report.html import content
+from pytest_rmqha.report.html.untested import list_untested_areas
+from pytest_rmqha.report.load import describe_load, find_lowest_load
+from pytest_rmqha.report.text_width import count_columns
+from pytest_rmqha.results.causes import rank_causes
+from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.model import ACCEPTED, Error, ScenarioRecord
+from pytest_rmqha.results.overall import OpenItem, OpenReason
+from pytest_rmqha.results.upgrade import omit_upgrade_findings
+from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
+
+LINES = 27
+"""The lines that Letter paper, which is shorter than A4, has left for the banner's sentences and the lists."""
+COLUMNS = 88
+"""The characters in a line of a list, in a wide font."""
+CONTENTS_LINES = 10
+USUAL_ENTRY_LINES = 2
+MAX_ENTRY_LINES = 5
+MAX_ENTRIES = 6
+MAX_IDS = 12
+MAX_IDS_OF_CAUSE = 4
+MAX_NAMES = 2
+
+
+@dataclass(frozen=True)
+class Figure:
+    """A headline figure. ``plot`` is the file that shows it, or ""."""
+
+    value: str
+    label: str
+    detail: str = ""
+    plot: str = ""
+
+
+@dataclass
+class CoverList:
+    """The ``texts`` of one kind, of which the page shows those that have ``lines``. ``section`` has all of them."""
+
+    label: str
+    section: str
+    texts: Sequence[str]
+    count: int = 0
+    """The number beside the label, or 0 for none."""
+    is_alarming: bool = False
+    shows_all: bool = False
+    lines: list[int] = field(default_factory=list)
+
+    @property
+    def shown(self) -> list[tuple[str, int]]:
+        return list(zip(self.texts, self.lines, strict=False))
+
+    @property
+    def omitted(self) -> int:
+        return len(self.texts) - len(self.lines)
+
+
+@dataclass(frozen=True)
+class Cover:
+    """On a crowded page, the link of each list stands beside it, which saves a line."""
+
+    sentences: list[str]
+    figures: list[Figure]
+    facts: list[tuple[str, str]]
+    lists: list[CoverList]
+    is_crowded: bool
+    has_room_for_contents: bool
+
+
+def build_cover(doc: Document) -> Cover:
+    sentences = list(_list_sentences(doc))
+    lists = [candidate for candidate in _build_lists(doc) if candidate.texts]
+    budget = LINES - sum(_count_lines(sentence) for sentence in sentences)
+
+    for cover_list in lists:
+        cover_list.lines = [1] * (len(cover_list.texts) if cover_list.shows_all else 1)
+    is_crowded = _count_used_lines(lists, is_crowded=False) > budget
+    _share_lines(lists, budget, is_crowded=is_crowded)
+    return Cover(
+        sentences=sentences,
+        figures=list(_list_figures(doc)),
+        facts=list(_list_facts(doc)),
+        lists=lists,
+        is_crowded=is_crowded,
+        has_room_for_contents=_count_used_lines(lists, is_crowded=is_crowded) + CONTENTS_LINES <= budget,
+    )
+
+
+def _list_sentences(doc: Document) -> Iterator[str]:
+    """Yield the sentences under the verdict."""
+    manifest = doc.manifest
+    words = doc.words
+    upgrade = doc.upgrade
+    if upgrade:
+        yield " ".join(upgrade.conclude())
+
+    # A failed upgrade says nothing against the stack as it runs today.
+    summary = "upgrade_failed" if upgrade and upgrade.precedes_gate and doc.overall.failed else doc.verdict
+    yield words(f"summary_{summary}", profile=manifest.setting("profile"), ids=_format_ids(doc, doc.overall.failed))
+    yield doc.describe_counts()
+    if manifest.cluster:
+        yield words("servers_tested", cluster=manifest.cluster)
+    yield from describe_scope(words, manifest)
+
+
+def _format_ids(doc: Document, ids: Sequence[str]) -> str:
+    text = " ".join(ids[:MAX_IDS])
+    return doc.words("and_more", shown=text, n=len(ids) - MAX_IDS) if len(ids) > MAX_IDS else text
+
+
+def _list_figures(doc: Document) -> Iterator[Figure]:
+    words = doc.words
+    outages = find_worst_outages(doc.manifest)
+    if outages.single:
+        yield _build_outage_figure(doc, outages.single)
+    else:
+        yield Figure(words("not_measured"), words("outage_single_failure"))
+    yield _build_loss_figure(doc)
+    if outages.longer:
+        yield _build_outage_figure(doc, outages.longer)
+
+
+def _build_outage_figure(doc: Document, outage: WorstOutage) -> Figure:
+    records = outage.experiment.records
+    experiment = records[0].measured.experiment
+    detail = ""
+    if outage.seconds:
+        faults = doc.manifest.outages.get(experiment, ())
+        worst_fault = max(faults, key=lambda fault: fault.seconds, default=None)
+        cause = worst_fault.fault if worst_fault and worst_fault.seconds else outage.experiment.title
+        detail = f"{list_ids(records)[0]}: {cause}"
+    return Figure(
+        value=doc.words.outage(outage.seconds),
+        label=doc.words(f"outage_{outage.disruption}"),
+        detail=detail,
+        plot=doc.find_plot(experiment),
+    )
+
+
+def _build_loss_figure(doc: Document) -> Figure:
+    words = doc.words
+    impact = doc.impact
+    details = []
+    if impact.unverified:
+        reasons = [experiment.why_undecided for experiment in impact.experiments if experiment.undecided]
+        details.append(words("messages_undecided", n=f"{impact.unverified:,}", why=reasons[0]))
+    if lossy_ids := [list_ids(experiment.records)[0] for experiment in impact.experiments if experiment.lost]:
+        details.append(_format_ids(doc, lossy_ids))
+    value = words("not_measured") if impact.lost is None else f"{impact.lost:,}"
+    return Figure(value, words("messages_lost"), "; ".join(details))
+
+
+def _list_facts(doc: Document) -> Iterator[tuple[str, str]]:
+    words = doc.words
+    yield words("stack"), content.describe_stack(doc)
+    yield words("configuration"), content.describe_configuration(doc)
+    yield words("load"), _describe_load(doc)
+    yield words("machine"), content.describe_machine(doc)
+    yield words("run"), f"{doc.manifest.run}, {content.describe_period(doc)}"
+
+
+def _describe_load(doc: Document) -> str:
+    manifest = doc.manifest
+    words = doc.words
+    if achieved := find_lowest_load(manifest):
+        return words("load_as_stated", load=describe_load(words, achieved))
+    if manifest.agreement.load:
+        return words("load_not_applied")
+    rates = [experiment.records[0].measured.rate for experiment in doc.impact.experiments]
+    if known_rates := [rate for rate in rates if rate]:
+        return words("load_own_rate", rate=f"{statistics.median_high(known_rates):,}")
+    return words("load_own")
+
+
+def _build_lists(doc: Document) -> Iterator[CoverList]:
+    """Yield what weakens or qualifies the verdict, the most important first."""
+    manifest = doc.manifest
+    words = doc.words
+    counts = count_caveats(manifest)
+
+    if doc.upgrade:
+        findings = _list_upgrade_findings(doc)
+        is_blocked = doc.upgrade.result.is_blocked
+        yield CoverList(words("cover_findings"), "upgrade", findings, count=len(findings), is_alarming=is_blocked)
+    causes = _list_causes(doc)
+    yield CoverList(words("cover_causes"), "failures", causes, count=len(causes), is_alarming=bool(doc.overall.failed))
+    yield CoverList(words("open"), "open", _list_open_items(doc), shows_all=True)
+    accepted = _list_accepted(doc)
+    yield CoverList(words("cover_accepted"), "conditions", accepted, count=len(accepted))
+
+    for kind, label in ((KNOWN_RISK, "notes_known_risk"), (LOSS_BY_DESIGN, "cover_lossy")):
+        yield CoverList(words(label), "conditions", _format_notes(doc, kind), count=counts.get(kind, 0))
+
+    assumptions = _format_notes(doc, ASSUMPTION)
+    if manifest.deployment:
+        assumptions = [*manifest.deployment.assumptions, *assumptions]
+    yield CoverList(words("notes_assumption"), "conditions", assumptions, count=len(assumptions))
+    yield CoverList(words("cover_not_tested"), "not_tested", _list_not_tested(doc))
+    substitutions = list_substitutions(manifest)
+    yield CoverList(words("substituted"), "understood", substitutions, count=len(substitutions))
+
+
+def _list_upgrade_findings(doc: Document) -> list[str]:
+    texts = []
+    groups = doc.upgrade.result.group_findings() if doc.upgrade else {}
+    for impact, findings in groups.items():
+        for _, finding in findings:
+            texts.append(f"{doc.words(f'impact_{impact}')}: {finding.text} ({finding.location.position})")
+    return texts
+
+
+def _list_causes(doc: Document) -> list[str]:
+    """Return each problem once, the most serious first, with its scenarios and its first suspect line."""
+    records = [record for record in omit_upgrade_findings(doc.promises) if doc.result(record) != ACCEPTED]
+    records_by_text: dict[str, list[ScenarioRecord]] = {}
+    for cause in rank_causes(records):
+        problem = cause.problem
+        text = problem.message.partition("\n")[0]
+        if not text and isinstance(problem, Error):
+            text = problem.type
+        if problem.locations:
+            text = f"{problem.locations[0].position}: {text}"
+        records_by_text.setdefault(text, []).append(cause.record)
+
+    causes = []
+    for text, failed in records_by_text.items():
+        ids = list_ids(failed)
+        shown_ids = " ".join(ids[:MAX_IDS_OF_CAUSE]) + (" …" if len(ids) > MAX_IDS_OF_CAUSE else "")
+        causes.append(f"{shown_ids} · {text}")
+    for test in doc.manifest.left_out:
+        if test.has_failed:
+            causes.append(f"{' '.join(test.ids)} · {content.translate_reason(doc.words, test)}")
+    return [*doc.manifest.refused, *causes]
+
+
+def _list_open_items(doc: Document) -> list[str]:
+    """Return one text for each reason, however many items have it."""
+    items_by_reason: dict[OpenReason, list[OpenItem]] = {}
+    for item in doc.overall.open:
+        items_by_reason.setdefault(item.why, []).append(item)
+
+    texts = []
+    for first, *others in items_by_reason.values():
+        text = doc.describe_open_item(first)
+        texts.append(f"({len(others) + 1}×) {text}" if others else text)
+    return texts
+
+
+def _list_accepted(doc: Document) -> list[str]:
+    """Return the failures that a deviation or a recovery point covers."""
+    texts = []
+    for record in doc.promises:
+        if doc.result(record) != ACCEPTED:
+            continue
+        deviations = [deviation for deviation in doc.deviations if deviation.nodeid == record.nodeid]
+        terms = [doc.words("accepted_until", **vars(deviation)) for deviation in deviations]
+        problems = [problem.message for problem in record.problems]
+        texts.append(f"{' '.join(record.ids)} · " + "; ".join([*terms, *problems]))
+    return list(dict.fromkeys(texts))
+
+
+def _list_not_tested(doc: Document) -> list[str]:
+    areas = doc.words("semicolon").join(list_untested_areas(doc))
+    texts = [areas, *_format_notes(doc, NOT_TESTED)]
+    if doc.upgrade and doc.upgrade.result.changes_to_check:
+        texts.insert(1, doc.words.count("n_changes_to_check", len(doc.upgrade.result.changes_to_check)))
+    return texts
+
+
+def _format_notes(doc: Document, kind: str) -> list[str]:
+    return [_format_note(doc, note) for note in doc.list_notes(kind)]
+
+
+def _format_note(doc: Document, note: Note) -> str:
+    names = ", ".join(note.names[:MAX_NAMES])
+    if len(note.names) > MAX_NAMES:
+        names = doc.words("and_more", shown=names, n=len(note.names) - MAX_NAMES)
+    return f"{names}: {note.text}" if names else note.text
+
+
+def _count_lines(text: str) -> int:
+    return max(1, math.ceil(count_columns(text) / COLUMNS))
+
+
+def _share_lines(lists: Sequence[CoverList], budget: int, *, is_crowded: bool) -> None:
+    """Give the rest of the budget to further entries, and then to the ends of long ones."""
+    for most_lines in (USUAL_ENTRY_LINES, MAX_ENTRY_LINES):
+        for cover_list, index in _order_claims(lists):
+            if index > len(cover_list.lines):
+                continue
+            before = list(cover_list.lines)
+            cover_list.lines[index : index + 1] = [min(_count_lines(cover_list.texts[index]), most_lines)]
+            if _count_used_lines(lists, is_crowded=is_crowded) > budget:
+                cover_list.lines = before
+
+
+def _order_claims(lists: Sequence[CoverList]) -> Iterable[tuple[CoverList, int]]:
+    """Return the entries in the order in which they get room: alarming ones, then the first of each list, and so on."""
+    claims = []
+    for cover_list in lists:
+        count = len(cover_list.texts) if cover_list.shows_all else min(len(cover_list.texts), MAX_ENTRIES)
+        claims += [(cover_list, index) for index in range(count)]
+    return sorted(claims, key=lambda claim: (not claim[0].is_alarming, claim[1]))
+
+
+def _count_used_lines(lists: Sequence[CoverList], *, is_crowded: bool) -> float:
+    """Return the height of the lists. Each is at least as high as its label, and its margins take half a line."""
+    label_lines = 1 if is_crowded else 2
+    return sum(max(sum(cover_list.lines), label_lines) + 0.5 for cover_list in lists)

@@ -7,7 +7,7 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.session import inapplicable
 from pytest_rmqha.session.output.causes import attach_causes
 from pytest_rmqha.session.output.summary import build_summary, has_summary, write_lines
@@ -36,7 +36,9 @@ def pytest_runtest_makereport(
     if is_unsuccessful(item) and not is_deselected:
         attach_causes(report, build_record(item))
     error = call.excinfo.value if call.excinfo else None
-    if isinstance(error, InvariantNotUpheld | NoVerdict):
+    if isinstance(error, DiagnosedError) and is_command_output(item.config):
+        setattr(report, EXPLAINED, True)  # the user of a command has not written the test, and needs no traceback
+    elif isinstance(error, InvariantNotUpheld | NoVerdict):
         setattr(report, EXPLAINED, _is_fully_recorded(item, error))
     return report
 

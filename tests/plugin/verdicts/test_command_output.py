@@ -80,6 +80,21 @@ def test_unsuccessful_run_ends_with_its_verdict(rmqha, planted, verdict):
     assert "R9 passed" not in result.out
 
 
+@pytest.mark.parametrize(("words", "has_traceback"), [([], False), (["-v"], True)])
+def test_traceback_of_a_diagnosed_error_needs_v(rmqha, words, has_traceback):
+    planted = "from pytest_rmqha.errors import NotHealed; raise NotHealed('the link is still cut')"
+
+    result = rmqha(["verify", "shop", *words], PLANTED=planted)
+
+    assert "R9 is undecided" in result.out
+    assert "the link is still cut" in result.out
+    assert ("= FAILURES =" in result.out) is has_traceback
+
+
+def test_unexpected_error_keeps_its_traceback(rmqha):
+    assert "= FAILURES =" in rmqha(["verify", "shop"], PLANTED="1 / 0").out
+
+
 @pytest.mark.parametrize(
     ("planted", "code", "verdict"),
     [("", SAFE, "SAFE"), ("broken()", UNSAFE, "NOT SAFE"), ("raise OSError", NO_VERDICT, "UNDECIDED")],

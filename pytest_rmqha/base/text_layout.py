@@ -28,6 +28,8 @@ def wrap(text: str, width: int, first: str = "", rest: str = "  ") -> list[str]:
     paragraph = sanitise(" ".join(words))
     for phrase in list_exempt(paragraph):
         paragraph = paragraph.replace(phrase, phrase.replace(" ", NO_BREAK_SPACE))
+    # At the start of a line, this word would read as a directive, and the next word would be masked as its value.
+    paragraph = paragraph.replace(" password", f"{NO_BREAK_SPACE}password")
     lines = textwrap.wrap(
         paragraph,
         width,

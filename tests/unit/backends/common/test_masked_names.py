@@ -42,3 +42,8 @@ def test_findings_do_not_quote_the_password():
     findings = [line for line in format_findings(PRINTED).splitlines() if "auth_pass" in line]
     assert findings
     assert "hrsystem" not in clean("\n".join(findings))
+
+
+def test_wrapping_does_not_turn_a_word_into_a_secret():
+    lines = wrap("guest logs in with the default password at the VIP", width=len("guest logs in with the default"))
+    assert [clean(line) for line in lines] == lines

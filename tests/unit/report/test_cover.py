@@ -60,6 +60,7 @@ def test_cover_has_all_that_is_needed_to_sign(tmp_path: Path) -> None:
         "Known risks (1) see section 1 a race",
         "your application",
         "Released by",
+        "its files cannot be verified",
     )
 
     cover = read_cover(tmp_path, manifest)

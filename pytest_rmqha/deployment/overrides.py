@@ -28,6 +28,7 @@ from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_n
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.expectations.feature_flags import KNOWN_FLAGS, is_known_flag
 from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES, normalise_version
 
 FILE_NAME = "rmqha.yaml"
@@ -38,7 +39,12 @@ MAX_PORT = 65535
 UPSTREAM = "upstream"
 DEBIAN = "debian"
 BUILDS = (UPSTREAM, DEBIAN)
-FLAG_STATES = {"true": True, "false": False, "enabled": True, "disabled": False}
+FLAG_STATES = {
+    **dict.fromkeys(("true", "enabled", "yes", "on"), True),
+    **dict.fromkeys(("false", "disabled", "no", "off"), False),
+}
+SYNONYMS = {"balancer": "proxy", "ubuntu": DEBIAN}
+MIN_FLAG_SIMILARITY = 0.85
 
 INTERFACE = re.compile(r"\w[\w.-]{0,14}", re.ASCII)
 """Matches ``ens192`` or ``bond0.100``. Linux allows 15 characters."""
@@ -203,9 +209,9 @@ class _OverridesReader:
                 expected = "a RabbitMQ version such as 3.13 or 4.1.2"
                 return normalise_version(self._read_text(node, key, normalise_version, expected))
             case "build":
-                return self._read_text(node, key, lambda text: text.lower() in BUILDS, "upstream or debian").lower()
+                return self._read_choice(node, key, BUILDS, "upstream or debian")
             case "store":
-                return self._read_text(node, key, lambda text: text.lower() in STORES, "mnesia or khepri").lower()
+                return self._read_choice(node, key, STORES, "mnesia or khepri")
             case "feature_flags":
                 return self._read_entries(node, key, self._read_flag)
             case "vip":
@@ -239,12 +245,26 @@ class _OverridesReader:
                 "a name such as stream_filtering or rabbitmq_4.0.0",
                 "write each flag of 'rabbitmqctl list_feature_flags' as NAME: STATE, with a space after the colon",
             )
+        if intended_name := _find_intended_flag(name):
+            advice = advise(Correction(FILE_NAME, get_line(node), name, intended_name))
+            expected = "a name that 'rabbitmqctl list_feature_flags' prints"
+            raise UserInputError(f"feature flag in {self.path}:{get_line(node)}", name, expected, [advice])
         expected = "true, false, enabled or disabled"
-        state = self._read_text(node, f"feature flag {name}", lambda text: text.lower() in FLAG_STATES, expected)
-        return FLAG_STATES[state.lower()]
+        return FLAG_STATES[self._read_choice(node, f"feature flag {name}", FLAG_STATES, expected)]
 
     def _read_role(self, node: yaml.Node, name: str) -> str:
-        return self._read_text(node, f"role of {name}", _is_role, "broker, proxy or ignore")
+        return self._read_choice(
+            node, f"role of {name}", [role.value for role in StatedRole], "broker, proxy or ignore"
+        )
+
+    def _read_choice(self, node: yaml.Node, what: str, choices: Collection[str], expected: str) -> str:
+        """Return one of the choices, which may be written in any case or as a synonym."""
+        text = self._read_text(node, what, bool, expected)
+        choice = SYNONYMS.get(text.lower(), text.lower())
+        if choice not in choices:
+            remedy = _advise_spelling(text, get_line(node), choices, "correct the value")
+            raise self._make_error(node, what, expected, remedy)
+        return choice
 
     def _read_mapping(self, node: yaml.Node | None, what: str, known: Collection[str] = ()) -> dict[str, yaml.Node]:
         """Return a mapping's values by key. Without ``known`` keys, any name is accepted."""
@@ -303,8 +323,13 @@ class _OverridesReader:
         return UserInputError(f"{what} in {self.path}:{get_line(node)}", got, expected, remedy)
 
 
-def _is_role(text: str) -> bool:
-    return text in list(StatedRole)
+def _find_intended_flag(name: str) -> str:
+    """Return the known flag of which this is a misspelling, or "". Any other name may be that of a plugin's flag."""
+    if is_known_flag(name) or any(character.isdecimal() for character in name):  # a newer release counts on
+        return ""
+    completions = [flag for flag in KNOWN_FLAGS if flag.startswith(f"{name}_")]
+    close_flags = difflib.get_close_matches(name, list(KNOWN_FLAGS), n=1, cutoff=MIN_FLAG_SIMILARITY)
+    return next(iter(close_flags or completions), "")
 
 
 def _is_port(text: str) -> bool:

@@ -27,12 +27,24 @@ def test_values_keep_their_text(tmp_path: Path, encoding: str) -> None:
     assert read_overrides(tmp_path) == Overrides("3.10", ("a.yaml",), {"no": "ignore"}, hosts, entry_port=5000)
 
 
+def test_usual_spellings_are_accepted(tmp_path: Path) -> None:
+    flags = "feature_flags: {stream_queue: no, quorum_queue: On, user_limits: off, of_a_plugin: yes}"
+    (tmp_path / FILE_NAME).write_text(f"roles: {{a: Broker, b: balancer}}\nbuild: Ubuntu\n{flags}")
+
+    overrides = read_overrides(tmp_path)
+
+    assert (overrides.roles, overrides.build) == ({"a": "broker", "b": "proxy"}, "debian")
+    assert list(overrides.feature_flags.values()) == [False, True, False, True]
+
+
 @pytest.mark.parametrize(
     ("text", "message"),
     [
         ("\nverison: 4.1", "yaml:2: got verison.*write version"),
         ("hosts:\n  a:\n    adress: 198.18.0.1", "yaml:3: got adress.*write address"),
         ("version: 4.1\nversion: 4.0", "repeated key in .*yaml:2"),
+        ("roles: {a: borker}", "write broker instead of borker"),
+        ("feature_flags: {khepri: on}", "write khepri_db instead of khepri"),
         ("version:4.1", "a space after the colon"),
         ("version: latest\nentry_port: 0", "(?s)got latest.*Also.*yaml:2: got 0"),
         ("roles: {a: [broker]}", "got a list; expected broker, proxy or ignore"),

@@ -52,7 +52,9 @@ def run(arguments: argparse.Namespace) -> int:
     if not folder.is_dir():
         raise UserInputError("DIR", folder, "an existing folder", "name the folder that holds the deployment")
     if path.exists() or path.is_symlink():
-        raise UserInputError(str(path), "an existing file", "none", "edit it, or remove it to get a new draft")
+        raise UserInputError(
+            str(path), "an existing file", "no file of that name", "edit it, or remove it to get a new draft"
+        )
 
     try:
         deployment = load_deployment(folder)

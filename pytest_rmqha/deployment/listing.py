@@ -116,7 +116,7 @@ def list_folder(folder: Path) -> Listing:
                     listing.files[path.relative_to(folder).as_posix()] = path
         if entry_count > MAX_ENTRIES:
             remedy = "name a folder that holds only the servers' configuration"
-            raise UserInputError(f"deployment {folder}", f"more than {MAX_ENTRIES} files", "fewer", remedy)
+            raise UserInputError(f"deployment {folder}", f"more than {MAX_ENTRIES} files", "a smaller folder", remedy)
 
     for link in links:
         _add_link(listing, link)

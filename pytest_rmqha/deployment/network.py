@@ -47,7 +47,9 @@ class AddressPool:
             if address not in self._taken:
                 self._taken.add(address)
                 return address
-        raise UserInputError(f"subnet {self.subnet}", "no free address", "a few for the run", "shorten the hosts files")
+        raise UserInputError(
+            f"subnet {self.subnet}", "no free address", "a few free addresses for the run", "shorten the hosts files"
+        )
 
 
 def _derive_subnets(stated: Mapping[str, int | None]) -> list[IPv4Network]:
@@ -117,10 +119,10 @@ def find_interface(host: str, stated: str, statements: Iterable[Statement]) -> s
             "test a copy of the folder, whose files name only the interface on which clients reach RabbitMQ. "
             "rmqha accept has no such limit, and needs the folder unchanged"
         )
-        raise UserInputError(what, " and ".join(interfaces), "one, because a copy has one network", remedy)
+        raise UserInputError(what, " and ".join(interfaces), "one interface, because a copy has one network", remedy)
     [interface] = interfaces
     if not INTERFACE.fullmatch(interface):
-        raise UserInputError(what, interface, "a name such as ens192", "write the server's own")
+        raise UserInputError(what, interface, "a name such as ens192", "write the name of the server's interface")
     return interface
 
 

@@ -39,7 +39,9 @@ def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInp
         draft = Draft({"compose": [os.path.relpath(file, folder) for file in choices[0].files]})
         notes.append(f"To keep a choice, or to merge other files, list them: {draft}")
     what = f"Compose projects with RabbitMQ in {folder}"
-    return UserInputError(what, len(projects), "one", alternatives, note="\n".join(notes), overridable=bool(choices))
+    return UserInputError(
+        what, f"{len(projects)} projects", "one project", alternatives, note="\n".join(notes), overridable=bool(choices)
+    )
 
 
 def _advise_combining(servers: Sequence[ProjectOutline], folder: Path) -> Advice:

@@ -102,7 +102,7 @@ class Copier:
         self._file_count += 1
         self._total_bytes += size
         if self._file_count > MAX_FILES or self._total_bytes > MAX_MEGABYTES * BYTES_PER_MEGABYTE:
-            got = f"too much at {self.format_path(path)}"
+            got = f"too many or too large files at {self.format_path(path)}"
             expected = f"at most {MAX_FILES} files and {MAX_MEGABYTES} MB, because they are copied"
             remedy = "mount only what the service reads, or use a named volume for its data"
             raise UserInputError(f"files of service {self.service}", got, expected, remedy)

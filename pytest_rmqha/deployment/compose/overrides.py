@@ -48,8 +48,10 @@ def find_ineffective_settings(overrides: Overrides, *, has_opaque_proxy: bool) -
     """Yield an error for each setting that the project's own files decide."""
     if overrides.build:
         what = f"build in {overrides.locate('build')}"
-        yield UserInputError(what, overrides.build, "none, because the services name their image", "remove the key")
+        yield UserInputError(
+            what, overrides.build, "no such key in a Compose project, whose services name their image", "remove the key"
+        )
     if overrides.entry_port and not has_opaque_proxy:
         what = f"entry_port in {overrides.locate('entry_port')}"
-        expected = "none, because the port is read from the files unless the proxy is opaque"
+        expected = "this key only for an opaque proxy, because the port is otherwise read from the files"
         yield UserInputError(what, overrides.entry_port, expected, "remove the key")

@@ -181,9 +181,14 @@ def _explain_inactive_brokers(brokers: Sequence[Candidate]) -> UserInputError:
 
 
 def _explain_missing_brokers(folder: Path, services: Sequence[Candidate]) -> UserInputError:
-    names = join_names(services) or "no services"
+    names = join_names(services)
     advice = advise(draft_roles(["SERVICE"], StatedRole.BROKER), when="for each service that is a broker")
-    return UserInputError(f"brokers in {folder}", f"none among {names}", "a service that runs RabbitMQ", [advice])
+    return UserInputError(
+        f"brokers in {folder}",
+        f"no broker among {names}" if services else "no services",
+        "a service that runs RabbitMQ",
+        [advice],
+    )
 
 
 def _reject_unsupported_brokers(

@@ -48,8 +48,8 @@ def reject_engine_discovery(proxy: Candidate, brokers: Sequence[Candidate]) -> N
     """Raise UserInputError if the proxy learns its servers through the engine's socket, which a run does not mount."""
     has_engine_socket = any(str(mount.get("source")).endswith(ENGINE_SOCKETS) for mount in proxy.mounts)
     if has_engine_socket and not names_a_broker(proxy, brokers):
-        got = "one that asks the container engine for its servers"
-        expected = "one whose files name the brokers"
+        got = "a proxy that asks the container engine for its servers"
+        expected = "a proxy whose files name the brokers"
         raise UserInputError(
             f"proxy {proxy.name}",
             got,
@@ -105,7 +105,9 @@ def _reject_unconfigured_image(proxy: Candidate) -> None:
     repository = split_image(proxy.image).repository.removeprefix("docker.io/library/")
     if repository in _IMAGES_WITHOUT_CONFIG and not proxy.start_script:
         what = f"configuration of proxy {proxy.name}"
-        raise UserInputError(what, "none", "a haproxy.cfg", _advise_ignoring(proxy), note="To test it too, mount it")
+        raise UserInputError(
+            what, "no configuration file", "a haproxy.cfg", _advise_ignoring(proxy), note="To test it too, mount it"
+        )
 
 
 def _unwrap_shell_command(words: Sequence[str]) -> list[str]:
@@ -234,7 +236,7 @@ def find_vip(instances: Mapping[str, Sequence[Statement]], overrides: Overrides)
     if not instances:
         return None
     if len(vips) != 1:
-        got = ", ".join(vips) or "none"
+        got = ", ".join(vips) or "no address"
         alternatives = [advise(Draft({"vip": vip}), when=f"if clients use {vip}") for vip in vips]
         what = "virtual addresses in keepalived.conf"
         raise UserInputError(what, got, "one IPv4 address", alternatives or "write it in keepalived.conf")

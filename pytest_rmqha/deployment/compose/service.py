@@ -94,7 +94,9 @@ def copy_service(name: str, body: Mapping[str, Any], project: Mapping[str, Any],
     stage = read_build(name, body, project)
     mounts = copy_mounts(name, body, project, notes)
     if not stage and not body.get("image"):
-        raise UserInputError(f"service {name}", "neither image nor build", "one of them", "correct the Compose file")
+        raise UserInputError(
+            f"service {name}", "neither image nor build", "an image or a build", "correct the Compose file"
+        )
 
     settings = _copy_settings(name, body)
     if mounts.tmpfs:

@@ -37,7 +37,12 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
     if not brokers:
         expected = "at least one service with the label rmqha.role: broker"
         remedy = "add the label to each service that runs RabbitMQ"
-        raise UserInputError(f"brokers of topology {name}", f"none among {_format_names(services)}", expected, remedy)
+        raise UserInputError(
+            f"brokers of topology {name}",
+            f"none among {_format_names(services)}" if services else "no services",
+            expected,
+            remedy,
+        )
     members = brokers | balancers
     reject_swarm_features(name, config, services, members)
 

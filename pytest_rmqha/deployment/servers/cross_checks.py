@@ -78,7 +78,9 @@ def check_servers(members: Members, servers: Sequence[UpstreamServer]) -> None:
             unknown_hosts.setdefault(server.host, server.where)
         else:
             remedy = "write the broker's name or address, or set the variables in the host's etc/default/haproxy"
-            members.problems.add(UserInputError(f"server in {server.where}", server.host, "a name or IPv4", remedy))
+            members.problems.add(
+                UserInputError(f"server in {server.where}", server.host, "a host name or an IPv4 address", remedy)
+            )
     if unknown_hosts:
         members.problems.add(_explain_unknown_hosts(unknown_hosts, members.brokers))
 

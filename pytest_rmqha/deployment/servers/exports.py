@@ -49,7 +49,7 @@ def find_export(
     if len(exports) > 1:
         names = sorted(str(file.origin.relative_to(layout.listing.folder)) for file in exports)
         alternatives = [advise(Draft({"definitions": name}), when=f"if {name} is current") for name in names]
-        problems.add(UserInputError("definitions exports", ", ".join(names), "one", alternatives))
+        problems.add(UserInputError("definitions exports", ", ".join(names), "one export", alternatives))
     if not exports:
         return ExportSearch(version=_find_first_version(loaded_files))
 

@@ -55,7 +55,7 @@ def _report_shared_addresses(members: Members, group: Sequence[DraftMember]) -> 
         if len(names) > 1:
             draft = Draft({"hosts": {name: {"address": "ADDRESS"} for name in names}})
             what = f"address of {' and '.join(names)}"
-            members.problems.add(UserInputError(what, address, "one each", [advise(draft)]))
+            members.problems.add(UserInputError(what, address, "a different address for each host", [advise(draft)]))
 
 
 def _add_aliases(members: Members, proxy: DraftMember) -> list[str]:

@@ -192,7 +192,9 @@ def _report_if_different(first_path: Path, file: MainFile, folder: Path, problem
         got = f"{first_path.relative_to(folder)} and {file.name}"
         remedy = "name the folder of one environment, with a sub-folder for each host"
         alternatives = _advise_environments([first_path, folder / file.name])
-        problems.add(UserInputError(f"{file.kind} in {folder}", got, "one for each host", alternatives or remedy))
+        problems.add(
+            UserInputError(f"{file.kind} in {folder}", got, "one such file for each host", alternatives or remedy)
+        )
 
 
 def _advise_environments(paths: Sequence[Path]) -> list[Advice]:

@@ -84,7 +84,7 @@ def _check_vips(members: Members, vips: Collection[str], usable_vips: Sequence[s
         expected = f"an address that keepalived manages ({choices})"
         members.problems.add(UserInputError(what, overrides.vip, expected, "correct it, or remove it"))
     elif not usable_vips and any(proxy.vrrp_statements for proxy in members.proxies):
-        got = ", ".join(vips) or "none"
+        got = ", ".join(vips) or "no address"
         remedy = "write the address that the servers use"
         members.problems.add(UserInputError("virtual_ipaddress in keepalived.conf", got, "an IPv4 address", remedy))
 

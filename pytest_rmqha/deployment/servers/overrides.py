@@ -59,7 +59,12 @@ def _check_hosts(members: Members, deployment: Deployment) -> Iterator[UserInput
             actual = getattr(host_by_address[member.address], key)
             if stated and stated != actual:
                 what = f"{key} of {name} in {overrides.locate('hosts', name, key)}"
-                yield UserInputError(what, stated, f"that of {member.name}", f"write {actual}, or remove it")
+                yield UserInputError(
+                    what,
+                    stated,
+                    f"{actual}, the {key} of {member.name}",
+                    f"write {actual}, or remove it",
+                )
 
 
 def _check_entry_port(members: Members, deployment: Deployment) -> Iterator[UserInputError]:

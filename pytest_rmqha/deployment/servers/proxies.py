@@ -119,6 +119,6 @@ def _reject_unread_servers(proxy: DraftMember, listing: Listing) -> None:
         advise(command, when="if HAProxy loads these files"),
         advise(draft_roles([proxy.name], StatedRole.IGNORE), when="to test without this proxy"),
     ]
-    got = f"none in {HAPROXY_CFG}, but some in {format_list(unread)}"
+    got = f"no server in {HAPROXY_CFG}, but some in {format_list(unread)}"
     expected = f"servers in {HAPROXY_CFG} or conf.d/*.cfg, which are the files that a run loads"
     raise UserInputError("HAProxy's servers", got, expected, alternatives)

@@ -307,7 +307,7 @@ sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
             "^image of a, b: got a Bitnami image",
         ),
         (brokers(deploy={"replicas": 3}), "^service a, b: got 3 replicas"),
-        ({"db": {"image": "postgres"}}, "got none among db.*roles:"),
+        ({"db": {"image": "postgres"}}, "got no broker among db.*roles:"),
         ({**brokers(), "c": {"image": "rabbitmq:4.1"}}, "official images of one release series"),
         (brokers(hostname="same"), "host name of a and b"),
         (brokers(network_mode="host"), "network_mode of service a"),

@@ -114,7 +114,7 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
     ("spoil", "message"),
     [
         (drop_brokers, "brokers of topology t: got none among lb1, lb2, web; .*rmqha.role: broker"),
-        (setting("services", to={}), "brokers of topology t: got none among no services"),
+        (setting("services", to={}), "brokers of topology t: got no services"),
         (setting("services", "a", "hostname", to=None), "host name of service a .*got none.*hostname: a"),
         (setting("services", "b", "hostname", to="host40"), "host name of b .*got host40; .*a already uses this one"),
         (

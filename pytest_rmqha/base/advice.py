@@ -10,6 +10,7 @@ import shlex
 import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from pytest_rmqha.base.masking.known import exempt_path
@@ -70,6 +71,14 @@ class Command:
 
 
 @dataclass(frozen=True)
+class VerifyCommand(Command):
+    """The command that tests a folder or a file. Unlike other commands, an importer can try it."""
+
+    path: Path
+    options: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class Untestable:
     """The statement that nothing leads to a plan. It is only for an input in which no file describes the brokers."""
 
@@ -105,9 +114,45 @@ def advise(*steps: Step, when: str = "") -> Advice:
     return Advice(steps, when)
 
 
-def verify_command(path: Path, *options: str) -> Command:
+def merge_advice(sequence: Sequence[Advice]) -> Advice:
+    """Return consecutive advice as one, with one draft for each file and only the last command that tests."""
+    if len(sequence) == 1:
+        return sequence[0]
+    edits: list[Step] = []
+    drafts: dict[str, Draft] = {}
+    commands: list[Step] = []
+    for step in chain.from_iterable(advice.steps for advice in sequence):
+        if isinstance(step, Draft):
+            earlier = drafts[step.file].settings if step.file in drafts else {}
+            drafts[step.file] = Draft(merge_settings(earlier, step.settings), step.file)
+        elif isinstance(step, Command):
+            if isinstance(step, VerifyCommand):
+                commands = [command for command in commands if not isinstance(command, VerifyCommand)]
+            if step not in commands:
+                commands.append(step)
+        elif step not in edits:
+            edits.append(step)
+    conditions = dict.fromkeys(advice.when for advice in sequence if advice.when)
+    return Advice((*edits, *drafts.values(), *commands), ", and ".join(conditions))
+
+
+def merge_settings(earlier: Mapping[str, object], later: Mapping[str, object]) -> dict[str, object]:
+    """Return the settings of both. Mappings and lists are joined, and any other later value wins."""
+    merged = dict(earlier)
+    for key, value in later.items():
+        previous = merged.get(key)
+        if isinstance(previous, Mapping) and isinstance(value, Mapping):
+            merged[key] = merge_settings(previous, value)
+        elif isinstance(previous, list) and isinstance(value, list):
+            merged[key] = list(dict.fromkeys([*previous, *value]))
+        else:
+            merged[key] = value
+    return merged
+
+
+def verify_command(path: Path, *options: str) -> VerifyCommand:
     """Return the command that tests a folder or a file."""
-    return Command(" ".join(["rmqha verify", quote_path(path), *options]))
+    return VerifyCommand(" ".join(["rmqha verify", quote_path(path), *options]), path, options)
 
 
 def quote_path(path: Path) -> str:

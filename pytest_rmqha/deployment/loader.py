@@ -18,9 +18,10 @@ from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment import collected
 from pytest_rmqha.deployment.accounting import account_for_files
 from pytest_rmqha.deployment.cluster_state import apply_stated_state
+from pytest_rmqha.deployment.completion import complete_advice
 from pytest_rmqha.deployment.compose.project import import_compose_project
 from pytest_rmqha.deployment.declared import import_config_folder, import_reference
-from pytest_rmqha.deployment.importer import Importer, Source
+from pytest_rmqha.deployment.importer import Importer, ImportRefused, Source
 from pytest_rmqha.deployment.kubernetes.search import import_manifest_file, import_manifests, names_resource
 from pytest_rmqha.deployment.listing import search_folder
 from pytest_rmqha.deployment.overrides import (
@@ -77,6 +78,20 @@ def import_source(source: Source) -> Deployment:
 
 def load_deployment(folder: Path, *, is_copy: bool = True) -> Deployment:
     """Load the deployment in a folder, or that of one YAML file. Raise UserInputError if it cannot be tested."""
+    try:
+        return _load(folder, is_copy=is_copy)
+    except ImportRefused:  # its draft has already shown the later problems
+        raise
+    except UserInputError as error:
+        path = folder.absolute()
+        if not is_copy or not path.exists():
+            raise
+        root = path.resolve() if path.is_dir() else path.parent.resolve()
+        named_path = root if path.is_dir() else root / path.name
+        raise complete_advice(error, root, named_path, _load) from None
+
+
+def _load(folder: Path, *, is_copy: bool = True) -> Deployment:
     path = folder.absolute()
     is_yaml_file = path.is_file() and path.suffix in (".yaml", ".yml") and path.name != FILE_NAME
     if not is_yaml_file and not path.is_dir():
@@ -138,10 +153,6 @@ def _reject_overlooked_cluster(deployment: Deployment, overrides: Overrides) -> 
         return
 
     step = verify_command(deployment.main_file) if deployment.main_file else draft_roles([broker], StatedRole.BROKER)
-    single = advise(step, when=f"to test the single broker {broker} instead, which is never SAFE")
+    single = advise(step, when="to test only one broker instead, which is never SAFE")
     got = f"one broker that can be tested, and {error.got}"
-    if error.advice:
-        raise UserInputError(error.what, got, error.allowed, [*error.advice, single], note=error.note)
-    raise UserInputError(
-        error.what, got, error.allowed, error.remedy, note=f"Or, {single}", overridable=not deployment.main_file
-    )
+    raise UserInputError(error.what, got, error.allowed, [*error.advice, single], note=error.note)

@@ -14,7 +14,9 @@ NOT_APPLIED = (
     "may not hold for your queues. Run rabbitmqctl export_definitions, and name the file under 'definitions:' in "
     f"{FILE_NAME}"
 )
-_SCRIPT_NAME = re.compile(r"(?i)makefile|justfile|[^.]*(?:init|setup)[^.]*|.*\.(?:(?:ba)?sh|ps1|bat|cmd|py)")
+_SCRIPT_NAME = re.compile(
+    r"(?i)makefile|justfile|[^.]*(?:init|setup)[^.]*|setup.*\.ya?ml|.*\.(?:(?:ba)?sh|ps1|bat|cmd|py)"
+)
 """Matches ``Makefile``, ``init-cluster`` or ``policies.sh``: the files that someone may run after the start."""
 _INSTRUCTIONS_NAME = re.compile(r"(?i)readme.*")
 """Matches ``README.md``, which may tell the operator to set a policy by hand."""
@@ -22,6 +24,7 @@ _SETUP_COMMAND = re.compile(
     r"^(?![ \t]*#).*?"  # a line that is not a comment
     r"(?:set_(?:operator_)?policy|import_definitions"  # rabbitmqctl set_policy
     r"|rabbitmqadmin.*(?:import|declare.*policy)"  # rabbitmqadmin declare policy
+    r"|rabbitmq_policy:"  # Ansible's module
     r"|api/(?:policies|definitions))",  # curl http://mq1:15672/api/definitions
     re.MULTILINE,
 )

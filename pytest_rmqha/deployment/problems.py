@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.base.advice import Advice, Step, end_sentence
+from pytest_rmqha.base.advice import Advice, end_sentence, merge_advice
 from pytest_rmqha.errors import UserInputError
 
 MAX_SHOWN = 10
@@ -39,27 +39,29 @@ class Problems:
         """Raise the first problem, with the others appended to its remedy."""
         if not self._errors:
             return
-        first, *others = self._errors
-        if not others:
-            raise first
+        if len(self._errors) == 1:
+            raise self._errors[0]
 
+        has_advice = all(error.advice for error in self._errors)
+        advice = merge_advice([error.advice[0] for error in self._errors]) if has_advice else None
+        raise SeveralProblems(self._errors, advice)
+
+
+class SeveralProblems(UserInputError):
+    """The first problem, with the others appended to its remedy. ``advice`` corrects all of them, if it is known."""
+
+    def __init__(self, errors: Sequence[UserInputError], advice: Advice | None) -> None:
+        first, *others = errors
         lines = [end_sentence(first.remedy), "Also:"]
         lines += [f"  - {error}" for error in others[:MAX_SHOWN]]
         omitted_count = len(others) - MAX_SHOWN
         if omitted_count > 0:
             lines.append(f"  - and {omitted_count} more")
+        if advice and not all(str(step) in "\n".join(lines) for step in advice.steps):
+            lines.append(f"In one step: {advice}")
+
         remedy = "\n".join(lines).removesuffix(".")  # the error adds the last full stop itself
         overridable = any(error.overridable for error in [first, *others[:MAX_SHOWN]])
-        combined = UserInputError(first.what, first.got, first.allowed, remedy, overridable=overridable)
-        combined.advice = _combine_advice(self._errors)
-        raise combined
-
-
-def _combine_advice(errors: list[UserInputError]) -> tuple[Advice, ...]:
-    """Return the first advice of each error as one, or nothing if any error has only a sentence."""
-    steps: list[Step] = []
-    for error in errors:
-        if not error.advice:
-            return ()
-        steps += [step for step in error.advice[0].steps if step not in steps]
-    return (Advice(tuple(steps)),)
+        super().__init__(first.what, first.got, first.allowed, remedy, overridable=overridable)
+        self.errors = tuple(errors)
+        self.advice = (advice,) if advice else ()

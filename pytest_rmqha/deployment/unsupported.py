@@ -10,8 +10,9 @@ from pytest_rmqha.base.advice import (
     Untestable,
     advise,
 )
+from pytest_rmqha.deployment.ansible import RENDERING_NOTE, advise_rendering
 from pytest_rmqha.deployment.collecting import advise_collecting
-from pytest_rmqha.deployment.kubernetes.rendering import BITNAMI_REASON
+from pytest_rmqha.deployment.docker_run import advise_compose_files
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.listing import Listing, read_head
 from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
@@ -26,7 +27,7 @@ ADVISED_BROKERS = ("mq1", "mq2", "mq3")
 """The names for brokers that have settings, but that no file names."""
 
 _SEARCHED_FILE_NAME = re.compile(
-    r"(?i)[^.]*|.*\.(?:ya?ml|conf|config|env|(?:ba)?sh|ps1|bat|cmd|tf|pp|rb|sls|md|adoc|rst|j2|erb|(?:tf)?tpl)"
+    r"(?i)[^.]*|.*\.(?:ya?ml|conf|config|env|(?:ba)?sh|ps1|bat|cmd|tf|pp|rb|sls|md|adoc|rst|j2|erb|(?:tf)?tpl|tmpl)"
 )
 """Matches ``Makefile``, ``site.yml`` or ``README.md``: the kinds of file that may describe a cluster."""
 _SIGN_OF_CLUSTER = re.compile(
@@ -43,10 +44,25 @@ _SIGN_OF_CLUSTER = re.compile(
 def explain_missing_brokers(layout: Layout) -> UserInputError:
     """Return the error for a folder in which no broker was found, with the most specific reason that applies."""
     folder = layout.listing.folder
+    files = layout.list_loose_files()
+    if error := explain_setup(folder, files):
+        return error
     if layout.kinds:
         return _explain_unnamed_brokers(layout)
-    files = layout.list_loose_files()
     return explain_cluster(folder, files) or _explain_unrelated_files(layout.listing)
+
+
+def explain_setup(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
+    """Return the error for a script or a playbook whose result can be drafted without the servers, if there is one."""
+    what = f"deployment {folder}"
+    drafts = advise_compose_files(folder, files)
+    if drafts and any(_describes_cluster(path) for path in files.values()):  # otherwise they may be separate brokers
+        return UserInputError(what, "brokers that 'docker run' starts", "a Compose file, as no script is run", drafts)
+    if rendering := advise_rendering(folder, files):
+        alternatives = [rendering, advise_collecting(when="to copy the rendered files from the servers")]
+        got = "files that Ansible puts on the servers"
+        return UserInputError(what, got, "a folder of files for each host", alternatives, note=RENDERING_NOTE)
+    return None
 
 
 def has_broker_files(layout: Layout) -> bool:
@@ -74,15 +90,21 @@ def _explain_unrelated_files(listing: Listing) -> UserInputError:
     alternatives = [advise_collecting(when="if the brokers run on servers")]
     if not any(_mentions_rabbitmq(name, path) for name, path in listing.files.items()):
         alternatives.insert(0, advise(Untestable("none of its files describes the brokers")))
-    elif any(_installs_bitnami_chart(path) for path in listing.files.values()):
-        alternatives.insert(0, advise(Untestable(BITNAMI_REASON), when="if the brokers come from Bitnami's chart"))
+    elif error := _explain_terraform(listing.folder, listing.files):
+        return error
     note = "If another folder holds their files, name that folder"
     return UserInputError(f"deployment {listing.folder}", got, expected, alternatives, note=note)
 
 
-def _installs_bitnami_chart(path: Path) -> bool:
-    head = read_head(path).lower() if _SEARCHED_FILE_NAME.fullmatch(path.name) else ""
-    return "bitnami" in head and "rabbitmq" in head
+def _explain_terraform(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
+    names = [name for name in files if name.endswith(".tf")]
+    if not names:
+        return None
+    got = f"a Terraform configuration ({format_list(names, MAX_NAMES_SHOWN)})"
+    expected = "the brokers' files, which exist only on the servers that Terraform has created"
+    advice = advise_collecting(when="to copy them from those servers")
+    note = "If the brokers run in containers there, copy their Compose file instead. A managed service cannot be tested"
+    return UserInputError(f"deployment {folder}", got, expected, [advice], note=note)
 
 
 def _mentions_rabbitmq(name: str, path: Path) -> bool:
@@ -94,14 +116,16 @@ def _mentions_rabbitmq(name: str, path: Path) -> bool:
 
 def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
     """Return the error for files that describe a cluster in a form that no importer reads, if there are any."""
-    if error := explain_other_cluster(folder):
+    if error := explain_other_cluster(folder) or explain_setup(folder, files):
         return error
     names = [name for name, path in files.items() if _describes_cluster(path)]
     if not names:
         return None
+    if error := _explain_terraform(folder, files):
+        return error
     templates = [name for name in names if is_template(name)]
     if templates:
-        return explain_templates(folder, templates)
+        return explain_templates(folder, templates, files)
 
     got = f"scripts, settings or instructions that form a cluster ({format_list(names)})"
     expected = "a Compose service or a folder of files for each broker, because scripts and playbooks are not run"

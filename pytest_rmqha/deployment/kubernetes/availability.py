@@ -105,7 +105,9 @@ def _check_folder(workload: BrokerWorkload, folder: PurePosixPath) -> Verdict | 
 
     volume = workload.pod["volumes"].find_item(volume_name)
     if volume is None and mount is not None and volume_name != OPERATOR_VOLUME:
-        raise mount.value["name"].reject("the name of a volume or of a claim template, or the pod cannot start")
+        claims = [claim["metadata"]["name"].text for claim in workload.controller["volumeClaimTemplates"].items]
+        remedy = mount.value["name"].advise_spelling(claims, workload.resource.folder)
+        raise mount.value["name"].reject("the name of a volume or of a claim template, or the pod cannot start", remedy)
     if volume is not None and _is_ephemeral(volume):
         kind = next((key for key in EPHEMERAL_VOLUMES if volume[key].is_written), "name")
         return _fail(
@@ -132,7 +134,7 @@ def _check_start_order(workload: BrokerWorkload) -> Verdict:
     default_policy = "OrderedReady" if workload.resource.kind == STATEFUL_SET else "Parallel"
     if (policy.text or default_policy) == "Parallel" or len(workload.pod_names) == 1:
         return Verdict(Outcome.HELD, STARTS_AGAIN, "no pod waits for another to be ready")
-    if _find_command(workload, _FORCES_BOOT):
+    if _forces_boot(workload):
         return Verdict(Outcome.HELD, STARTS_AGAIN, "the first pod is forced to boot without its peers")
 
     reason = "after a full stop, the first pod waits for peers that start only when it is ready"
@@ -166,6 +168,13 @@ def _needs_running_broker(probe: Value, container: Value) -> bool | None:
     if _ONLY_PINGS.fullmatch(command):
         return False
     return True if _NEEDS_BOOT.search(command) and "||" not in command else None
+
+
+def _forces_boot(workload: BrokerWorkload) -> bool:
+    variable = workload.container["env"].find_item("RABBITMQ_FORCE_BOOT")
+    if workload.is_bitnami and variable is not None and variable["value"].text.lower() in ("yes", "true", "1"):
+        return True
+    return _find_command(workload, _FORCES_BOOT) is not None
 
 
 def _find_command(workload: BrokerWorkload, pattern: re.Pattern[str]) -> Value | None:
@@ -205,7 +214,7 @@ def _list_risks(workload: BrokerWorkload, files: MemberFiles, node_names: Mappin
             "Add a podAntiAffinity on kubernetes.io/hostname"
         )
         yield Note(KNOWN_RISK, text, names)
-    if _find_command(workload, _FORCES_BOOT):
+    if _forces_boot(workload):
         text = (
             "a pod forces its broker to boot, which the copy does not do, and which can discard its peers' newer data"
         )

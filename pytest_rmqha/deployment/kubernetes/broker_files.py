@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import PurePosixPath
 
 from pytest_rmqha.base.advice import Draft, advise
@@ -13,10 +15,14 @@ from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME, get_var
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, MemberFiles, find_file_at
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
-from pytest_rmqha.deployment.kubernetes.commands import COOKIE_FILE, follow_commands
+from pytest_rmqha.deployment.kubernetes import bitnami
+from pytest_rmqha.deployment.kubernetes.commands import COOKIE_FILE, CommandFollower, UnknownCommand
+from pytest_rmqha.deployment.kubernetes.own_image import OwnImage
+from pytest_rmqha.deployment.kubernetes.pods import advise_copying_from_pods
 from pytest_rmqha.deployment.kubernetes.references import SECRET, References
 from pytest_rmqha.deployment.kubernetes.selection import CONTAINER_PREFIX
 from pytest_rmqha.deployment.kubernetes.values import Value
+from pytest_rmqha.deployment.kubernetes.variables import read_common_variables
 from pytest_rmqha.deployment.kubernetes.volumes import Volumes, list_mounts
 from pytest_rmqha.deployment.kubernetes.workload import BrokerWorkload
 from pytest_rmqha.deployment.overrides import StatedRole
@@ -31,23 +37,30 @@ PATH_VARIABLES = {
     PLUGINS_FILE: "ENABLED_PLUGINS_FILE",
 }
 """The variable that can move each main file."""
-COPY_FROM_POD = (
-    "Otherwise, copy /etc/rabbitmq from a running pod into a ConfigMap that is mounted there, and test a copy of the "
-    "resources without that command"
-)
+COPY_FROM_PODS = "to test the files of the running pods"
+_NAMES_SETTINGS = re.compile(r"rabbitmq(?:-env)?\.conf|advanced\.config|/conf\.d\b")
+"""Matches in a command that evidently works on the settings."""
 
 
 class PodFiles:
     """The files that every pod of a workload has when its broker starts."""
 
-    def __init__(self, workload: BrokerWorkload, references: References, ignored_names: Collection[str]) -> None:
+    def __init__(
+        self,
+        workload: BrokerWorkload,
+        references: References,
+        ignored_names: Collection[str],
+        own_image: OwnImage | None,
+    ) -> None:
+        self.own_image = own_image
         self._ignored_names = ignored_names
         self._workload = workload
         self._references = references
         self._notes = references.notes
         self._volumes = Volumes(workload, references)
         self._mounts = list_mounts(workload.container)
-        self._unknown_commands: list[tuple[Value, str]] = []
+        self._unknown_commands: list[tuple[Value, UnknownCommand]] = []
+        self._volumes.add_image_files(own_image.list_files() if own_image else {})
         for container in (*workload.pod["initContainers"].items, workload.container):
             self._follow(container)
 
@@ -65,14 +78,17 @@ class PodFiles:
             container is not self._workload.container and not container["command"] and not container["args"]
         )
         if runs_own_entrypoint:
-            self._unknown_commands.append((container, "the entrypoint of its image"))
-        elif program := follow_commands(container, self._volumes):
-            self._unknown_commands.append((container, program))
+            self._unknown_commands.append((container, UnknownCommand("the entrypoint of its image", "")))
+            return
+        read_variables = partial(read_common_variables, self._workload, container, self._references)
+        if commands := CommandFollower(container, self._volumes, read_variables).follow():
+            text = "\n".join(command.text for command in commands)
+            self._unknown_commands.append((container, UnknownCommand(commands[0].name, text)))
 
     def list_files(self, variables: Mapping[str, str]) -> list[ConfigFile]:
         """Return the files of a broker with these variables. Raise UserInputError if its settings are unknown."""
         by_target = {file.target: file for file in self._workload.files}
-        for path, file in self._volumes.list_visible(self._workload.container).items():
+        for path, file in self._list_visible(variables).items():
             if path.name != COOKIE_FILE:  # the run generates the cookie
                 by_target[str(path)] = file
 
@@ -84,6 +100,22 @@ class PodFiles:
         self._check_commands(needed_paths)
         self._check_missing_secrets([path for path in needed_paths if str(path) not in by_target])
         return [*self._enable_management(files, main_paths[PLUGINS_FILE]), *self._list_folders(files)]
+
+    def _list_visible(self, variables: Mapping[str, str]) -> dict[PurePosixPath, ConfigFile]:
+        workload = self._workload
+        files = self._volumes.list_visible(workload.container)
+        if not workload.is_bitnami:
+            return files
+        if not bitnami.states_settings(files):
+            self._check_missing_secrets([bitnami.MOUNTED_SETTINGS / "rabbitmq.conf"])
+            raise UserInputError(
+                f"image in {workload.container['image'].position}",
+                "Bitnami's image, whose scripts generate the settings from variables",
+                f"all settings in a rabbitmq.conf at {bitnami.MOUNTED_SETTINGS}, as in Bitnami's chart",
+                [advise_copying_from_pods([workload], when=COPY_FROM_PODS)],
+            )
+        self._notes.substitute(bitnami.SUBSTITUTION)
+        return bitnami.translate_files(files, variables)
 
     def _select_read_files(
         self, files: Mapping[str, ConfigFile], main_paths: Mapping[str, str]
@@ -103,22 +135,36 @@ class PodFiles:
         setting_volumes = set()
         for mount in self._mounts:
             holds_needed_path = any(path.is_relative_to(mount.path) for path in needed_paths)
-            if holds_needed_path or mount.path.is_relative_to(SETTINGS_FOLDER):
+            if (
+                holds_needed_path
+                or mount.path.is_relative_to(SETTINGS_FOLDER)
+                or mount.path == bitnami.MOUNTED_SETTINGS
+            ):
                 setting_volumes.add(mount.volume)
 
-        for container, program in self._unknown_commands:
+        for container, command in self._unknown_commands:
             name = container["name"].text
             volumes = {mount.volume for mount in list_mounts(container)}
             may_write_settings = container is self._workload.container or not setting_volumes.isdisjoint(volumes)
             if may_write_settings and CONTAINER_PREFIX + name not in self._ignored_names:
-                what = f"command of the container {name} in {(container['command'] or container['args']).position}"
-                expected = "commands that only copy files, because the settings that others produce are unknown"
-                draft = Draft({"roles": {CONTAINER_PREFIX + name: StatedRole.IGNORE.value}})
-                advice = advise(draft, when="if it changes none of the brokers' settings")
-                raise UserInputError(what, program, expected, [advice], note=COPY_FROM_POD)
+                raise self._explain_command(container, command)
             self._notes.substitute(
-                f"The container {name} does not run {program}, so the copy lacks whatever that writes."
+                f"The container {name} does not run {command.name}, so the copy lacks whatever that writes."
             )
+
+    def _explain_command(self, container: Value, command: UnknownCommand) -> UserInputError:
+        """Return the error for a command. The user is not invited to skip one that evidently writes settings."""
+        name = container["name"].text
+        texts = [command.text]
+        if self.own_image:
+            texts += [file.text for file in self.own_image.files if file.name in command.text]
+        alternatives = [advise_copying_from_pods([self._workload], when=COPY_FROM_PODS)]
+        if not any(_NAMES_SETTINGS.search(text) for text in texts):
+            draft = Draft({"roles": {CONTAINER_PREFIX + name: StatedRole.IGNORE.value}})
+            alternatives.insert(0, advise(draft, when=f"if {command.name} changes none of the brokers' settings"))
+        what = f"command of the container {name} in {(container['command'] or container['args']).position}"
+        expected = "commands that only copy files, because the settings that others produce are unknown"
+        return UserInputError(what, command.name, expected, alternatives)
 
     def _check_missing_secrets(self, absent_paths: Sequence[PurePosixPath]) -> None:
         """Refuse a missing Secret that may hold settings or definitions. Others hold passwords and certificates."""

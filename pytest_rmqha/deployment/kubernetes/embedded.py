@@ -54,7 +54,9 @@ def decode_base64(value: Value) -> bytes:
         return base64.b64decode(encoded, validate=True)
     except ValueError:
         remedy = "encode the value, or move it to stringData"
-        raise UserInputError(f"{value.key} in {value.position}", "other text", "base64", remedy) from None
+        raise UserInputError(
+            f"{value.key} in {value.position}", "text that is not base64", "an encoded value", remedy
+        ) from None
 
 
 def _is_literal_block(value: Value) -> bool:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.base.advice import Untestable, advise
+from pytest_rmqha.config.editing.derived import DerivedFile
 from pytest_rmqha.config.lint.peers import BACKEND, NODES, get_backend_name
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable, resolve_node_name
@@ -20,20 +21,28 @@ from pytest_rmqha.deployment.compose.broker_image import (
     is_official,
     read_version,
 )
-from pytest_rmqha.deployment.compose.candidate import split_image
 from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.discovery import find_peers, uses_node_list
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file
 from pytest_rmqha.deployment.importer import Source
-from pytest_rmqha.deployment.kubernetes import rendering, topology
+from pytest_rmqha.deployment.kubernetes import bitnami, rendering, topology
 from pytest_rmqha.deployment.kubernetes.availability import inspect_pods
 from pytest_rmqha.deployment.kubernetes.broker_files import PEERS_FILE, PodFiles, list_peers
 from pytest_rmqha.deployment.kubernetes.cluster_operator import read_operated_workload
+from pytest_rmqha.deployment.kubernetes.own_image import OwnImage, find_own_image
 from pytest_rmqha.deployment.kubernetes.references import References
-from pytest_rmqha.deployment.kubernetes.resources import Manifests, Resource
+from pytest_rmqha.deployment.kubernetes.releases import find_releases
+from pytest_rmqha.deployment.kubernetes.resources import RENDERED_FOLDER, Manifests, Resource
 from pytest_rmqha.deployment.kubernetes.selection import choose_cluster, find_clusters
 from pytest_rmqha.deployment.kubernetes.variables import read_variables
-from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_KIND, BrokerWorkload, read_plain_workload
+from pytest_rmqha.deployment.kubernetes.workload import (
+    OPERATOR_KIND,
+    BrokerWorkload,
+    is_private_build,
+    may_be_own_image,
+    read_plain_workload,
+)
+from pytest_rmqha.deployment.manual_setup import find_setup_files, has_setup_command
 from pytest_rmqha.deployment.network import GATEWAY_OCTET, AddressPool
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides, StatedRole
@@ -48,8 +57,6 @@ PLUGINS_VARIABLE = "RABBITMQ_ENABLED_PLUGINS"
 COOKIE = "RABBITMQ_ERLANG_COOKIE"
 NEWEST_SERIES = list(SERIES)[-1]
 KEYS_WITHOUT_EFFECT = ("compose", "hosts", "vip", "entry_port", "build")
-_PUBLIC_REGISTRY = re.compile(r"docker\.io/|(?:.*/)?library/")
-"""Matches the start of ``docker.io/rabbitmq`` or ``mirror.example/library/rabbitmq``."""
 _SETS_DEFINITIONS = re.compile(
     r"set_(?:operator_)?policy|import_definitions|rabbitmqadmin|api/(?:policies|definitions)"
 )
@@ -80,10 +87,11 @@ def _reject_keys_without_effect(overrides: Overrides) -> None:
 def _build_deployment(source: Source, workload: BrokerWorkload, references: References) -> Deployment:
     notes = references.notes
     image_notes = Notes()
-    image = _choose_image(workload, source.overrides.version, image_notes)
+    own_image = _find_own_image(workload, references)
+    image = _choose_image(workload, own_image, source.overrides.version, image_notes)
     pool = AddressPool({})
     gateway = pool.take(GATEWAY_OCTET)
-    pod_files = PodFiles(workload, references, source.overrides.list_names(StatedRole.IGNORE))
+    pod_files = PodFiles(workload, references, source.overrides.list_names(StatedRole.IGNORE), own_image)
     pods = {name: _read_pod(workload, name, pool.take(), pod_files, references) for name in workload.pod_names}
     node_names = {name: resolve_node_name(files, name, files.environment) for name, files in pods.items()}
 
@@ -126,22 +134,37 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
     )
 
 
-def _choose_image(workload: BrokerWorkload, stated_version: str, notes: Notes) -> BrokerImageChoice:
+def _find_own_image(workload: BrokerWorkload, references: References) -> OwnImage | None:
+    notes = references.notes
+    own_image = find_own_image(references.manifests, notes) if may_be_own_image(workload.image) else None
+    if own_image is None:
+        return None
+    notes.assume(f"{workload.image} is built from {own_image.dockerfile}.")
+    if not own_image.is_replaceable:
+        notes.assume(f"The plan shows no setting or plugin that the commands of {own_image.dockerfile} add.")
+    return own_image
+
+
+def _choose_image(
+    workload: BrokerWorkload, own_image: OwnImage | None, stated_version: str, notes: Notes
+) -> BrokerImageChoice:
     image = workload.image
     if BITNAMI.search(image):
-        if not workload.is_operated:
-            advice = [advise(Untestable(rendering.BITNAMI_REASON))]
-            what = f"image in {workload.container['image'].position}"
-            raise UserInputError(what, image, "the official image, or one that is built on it", advice)
-        image = f"rabbitmq:{read_version(image) or NEWEST_SERIES}-management"  # the operator writes all settings
-        notes.substitute(f"{image} replaces {workload.image}.")
+        choice = choose_management_image(f"rabbitmq:{read_version(image) or 'latest'}", stated_version, notes)
+        notes.substitute(f"{choice.image} replaces {image}.")
+        return choice
+    if own_image is not None and own_image.is_replaceable:
+        base = own_image.stage.build.base
+        choice = choose_management_image(base, stated_version, notes)
+        notes.substitute(f"{choice.image}, with what {own_image.dockerfile} adds to {base}, replaces {image}.")
+        return choice
+    if own_image is not None:
+        return BrokerImageChoice(image, stated_version or own_image.version or read_version(image))
     if not image:
         image = f"rabbitmq:{stated_version or NEWEST_SERIES}-management"
         if not stated_version:
             notes.assume(f"The operator chooses the image, taken to be {image}. State 'version:' in {FILE_NAME}.")
-    repository, tag = split_image(image)
-    is_private_build = "/" in repository and not _PUBLIC_REGISTRY.match(repository) and not tag[:1].isdecimal()
-    if is_private_build:  # a mirror of the official image would keep its tag
+    if is_private_build(image):
         return BrokerImageChoice(image, stated_version)
     if not is_official(image):
         return BrokerImageChoice(image, stated_version or read_version(image))
@@ -159,8 +182,12 @@ def _read_pod(
 ) -> MemberFiles:
     """Return the files and the variables of one broker."""
     variables = read_variables(workload, name, address, references)
+    if pod_files.own_image:
+        variables = {**pod_files.own_image.variables, **variables}
     variables.pop(COOKIE, None)  # the run generates the cookie
     files = pod_files.list_files(variables)
+    if workload.is_bitnami:
+        variables = bitnami.translate_variables(variables)
 
     has_long_name = get_variable("USE_LONGNAME", files, variables).value.strip().lower() in YES
     stated_name = get_variable("NODENAME", files, variables).value
@@ -250,6 +277,8 @@ def _note_omissions(workload: BrokerWorkload, resources: Sequence[Resource], ref
         notes.assume(f"The topology resources in {format_list(files, MAX_FILES_SHOWN)} are applied together.")
     for chart in rendering.find_broker_charts(references.manifests):
         notes.assume(f"The Helm chart in {_name(chart, references)} is not what deploys {workload.resource}.")
+    for release in find_releases(references.manifests):
+        notes.assume(f"The Helm release in {_name(release.path, references)} is NOT TESTED.")
 
 
 def _name(path: Path, references: References) -> str:
@@ -264,6 +293,7 @@ def _list_skipped_setup(
     for resource in topology.find_unassigned(references):
         yield f"{resource}, whose connectionSecret may lead to this cluster"
     yield from (_name(path, references) for path in references.manifests.templates)
+    yield from _list_setup_scripts(files, references, has_definitions=bool(resources or find_boot_definitions(files)))
     hook = workload.container["lifecycle"]["postStart"]
     if _may_set_definitions(" ".join(hook["exec"]["command"].texts), files):
         yield f"the postStart hook in {_name(hook.file.origin, references)}"
@@ -271,6 +301,19 @@ def _list_skipped_setup(
         for container in job.spec["template"]["spec"]["containers"].items:
             if _SETS_DEFINITIONS.search(" ".join([*container["command"].texts, *container["args"].texts])):
                 yield str(job)
+
+
+def _list_setup_scripts(files: MemberFiles, references: References, *, has_definitions: bool) -> list[str]:
+    """Return the scripts and instructions that set policies, in the folder or in the pod."""
+    folder = references.manifests.folder
+    paths = references.manifests.paths
+    if folder.name == RENDERED_FOLDER:  # they are beside the chart
+        paths = Manifests(folder.parent).paths
+    names = find_setup_files({os.path.relpath(path, folder): path for path in paths}, has_definitions=has_definitions)
+    for file in files:
+        if isinstance(file, DerivedFile) and file.name.endswith(".sh") and has_setup_command(file.text):
+            names.append(file.target)
+    return names
 
 
 def _may_set_definitions(command: str, files: Sequence[ConfigFile]) -> bool:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.base.advice import Advice, Command, Untestable, advise, quote_path, verify_command
+from pytest_rmqha.base.advice import Advice, Command, advise, quote_path, verify_command
 from pytest_rmqha.config.source.yaml_reader import parse_nodes
+from pytest_rmqha.deployment.kubernetes.releases import HelmRelease
 from pytest_rmqha.deployment.kubernetes.resources import CHART_FILE, RENDERED_FOLDER, YAML_SUFFIXES, Manifests
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.errors import UserInputError
@@ -21,7 +23,6 @@ KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization
 INCLUDING_KEYS = ("resources", "bases", "components")
 KEYS_WITHOUT_EFFECT = ("apiVersion", "kind", "metadata", "namespace", "labels", "commonLabels", "commonAnnotations")
 """These change nothing that a run tests."""
-BITNAMI_REASON = "Bitnami's image builds its settings with scripts of its own, so no file states them"
 _BROKER_TEMPLATE = re.compile(r"kind:\s*[\"']?(?:RabbitmqCluster|StatefulSet|Deployment)\b")
 _MENTIONS_BROKER_IMAGE = re.compile(
     r"RabbitmqCluster|(?:image|repository|name):\s*[\"']?(?:\S*/)?rabbitmq(?:[:@\"'\s]|$)"
@@ -112,13 +113,30 @@ def explain_charts(manifests: Manifests, charts: Sequence[Path]) -> UserInputErr
     advice = []
     for chart in charts:
         dependencies = _read_dependencies(chart)
-        if "bitnami" in dependencies or "bitnami/rabbitmq" in read_head(chart / "values.yaml"):
-            continue
         command = f"helm template rabbitmq {quote_path(chart)}"
-        if dependencies:
+        if dependencies or "\ndependencies:" in read_head(chart / CHART_FILE):
             command += " --dependency-update"
         advice.append(_advise_rendering(manifests, chart, command, " (add your own release name and --values)"))
-    return _explain(manifests, "a Helm chart", charts, advice or [advise(Untestable(BITNAMI_REASON))])
+    return _explain(manifests, "a Helm chart", charts, advice)
+
+
+def explain_releases(manifests: Manifests, releases: Sequence[HelmRelease]) -> UserInputError:
+    advice = []
+    for release in releases:
+        when = f"to test the release in {release.path.relative_to(manifests.folder)}"
+        advice.append(replace(_advise_rendering(manifests, release.path, release.command), when=when))
+    paths = list(dict.fromkeys(release.path for release in releases))
+    return _explain(manifests, releases[0].kind, paths, advice)
+
+
+def explain_templates(manifests: Manifests) -> UserInputError:
+    """Return the error for resources with placeholders, which only the user's own tool can fill in."""
+    rendered = quote_path(manifests.folder / RENDERED_FOLDER)
+    sources = " ".join(quote_path(path) for path in manifests.templates)
+    render = Command(f"mkdir -p {rendered} && YOUR_RENDERING_COMMAND {sources} > {rendered}/resources.yaml")
+    when = "to fill in the placeholders as your deployment does"
+    advice = advise(render, verify_command(manifests.folder / RENDERED_FOLDER), when=when)
+    return _explain(manifests, "templates of Kubernetes resources", manifests.templates, [advice])
 
 
 def _advise_rendering(manifests: Manifests, source: Path, command: str, hint: str = "") -> Advice:

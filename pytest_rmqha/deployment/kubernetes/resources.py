@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -14,7 +14,7 @@ import yaml
 from pytest_rmqha.config.source.config_file import ConfigFile, read_file
 from pytest_rmqha.config.source.limits import MAX_SETTINGS_MEGABYTES, MEGABYTE
 from pytest_rmqha.config.source.yaml_reader import YamlReader, get_line
-from pytest_rmqha.deployment.kubernetes.values import Value
+from pytest_rmqha.deployment.kubernetes.values import Value, walk_mappings
 from pytest_rmqha.deployment.listing import read_head, search_folder
 from pytest_rmqha.errors import UserInputError
 
@@ -32,6 +32,8 @@ class Resource:
     """An object with an ``apiVersion`` and a ``kind``."""
 
     body: Value
+    folder: Path
+    """The deployment's folder."""
 
     @property
     def kind(self) -> str:
@@ -71,14 +73,18 @@ class Resource:
 
 
 class _ManifestReader(YamlReader):
-    def read(self, file: ConfigFile, *, may_be_template: bool) -> Iterator[Resource]:
+    def read(self, file: ConfigFile, folder: Path, *, may_be_template: bool) -> Iterator[Resource]:
         """Yield the resources at any depth, because a List or a playbook wraps them."""
         roots = self._parse_documents(file.text)
         resources = []
-        for node in _walk_mappings(roots, lambda node: not _is_resource(Value(file, node, 0))):
+
+        def list_wrapped(mapping: yaml.MappingNode) -> list[yaml.Node]:
+            return [] if _is_resource(Value(file, mapping, 0)) else _list_values(mapping)
+
+        for node in walk_mappings(roots, list_wrapped):
             body = Value(file, node, get_line(node))
             if _is_resource(body):
-                resources.append(Resource(body))
+                resources.append(Resource(body, folder))
         if may_be_template:
             self._reject_placeholders(resources)
         yield from resources
@@ -86,26 +92,13 @@ class _ManifestReader(YamlReader):
     def _reject_placeholders(self, resources: Sequence[Resource]) -> None:
         """Raise UserInputError for an unquoted ``{{ name }}``, which YAML takes for a mapping with a mapping as key."""
         roots = [resource.body.node for resource in resources if resource.body.node is not None]
-        for node in _walk_mappings(roots, lambda _: True):
+        for node in walk_mappings(roots, _list_values):
             if any(isinstance(key, yaml.MappingNode) for key, _ in node.value):
                 raise self._make_error(get_line(node), "value", "a placeholder", "a value", "render the template")
 
 
-def _walk_mappings(roots: Sequence[yaml.Node], enters: Callable[[yaml.Node], bool]) -> Iterator[yaml.MappingNode]:
-    """Yield each mapping once, in the order of the file, and look into those that ``enters`` accepts."""
-    waiting = list(reversed(roots))
-    visited = set()
-    while waiting:
-        node = waiting.pop()
-        if id(node) in visited:
-            continue
-        visited.add(id(node))
-        if isinstance(node, yaml.SequenceNode):
-            waiting += reversed(node.value)
-        elif isinstance(node, yaml.MappingNode):
-            yield node
-            if enters(node):
-                waiting += [value for _, value in reversed(node.value)]
+def _list_values(mapping: yaml.MappingNode) -> list[yaml.Node]:
+    return [value for _, value in mapping.value]
 
 
 def _is_resource(body: Value) -> bool:
@@ -167,13 +160,13 @@ class Manifests:
             raise UserInputError(f"manifest {path}", got, f"at most {MAX_SETTINGS_MEGABYTES} MB", remedy)
         may_be_template = _TEMPLATE_ACTION.search(file.text) is not None
         try:
-            return list(_ManifestReader(str(path)).read(file, may_be_template=may_be_template))
+            return list(_ManifestReader(str(path)).read(file, self.folder, may_be_template=may_be_template))
         except UserInputError as error:
             if may_be_template:
                 self.templates.append(path)
                 return []
             if _SECRET_KIND.search(file.text):  # the reader quotes the line
-                raise UserInputError(error.what, "other text", "valid YAML", "correct the syntax") from None
+                raise UserInputError(error.what, "a syntax error", "valid YAML", "correct the syntax") from None
             raise
 
 

@@ -8,6 +8,7 @@ from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.kubernetes import rendering
 from pytest_rmqha.deployment.kubernetes.importer import import_kubernetes
+from pytest_rmqha.deployment.kubernetes.releases import find_releases
 from pytest_rmqha.deployment.kubernetes.resources import Manifests
 from pytest_rmqha.deployment.kubernetes.selection import (
     advise_on_clusters,
@@ -26,7 +27,7 @@ def import_manifest_file(source: Source) -> Deployment | None:
     manifests = Manifests(source.folder)
     clusters = find_clusters(manifests, source.file)
     if not clusters and manifests.templates:
-        raise _explain_templates(manifests)
+        raise rendering.explain_templates(manifests)
     return import_kubernetes(source, manifests, clusters) if clusters else None
 
 
@@ -55,7 +56,9 @@ def list_cluster_files(folder: Path) -> list[Path]:
         paths = [cluster.path for cluster in find_clusters(manifests)]
     except UserInputError:
         return []
-    return list(dict.fromkeys([*paths, *manifests.templates]))
+    charts = rendering.find_broker_charts(manifests)
+    releases = [release.path for release in find_releases(manifests)]
+    return list(dict.fromkeys([*paths, *manifests.templates, *charts, *releases]))
 
 
 def explain_other_cluster(folder: Path) -> UserInputError | None:
@@ -75,11 +78,6 @@ def explain_other_cluster(folder: Path) -> UserInputError | None:
 def _explain_unrendered(manifests: Manifests) -> UserInputError | None:
     if charts := rendering.find_broker_charts(manifests):
         return rendering.explain_charts(manifests, charts)
-    return _explain_templates(manifests) if manifests.templates else None
-
-
-def _explain_templates(manifests: Manifests) -> UserInputError:
-    names = format_list([path.relative_to(manifests.folder) for path in manifests.templates])
-    remedy = "render them into a new folder as your deployment tool does, and name that folder"
-    got = f"templates of Kubernetes resources ({names})"
-    return UserInputError(f"deployment {manifests.folder}", got, "the resources as they are applied", remedy)
+    if releases := find_releases(manifests):
+        return rendering.explain_releases(manifests, releases)
+    return rendering.explain_templates(manifests) if manifests.templates else None

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import difflib
 import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 import yaml
 
+from pytest_rmqha.base.advice import Advice, Correction, advise
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -157,15 +161,42 @@ class Value:
             text = self.key
         return Location(self.file.short_origin, self.line, text, fix=fix)
 
-    def reject(self, expected: str, remedy: str = "correct the value") -> UserInputError:
+    def advise_spelling(self, known: Iterable[str], folder: Path) -> str | list[Advice]:
+        """Return the correction to the known name that resembles this value, or else a sentence."""
+        names = list(known)
+        close_names = difflib.get_close_matches(self.text, names, n=1) or [name for name in names if self.text in name]
+        if len(close_names) != 1:
+            return "correct the value"
+        name = close_names[0]
+        file = str(self.file.origin.relative_to(folder))
+        old = f"{self.key}: {self.text}"
+        if old not in self.file.text.split("\n")[self.line - 1]:  # it is quoted, or on another line
+            return f"write {name}, if that is meant"
+        return [advise(Correction(file, self.line, old, f"{self.key}: {name}"), when=f"if {name} is meant")]
+
+    def reject(self, expected: str, remedy: str | list[Advice] = "correct the value") -> UserInputError:
         got = truncate(describe_node(self.node), MAX_SHOWN) if self.node is not None else "nothing"
         return UserInputError(f"{self.key or 'resource'} in {self.position}", got, expected, remedy)
 
 
 def _list_pairs(mapping: yaml.MappingNode) -> list[tuple[yaml.ScalarNode, yaml.Node]]:
     """Return the keys and values, with those that ``<<`` merges in. Of equal keys, the last one counts."""
-    groups = []
-    waiting: list[yaml.Node] = [mapping]
+    pairs = []
+    for merged in reversed(list(walk_mappings([mapping], _list_merged))):
+        pairs += [(key, node) for key, node in merged.value if isinstance(key, yaml.ScalarNode)]
+    return [(key, node) for key, node in pairs if key.value != MERGE_KEY]
+
+
+def _list_merged(mapping: yaml.MappingNode) -> list[yaml.Node]:
+    """Return the values of ``<<``. Of several such keys, the last one wins."""
+    return [value for key, value in reversed(mapping.value) if key.value == MERGE_KEY]
+
+
+def walk_mappings(
+    roots: Sequence[yaml.Node], list_children: Callable[[yaml.MappingNode], Sequence[yaml.Node]]
+) -> Iterator[yaml.MappingNode]:
+    """Yield each mapping once, depth first. The walk enters every list, and the given children of each mapping."""
+    waiting = list(reversed(roots))
     visited = set()
     while waiting:
         node = waiting.pop()
@@ -175,7 +206,5 @@ def _list_pairs(mapping: yaml.MappingNode) -> list[tuple[yaml.ScalarNode, yaml.N
         if isinstance(node, yaml.SequenceNode):
             waiting += reversed(node.value)
         elif isinstance(node, yaml.MappingNode):
-            pairs = [(key, value) for key, value in node.value if isinstance(key, yaml.ScalarNode)]
-            groups.append([(key, value) for key, value in pairs if key.value != MERGE_KEY])
-            waiting += [value for key, value in pairs if key.value == MERGE_KEY]
-    return [pair for group in reversed(groups) for pair in group]
+            yield node
+            waiting += reversed(list_children(node))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.deployment.kubernetes.references import CONFIG_MAP, SECRET, SUBSTITUTE, References
@@ -43,6 +44,14 @@ def read_variables(workload: BrokerWorkload, pod_name: str, address: str, refere
         if text is not None:
             variables[name] = text
     return variables
+
+
+def read_common_variables(workload: BrokerWorkload, container: Value, references: References) -> dict[str, str]:
+    """Return the variables of any container that have the same value in every pod."""
+    of_container = replace(workload, container=container, variables={})
+    first = read_variables(of_container, "pod-0", "address-0", references)
+    second = read_variables(of_container, "pod-1", "address-1", references)
+    return {name: value for name, value in first.items() if second[name] == value}
 
 
 def _expand(text: str, variables: Mapping[str, str]) -> str:
@@ -91,7 +100,8 @@ def _read_key(name: str, kind: str, reference: Value, references: References) ->
     if reference["optional"].is_true:
         return None
     if items is not None:
-        raise reference["key"].reject(f"a key of the {kind} {reference['name'].text}, or the pod cannot start")
+        remedy = reference["key"].advise_spelling(items, references.manifests.folder)
+        raise reference["key"].reject(f"a key of the {kind} {reference['name'].text}, or the pod cannot start", remedy)
     if kind == CONFIG_MAP:
         raise references.explain_missing(kind, reference["name"])
     references.note_substituted_secret(reference["name"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
@@ -58,6 +58,10 @@ class Volumes:
         self.missing_secrets: dict[str, Value] = {}
         """The name of each Secret that is not in the folder, by its volume."""
 
+    def add_image_files(self, files: Mapping[PurePosixPath, ConfigFile]) -> None:
+        """Add the files of the broker's image. A volume hides them."""
+        self._files[_ROOT_FILE_SYSTEM].update(files)
+
     def list_visible(self, container: Value) -> dict[PurePosixPath, ConfigFile]:
         """Return the files that a container sees, by their paths in it."""
         visible = dict(self._files[_ROOT_FILE_SYSTEM]) if container is self._workload.container else {}
@@ -78,7 +82,7 @@ class Volumes:
             matched = PurePosixPath(*path.parts[: len(pattern.parts)])
             if matched.match(str(pattern)):
                 root = matched.parent if keeps_name else matched
-                self._write(container, PurePosixPath(destination, path.relative_to(root)), file)
+                self.write(container, PurePosixPath(destination, path.relative_to(root)), file)
                 is_known = True
 
         mount = find_mount(container, pattern)
@@ -98,7 +102,7 @@ class Volumes:
         folders = {"/etc/rabbitmq", "/etc/rabbitmq/conf.d", *(str(mount.path) for mount in list_mounts(container))}
         return path.endswith("/") or posixpath.normpath(path) in folders
 
-    def _write(self, container: Value, path: PurePosixPath, file: ConfigFile) -> None:
+    def write(self, container: Value, path: PurePosixPath, file: ConfigFile) -> None:
         if mount := find_mount(container, path):
             self._read_volume(mount.volume)[mount.sub_path / path.relative_to(mount.path)] = file
         elif container is self._workload.container:
@@ -136,7 +140,8 @@ class Volumes:
         for entry in source["items"].items:
             key = entry["key"].text
             if key not in items:
-                raise entry["key"].reject(f"a key of the {kind} {name.text}, or the pod cannot start")
+                remedy = entry["key"].advise_spelling(items, self._references.manifests.folder)
+                raise entry["key"].reject(f"a key of the {kind} {name.text}, or the pod cannot start", remedy)
             path = _read_path(entry["path"].require_text(), entry["path"])
             yield path, items[key].extract(str(path), _read_mode(entry["mode"], default_mode))
 

@@ -7,7 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.compose.candidate import split_image
+from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.kubernetes.resources import Resource
 from pytest_rmqha.deployment.kubernetes.values import Value
 
@@ -20,6 +22,8 @@ MAX_REPLICAS = 15
 AMQP_PORT = "5672"
 _BROKER_REPOSITORY = re.compile(r"(?:.*/)?rabbitmq(?:[-_](?:server|management))?")
 """Matches ``registry.example/tools/rabbitmq``, but not ``rabbitmq-exporter``."""
+_PUBLIC_REGISTRY = re.compile(r"docker\.io/|(?:.*/)?library/")
+"""Matches the start of ``docker.io/rabbitmq`` or ``mirror.example/library/rabbitmq``."""
 _DNS_LABEL = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
 """Matches ``bus-2``. The operator appends ten characters, and a label may have 63."""
 
@@ -46,6 +50,11 @@ class BrokerWorkload:
     @property
     def is_operated(self) -> bool:
         return self.resource.kind == OPERATOR_KIND
+
+    @property
+    def is_bitnami(self) -> bool:
+        """Whether Bitnami's scripts start the broker. The operator replaces all that they would generate."""
+        return not self.is_operated and BITNAMI.search(self.image) is not None
 
     @property
     def pod(self) -> Value:
@@ -78,6 +87,17 @@ class BrokerWorkload:
             f"{in_namespace}.svc",
             f"{in_namespace}.{CLUSTER_DOMAIN}",
         ]
+
+
+def is_private_build(image: str) -> bool:
+    """Return whether the image is the user's own, and its tag no version. A mirror would keep the official tag."""
+    repository, tag = split_image(image)
+    return "/" in repository and not _PUBLIC_REGISTRY.match(repository) and not tag[:1].isdecimal()
+
+
+def may_be_own_image(image: str) -> bool:
+    is_public = BITNAMI.search(image) or (is_official(image) and not is_private_build(image))
+    return bool(image) and not is_public
 
 
 def count_replicas(replicas: Value) -> int:

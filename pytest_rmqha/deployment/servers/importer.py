@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from pytest_rmqha.base.advice import Draft, VerifyCommand
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
 from pytest_rmqha.config.source.deployment import BrokerSoftware, Deployment, Service
 from pytest_rmqha.deployment.discovery import find_peers, reject_external_discovery, strip_domain
 from pytest_rmqha.deployment.importer import ImportRefused, Source
+from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.listing import list_folder
 from pytest_rmqha.deployment.manual_setup import find_setup_files
 from pytest_rmqha.deployment.notes import Notes
@@ -29,8 +31,10 @@ from pytest_rmqha.deployment.servers.overrides import find_ineffective_keys
 from pytest_rmqha.deployment.servers.proxies import add_proxies
 from pytest_rmqha.deployment.servers.targets import find_open_targets
 from pytest_rmqha.deployment.templates import reject_templates
-from pytest_rmqha.deployment.unsupported import ADVISED_BROKERS, explain_missing_brokers, has_broker_files
+from pytest_rmqha.deployment.unsupported import ADVISED_BROKERS, explain_missing_brokers
+from pytest_rmqha.deployment.versions import find_named_version
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.expectations.series import parse_version
 from pytest_rmqha.model.topology import (
     AMQP,
     BY_DISCOVERY,
@@ -79,8 +83,10 @@ def _find_members(members: Members) -> Members:
     if members.brokers:
         return members
     layout = members.layout
-    members.problems.add(explain_missing_brokers(layout))
-    if not layout.shared.main or not has_broker_files(layout):
+    error = explain_missing_brokers(layout)
+    members.problems.add(error)
+    advises_names = isinstance(error.advice[0].steps[0], Draft)
+    if not layout.shared.main or not advises_names:
         return members
 
     # The error advises naming the brokers in rmqha.yaml. Go on as if that had been done, to find the other problems.
@@ -101,7 +107,8 @@ def _raise_problems(problems: Problems, draft: Deployment | None) -> None:
     try:
         problems.raise_if_any()
     except UserInputError as error:
-        if draft is None:
+        names_other_folder = any(isinstance(step, VerifyCommand) for advice in error.advice for step in advice.steps)
+        if draft is None or names_other_folder:  # the draft shows nothing about that folder
             raise
         refusal = ImportRefused(*error.args, overridable=error.overridable)
         refusal.advice = error.advice
@@ -125,6 +132,7 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
     services = _build_services(members, service_names, export)
     topology = _build_topology(members, service_names, network, hosts)
     _note_defaults(members, topology)
+    version = _choose_version(members, exported_version)
 
     used_paths = {*members.used, listing.folder / FILE_NAME}
     if export:
@@ -134,7 +142,7 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
         topology=topology,
         services=services,
         imported=export,
-        version=overrides.version or exported_version,
+        version=version,
         assumptions=members.notes.assumptions,
         substitutions=members.notes.substitutions,
         skipped_setup=() if export else _list_skipped_setup(members),
@@ -142,6 +150,19 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
         image_notes={"balancer": (NGINX_NOTE,)},
         ignored=listing.summarise_unused(used_paths),
     )
+
+
+def _choose_version(members: Members, exported_version: str) -> str:
+    """Return the stated or the exported version, or else the one that the folder's scripts install."""
+    stated_version = members.overrides.version
+    named = None if exported_version or not members.is_copy else find_named_version(members.layout.list_loose_files())
+    if named is None or explain_other_cluster(members.layout.listing.folder):  # it may be that cluster's version
+        return stated_version or exported_version
+    if not stated_version:
+        members.notes.assume(f"The brokers run RabbitMQ {named.version}, which {named.place} names.")
+    elif parse_version(stated_version)[:2] != parse_version(named.version)[:2]:
+        members.notes.substitute(f"RabbitMQ {stated_version} replaces {named.version}, which {named.place} names.")
+    return stated_version or named.version
 
 
 def _name_services(members: Members) -> dict[DraftMember, str]:

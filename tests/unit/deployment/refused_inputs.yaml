@@ -3,6 +3,7 @@
 # brokers   the host names in the right plan; a case without them cannot be tested
 # proxies   the number of proxies in that plan
 # options   those of the first command, if it has any
+# steps     how many steps the user needs, if that is more than one
 # answers   what the user writes for the words in capitals
 # outputs   the files that a program outside the test delivers; see tests/support/advice.py
 
@@ -121,6 +122,7 @@ cases:
         cluster_formation.classic_config.nodes.3 = rabbit@cedar
 
   projects-with-a-required-variable:
+    steps: 2
     brokers: [bus-east]
     answers: {VALUE: east}
     files:
@@ -357,7 +359,7 @@ cases:
     brokers: [bus-a, bus-b, bus-c]
     answers: {BROKER_GROUP: bus, INVENTORY: hosts.ini, SERIES: "3.13"}
     outputs:
-      ansible:
+      ansible-playbook:
         rendered/bus-a/rabbitmq.conf: *autoheal
         rendered/bus-b/rabbitmq.conf: *autoheal
         rendered/bus-c/rabbitmq.conf: *autoheal
@@ -388,7 +390,7 @@ cases:
     proxies: 1
     answers: {BROKER_GROUP: mq, PROXY_GROUP: proxy, INVENTORY: inventory, SERIES: "3.13"}
     outputs:
-      ansible:
+      ansible-playbook:
         rendered/mq1/rabbitmq.conf: *autoheal
         rendered/mq2/rabbitmq.conf: *autoheal
         rendered/front/haproxy.cfg: *haproxy
@@ -562,6 +564,7 @@ cases:
     files: {compose.yaml: *pair, rmqha.yaml: "roles:\n  mq22: ignore\n"}
 
   misspelt-key-in-misspelt-file:
+    steps: 2
     brokers: [mq1, mq2]
     files: {rabbitmq.conf: *peers, rmqha.yml: "verison: '3.13'"}
 
@@ -659,7 +662,73 @@ cases:
             environment: {CLUSTERED: "true", CLUSTER_WITH: oak}
 
   bitnami-chart-from-terraform:
-    files: {main.tf: 'resource "helm_release" "bus" { chart = "bitnami/rabbitmq" }'}
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    outputs:
+      helm: {rmqha-rendered/resources.yaml: *cluster}
+    files:
+      main.tf: |
+        resource "helm_release" "bus" {
+          chart = "bitnami/rabbitmq"
+        }
+
+  values-of-a-public-chart:
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    outputs:
+      helm: {rmqha-rendered/resources.yaml: *cluster}
+    files: {values.yaml: "replicaCount: 3\nclustering: {forceBoot: false}"}
+
+  terraform-that-creates-servers:
+    brokers: [mq1, mq2]
+    answers: {HOST: mq1 mq2}
+    outputs:
+      collect: {mq1/rabbitmq.conf: *peers, mq2/rabbitmq.conf: *peers, rmqha.yaml: *version}
+    files: {main.tf: 'resource "aws_instance" "rabbitmq" { count = 2 }'}
+
+  docker-run-in-a-loop-with-an-old-image:
+    brokers: [mq1, mq2, mq3]
+    files:
+      rabbitmq.conf: *autoheal
+      up.sh: |
+        image=rabbitmq:3.7-management
+        for n in $(seq 1 3); do
+          docker run -d --name bus$n -h mq$n -p $((5671 + n)):5672 \
+            -v "$(pwd)/rabbitmq.conf":/etc/rabbitmq/rabbitmq.conf $image
+        done
+        docker exec bus2 rabbitmqctl join_cluster rabbit@mq1
+
+  docker-run-in-a-makefile-with-a-proxy:
+    brokers: [mq1, mq2]
+    proxies: 1
+    files:
+      Makefile: "TAG ?= 4.1\nup: mq1 mq2\n\tdocker run -d --name edge -v $(PWD)/edge.cfg:/usr/local/etc/haproxy/haproxy.cfg haproxy:3.0\nmq%:\n\t@docker run -d --name $@ -h mq$* rabbitmq:$(TAG)\n\tdocker exec $@ rabbitmqctl join_cluster rabbit@mq1\n"
+      edge.cfg: *haproxy
+
+  old-cluster-beside-a-broken-one:
+    brokers: [old-0, old-1, old-2]
+    files:
+      a/bus.yaml: "{apiVersion: rabbitmq.com/v1beta1, kind: RabbitmqCluster, metadata: {name: bus}, spec: {replicas: 99}}"
+      b/bus.yaml: |
+        apiVersion: apps/v1
+        kind: StatefulSet
+        metadata: {name: old}
+        spec:
+          replicas: 3
+          volumeClaimTemplates: [{metadata: {name: bus-data}}]
+          template:
+            spec:
+              containers: [{name: bus, image: "rabbitmq:3.7", volumeMounts: [{mountPath: /var/lib/rabbitmq, name: data}]}]
+
+  own-image-in-two-environments:
+    brokers: [bus-0, bus-1, bus-2]
+    files:
+      image/Dockerfile: "FROM rabbitmq:3.6\nCOPY rabbitmq.conf /etc/rabbitmq/"
+      image/rabbitmq.conf: *autoheal
+      kube/a-staging.yaml: &own-image |
+        apiVersion: apps/v1
+        kind: StatefulSet
+        metadata: {name: bus}
+        spec: {replicas: 3, template: {spec: {containers: [{name: bus, image: "registry.invalid/shop/rabbitmq:main"}]}}}
+      kube/b.yaml: *own-image
 
   config-map-from-a-loose-file:
     brokers: [bus-0, bus-1, bus-2]

@@ -1,4 +1,4 @@
-"""The first advice for each input in ``refused_inputs.yaml`` leads to the right plan within two steps."""
+"""The first advice for each input in ``refused_inputs.yaml`` leads to the right plan in one step, or as stated."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from pytest_rmqha.base.advice import Untestable
 from pytest_rmqha.errors import UserInputError
 from tests.support.advice import User, write_files
 
-MAX_STEPS = 2
 CASES = yaml.safe_load(Path(__file__).with_name("refused_inputs.yaml").read_text(encoding="utf-8"))["cases"]
 
 
@@ -30,9 +29,9 @@ def refuse(user):
     return caught.value
 
 
-def follow_until_planned(user):
+def follow_until_planned(user, step_count):
     error = refuse(user)
-    for _ in range(MAX_STEPS):
+    for _ in range(step_count):
         assert error.advice, f"only a sentence: {error}"
         for step in error.advice[0].steps:
             assert str(step) in str(error), "the user is shown something else, such as a masked path"
@@ -48,7 +47,7 @@ def follow_until_planned(user):
 def test_advice_leads_to_the_right_plan(name, tmp_path, monkeypatch):
     case = CASES[name]
 
-    deployment = follow_until_planned(start(case, tmp_path, monkeypatch))
+    deployment = follow_until_planned(start(case, tmp_path, monkeypatch), case.get("steps", 1))
 
     topology = deployment.topology
     assert sorted(broker.hostname for broker in topology.brokers) == sorted(case["brokers"])

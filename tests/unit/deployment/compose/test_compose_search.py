@@ -146,13 +146,13 @@ def test_reports_are_never_read(tmp_path, marker):
     ("files", "named"),
     [
         ({"up.sh": "docker exec b rabbitmqctl join_cluster rabbit@a\n"}, "form a cluster (up.sh)"),
-        ({"roles/rabbitmq.conf.j2": PEERS}, "templates (roles/rabbitmq.conf.j2)"),
+        ({"roles/rabbitmq.conf.j2": PEERS}, "files that Ansible puts on the servers"),
     ],
 )
 def test_one_broker_does_not_stand_for_a_cluster(tmp_path, files, named):
     assert plan(write(tmp_path, {"compose.yaml": compose("a")})) == ["a"]
     message = refuse(write(tmp_path, files))
-    assert named in message and follow_commands(message.partition("to test the single broker")[2]) == [["a"]]
+    assert named in message and follow_commands(message.partition("to test only one broker")[2]) == [["a"]]
 
 
 def test_added_broker_has_what_each_file_gives_its_model(tmp_path, monkeypatch):

@@ -6,7 +6,6 @@ import textwrap
 
 import pytest
 
-from pytest_rmqha.base.advice import Untestable
 from tests.support.kubernetes_folders import copy_resources, load, refuse
 
 CHART = "apiVersion: v2\nname: bus\nversion: 0.1.0\n"
@@ -87,10 +86,56 @@ def test_hidden_chart_is_named_with_the_command_that_renders_it(tmp_path):
     assert f"helm template rabbitmq {tmp_path}/.deploy >" in list_commands(refuse(tmp_path))[0]
 
 
-def test_bitnamis_chart_is_not_rendered_in_vain(tmp_path):
+def test_chart_that_depends_on_a_public_one_is_rendered_with_it(tmp_path):
     dependency = "dependencies:\n  - name: rabbitmq\n    repository: oci://registry.invalid/bitnamicharts\n"
-    [advice] = refuse(write(tmp_path, {"Chart.yaml": CHART + dependency})).advice
-    assert isinstance(advice.steps[0], Untestable)
+    error = refuse(write(tmp_path, {"Chart.yaml": CHART + dependency}))
+    assert "--dependency-update" in list_commands(error)[0]
+
+
+HELM_SCRIPT = """
+SIZE=3
+helm repo add public https://charts.invalid
+helm upgrade --install bus public/rabbitmq --post-renderer ./run-me --version=12.0.1 \\
+  --set replicaCount=$SIZE,auth.password=violet-harbour-42 --set image.tag=$TAG
+"""
+HELM_RELEASE = """
+variable "size" { default = 3
+}
+resource "helm_release" "bus" {
+  repository = "https://charts.invalid"
+  chart      = "rabbitmq"
+  version    = "12.0.1"
+  set {
+    name  = "replicaCount"
+    value = var.size
+  }
+  set {
+    name  = "image.tag"
+    value = local.tag
+  }
+}
+"""
+
+
+@pytest.mark.parametrize("files", [{"install.sh": HELM_SCRIPT}, {"main.tf": HELM_RELEASE}])
+def test_public_chart_is_rendered_with_the_stated_values(tmp_path, files):
+    command = list_commands(refuse(write(tmp_path, files)))[0]
+
+    assert "helm template rabbitmq rabbitmq " in command
+    for option in ("--repo https://charts.invalid", "--version 12.0.1", "replicaCount=3", "image.tag=IMAGE_TAG"):
+        assert option in command
+    assert "run-me" not in command and "password" not in command
+
+
+def test_deployments_of_single_brokers_are_one_cluster(tmp_path):
+    pod = "{spec: {containers: [{name: mq, image: 'rabbitmq:4.1'}]}}"
+    resource = f"apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: NAME}}\nspec: {{template: {pod}}}"
+    files = {f"{name}.yaml": resource.replace("NAME", name) for name in ("mq1", "mq2")}
+
+    error = refuse(write(tmp_path, files))
+
+    assert error.got == "a cluster with a resource for each broker (the 2 Deployments mq1 to mq2)"
+    assert len(error.advice) == 1
 
 
 def test_template_is_not_read_as_a_resource(tmp_path):

@@ -11,6 +11,7 @@ from tests.support.kubernetes_folders import copy_resources, load, read_first_br
 COMMAND = '"cp /settings/* /etc/rabbitmq/"'
 MOUNT = "            - {name: data, mountPath: /var/lib/rabbitmq}\n"
 NO_DISCOVERY = ("    cluster_formation.peer_discovery_backend = k8s\n", "")
+SUBSTITUTES = "envsubst < /settings/rabbitmq.conf > /etc/rabbitmq/rabbitmq.conf"
 VOLUMES = "      volumes:\n"
 
 
@@ -48,7 +49,7 @@ def test_copied_settings_are_found(tmp_path, script):
 @pytest.mark.parametrize(
     "script",
     [
-        "envsubst < /settings/rabbitmq.conf > /etc/rabbitmq/rabbitmq.conf",
+        "envsubst < /in-the-image/rabbitmq.conf > /etc/rabbitmq/rabbitmq.conf",
         "cp /settings/* /etc/rabbitmq; echo heartbeat=0 >> /etc/rabbitmq/rabbitmq.conf",
         "cp /settings/* /etc/rabbitmq; sed -i s/20/0/ /etc/rabbitmq/rabbitmq.conf",
         "cp /in-the-image/rabbitmq.conf /etc/rabbitmq/",
@@ -58,6 +59,105 @@ def test_copied_settings_are_found(tmp_path, script):
 def test_command_that_may_write_other_settings_is_refused(tmp_path, script):
     folder = copy_resources(tmp_path, "statefulset", (COMMAND, f'"{script}"'))
     assert "command of the container copy-settings in" in str(refuse(folder))
+
+
+def copy_with_script(tmp_path, script, variable):
+    """Return resources whose init container has a variable, and runs a script that is in the ConfigMap."""
+    return copy_resources(
+        tmp_path,
+        "statefulset",
+        (f"command: [sh, -c, {COMMAND}]", f"command: [/bin/sh, /settings/prepare.sh]\n          env: [{variable}]"),
+        ("  rabbitmq.conf: |", f"  prepare.sh: {script}\n  rabbitmq.conf: |"),
+        ("heartbeat = 20", "heartbeat = ${BEAT}"),
+        NO_DISCOVERY,
+    )
+
+
+def test_script_with_envsubst_is_followed(tmp_path):
+    folder = copy_with_script(tmp_path, SUBSTITUTES, "{name: BEAT, value: '7'}")
+    assert read_first_broker(folder)["heartbeat"].value == "7"
+
+
+@pytest.mark.parametrize(
+    "variable", ["{name: OTHER, value: '7'}", "{name: BEAT, valueFrom: {fieldRef: {fieldPath: metadata.name}}}"]
+)
+def test_envsubst_with_an_unknown_value_is_named_and_cannot_be_skipped(tmp_path, variable):
+    error = refuse(copy_with_script(tmp_path, SUBSTITUTES, variable))
+
+    assert error.got == "envsubst in /settings/prepare.sh"
+    assert "ignore" not in error.remedy
+
+
+def test_policy_in_the_instructions_is_named(tmp_path):
+    folder = copy_resources(tmp_path, "statefulset")
+    (folder / "README.md").write_text("kubectl exec orders-0 -- rabbitmqctl set_policy copies . '{}'")
+    assert load(folder).deployment.skipped_setup == ("README.md",)
+
+
+@pytest.mark.parametrize(
+    ("instruction", "image"),
+    [("RUN chmod 644 /opt/a", "rabbitmq:3.12-management"), ("ENTRYPOINT [/start]", "registry.invalid/rabbitmq")],
+)
+def test_own_image_is_read_from_its_dockerfile(tmp_path, instruction, image):
+    folder = copy_resources(tmp_path, "statefulset", ("rabbitmq:3.13-management", "registry.invalid/rabbitmq"))
+    (folder / "Dockerfile").write_text(f"FROM rabbitmq:3.12\n{instruction}\n")
+
+    deployment = load(folder).deployment
+
+    assert (deployment.version, deployment.topology.images) == ("3.12", (("broker", image),))
+
+
+BITNAMI_RESOURCES = """
+apiVersion: v1
+kind: Secret
+metadata: {name: bus}
+stringData:
+  rabbitmq.conf: |
+    cluster_formation.peer_discovery_backend = rabbit_peer_discovery_k8s
+    cluster_partition_handling = autoheal
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: bus}
+spec:
+  replicas: 3
+  volumeClaimTemplates: [{metadata: {name: data}}]
+  template:
+    spec:
+      volumes: [{name: settings, projected: {sources: [{secret: {name: bus}}]}}]
+      containers:
+        - name: rabbitmq
+          image: docker.io/bitnami/rabbitmq:3.13.7-debian-12-r2
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: RABBITMQ_NODE_NAME, value: hare@$(POD).bus.default.svc.cluster.local}
+            - {name: RABBITMQ_USE_LONGNAME, value: "true"}
+            - {name: RABBITMQ_FORCE_BOOT, value: "yes"}
+            - {name: RABBITMQ_PLUGINS, value: "rabbitmq_management, rabbitmq_peer_discovery_k8s, rabbitmq_shovel"}
+          volumeMounts:
+            - {name: settings, mountPath: /bitnami/rabbitmq/conf}
+            - {name: data, mountPath: /bitnami/rabbitmq/mnesia}
+"""
+
+
+def test_pods_of_bitnamis_chart_run_on_the_official_image(tmp_path):
+    (tmp_path / "bus.yaml").write_text(BITNAMI_RESOURCES)
+
+    files = load(tmp_path)
+
+    deployment = files.deployment
+    plugins = next(file.text for file in deployment.services["bus-0"].files if file.name == "enabled_plugins")
+    assert deployment.topology.images == (("broker", "rabbitmq:3.13.7-management"),)
+    assert files.node_names["bus-2"] == "hare@bus-2.bus.default.svc.cluster.local"
+    assert read_first_broker(tmp_path)["cluster_partition_handling"].value == "autoheal"
+    assert "rabbitmq_shovel" in plugins
+    assert [verdict.outcome.name for verdict in deployment.orchestration.verdicts] == ["HELD", "HELD"]
+    assert any("forces its broker to boot" in risk.text for risk in deployment.orchestration.risks)
+
+
+def test_bitnamis_image_without_mounted_settings_is_refused(tmp_path):
+    (tmp_path / "bus.yaml").write_text(BITNAMI_RESOURCES.replace("rabbitmq.conf", "custom.conf"))
+    assert "kubectl exec --container=rabbitmq bus-2" in refuse(tmp_path).remedy
 
 
 def test_settings_are_read_only_where_the_broker_looks_for_them(tmp_path):
@@ -136,7 +236,7 @@ def test_hook_that_may_set_a_policy_is_named(tmp_path, command):
 
 def test_init_container_with_its_own_entrypoint_is_refused_until_it_is_ignored(tmp_path):
     folder = copy_resources(tmp_path, "statefulset", (f"          command: [sh, -c, {COMMAND}]\n", ""))
-    [advice] = refuse(folder).advice
+    advice = refuse(folder).advice[0]
 
     (folder / "rmqha.yaml").write_text(json.dumps(advice.steps[0].settings))
 

@@ -297,7 +297,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ),
         ({"notes.txt": ""}, "nothing recognisable .notes.txt"),
         ({"rabbitmq.conf": "heartbeat = 5"}, "no file that names a broker.*roles:"),
-        ({**BALANCER_PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "(?s)templates.*ansible BROKER_GROUP .* -m template"),
+        ({**BALANCER_PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "(?s)templates.*hosts: BROKER_GROUP.*ansible-playbook"),
         ({"haproxy.cfg": "listen a\n server <%= @name %>:5672"}, "(?s)templates .haproxy.cfg.*rmqha collect"),
         ({"rabbitmq.conf": DISCOVERY, "keepalived.conf": make_keepalived()}, "keepalived on a host without"),
         (
@@ -318,7 +318,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ({"a/haproxy.cfg": make_haproxy(), "b/haproxy.cfg": make_haproxy({"x": "x", "y": "y"})}, "no broker in common"),
         (
             {"a/lb/haproxy.cfg": make_haproxy(), "b/lb/haproxy.cfg": make_haproxy(bind=":1")},
-            "for the environment a, run",
+            "for the environment a, and with the series",
         ),
     ],
 )
@@ -336,6 +336,28 @@ def test_a_compose_file_may_be_named_directly(tmp_path: Path) -> None:
         load_deployment(tmp_path / "c.yaml")
 
 
+@pytest.mark.parametrize(
+    ("files", "version", "sentence"),
+    [
+        ({}, "3.9.1", "The brokers run RabbitMQ 3.9.1, which vars.yml:1 names."),
+        ({"rmqha.yaml": "version: 4.1"}, "4.1", "RabbitMQ 4.1 replaces 3.9.1, which vars.yml:1 names."),
+        ({"Dockerfile": "FROM rabbitmq:3.12"}, "", ""),
+    ],
+)
+def test_version_is_taken_from_scripts_that_agree(
+    tmp_path: Path, files: dict[str, str], version: str, sentence: str
+) -> None:
+    common = {"vars.yml": "rabbitmq_version: '3.9.1'", "mq1/rabbitmq.conf": "", "mq2/rabbitmq.conf": ""}
+    for name, text in {**common, **files}.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+
+    deployment = load_deployment(tmp_path)
+
+    assert deployment.version == version
+    assert sentence in " ".join(deployment.assumptions + deployment.substitutions)
+
+
 @pytest.mark.parametrize("name", ["rabbitmq.conf", "rabbitmq.config"])
 def test_advice_renders_the_broker_settings(tmp_path: Path, name: str) -> None:
     templates = ["cache/haproxy.cfg.j2", "mq/rabbitmq-env.conf.j2", f"mq/{name}.j2"]
@@ -343,7 +365,7 @@ def test_advice_renders_the_broker_settings(tmp_path: Path, name: str) -> None:
     with pytest.raises(UserInputError) as caught:
         write_and_load(tmp_path, dict.fromkeys(templates, ""))
 
-    assert f'/mq/{name}.j2" dest="rendered/{{{{ inventory_hostname }}}}/{name}"' in str(caught.value)
+    assert f"src: mq/{name}.j2" in str(caught.value)
     assert "--version=SERIES" in str(caught.value)
 
 

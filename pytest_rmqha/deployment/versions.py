@@ -1,0 +1,54 @@
+"""Finds the version of RabbitMQ that a folder's scripts and variables name, and the series that can stand in for it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from pytest_rmqha.deployment.listing import read_head
+from pytest_rmqha.model.expectations.series import SERIES, find_series, parse_version
+
+UNKNOWN_SERIES = "SERIES"
+"""The word that the user replaces in a draft or a command."""
+_INSTALLING_FILE = re.compile(
+    r"(?i)(?:gnu)?makefile|vagrantfile|dockerfile.*|all|.*\.(?:dockerfile|mk|(?:ba)?sh|ya?ml|ini|tf|tfvars|rb|pp|sls)"
+)
+"""Matches ``Makefile`` or ``defaults.yml``. A README may describe another version than the one that is installed."""
+_VERSION_MENTION = re.compile(
+    r"(?:(?<![\w-])rabbitmq:"  # rabbitmq:3.7.15-management
+    r"|rabbitmq-server(?:-generic-unix)?[-_=]"  # rabbitmq-server_3.8.2-1_all.deb
+    r"|(?:rabbit_?mq|rabbit|rmq)(?:_server|_package|_deb|_rpm)?_ver(?:sion)?\b[\"' \t:=?]+)"  # RABBITMQ_VERSION=3.9.1
+    r"(?P<version>[34]\.\d+(?:\.\d+)?)",
+    re.IGNORECASE,
+)
+
+
+class NamedVersion(NamedTuple):
+    """A version, and the file and line that name it."""
+
+    version: str
+    place: str
+
+
+def find_named_version(files: Mapping[str, Path]) -> NamedVersion | None:
+    """Return the version that these files install, unless they name none or several release series."""
+    mentions = []
+    for name, path in files.items():
+        if not _INSTALLING_FILE.fullmatch(path.name):
+            continue
+        for number, line in enumerate(read_head(path).splitlines(), start=1):
+            code = line.partition("#")[0]
+            mentions += [
+                NamedVersion(match["version"], f"{name}:{number}") for match in _VERSION_MENTION.finditer(code)
+            ]
+    series = {parse_version(mention.version)[:2] for mention in mentions}
+    return mentions[0] if len(series) == 1 else None
+
+
+def choose_testable_series(version: str) -> str:
+    """Return the supported series that is nearest to a version."""
+    if series := find_series(version):
+        return series
+    return SERIES[0] if parse_version(version) < parse_version(SERIES[0]) else SERIES[-1]

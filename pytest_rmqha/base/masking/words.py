@@ -129,8 +129,8 @@ _SYNTAXES = (
     _SecretSyntax(rf"\b (?: hdr | (?:set|add)-header ) \s+ {_HEADER} \s+ {_CREDENTIALS}", hints=["header", "hdr"]),
     # HTTP: X-Auth-Token: SECRET
     _SecretSyntax(rf"(?<![\w-]) {_HEADER_IN_TEXT} : {_SPACES} {_CREDENTIALS}", hints=[*_KEY_HINTS, "auth"]),
-    # keepalived: auth_pass SECRET
-    _SecretSyntax(rf"\b auth_pass \s+ {_VALUE}", hints=["auth_pass"]),
+    # keepalived: auth_pass SECRET, but not its warning "Truncating auth_pass to 8 characters"
+    _SecretSyntax(rf"(?<!Truncating[ ]) \b auth_pass \s+ {_VALUE}", hints=["auth_pass"]),
     # Any command: --password SECRET
     _SecretSyntax(rf"(?=--) (?: {_KEY} | --(?:pass|secret|token) ) \s+ {_VALUE}", hints=["--"]),
     # HAProxy: stats auth admin:SECRET

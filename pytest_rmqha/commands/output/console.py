@@ -12,13 +12,14 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
-from pytest_rmqha.commands.output.plan import Plan, build_plan, describe_size, format_faults
+from pytest_rmqha.commands.output.plan import RunPlan, build_plan, describe_size, format_faults
 from pytest_rmqha.commands.output.spelling import VERIFY, spell_options
 from pytest_rmqha.results.model import SUCCESSFUL, name_outcome
 from pytest_rmqha.session import ending, resumed_run
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output import live, plan
+from pytest_rmqha.session.output.causes import label_test
 from pytest_rmqha.session.output.summary import build_summary, has_summary, write_lines
 from pytest_rmqha.session.recorder import PHASES, build_record
 from pytest_rmqha.session.stash import (
@@ -68,7 +69,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         record = build_record(item)
         if record.outcome in SUCCESSFUL:
             title = item.stash[MARKS].scenarios[0].title or item.name
-            setattr(report, SUCCESS_LINE, clean(f"{' '.join(record.ids)} {name_outcome(record.outcome)}: {title}"))
+            setattr(report, SUCCESS_LINE, clean(f"{label_test(record)} {name_outcome(record.outcome)}: {title}"))
     return report
 
 
@@ -77,6 +78,7 @@ class Console:
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
+        self._exit_reason = ""
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_report_collectionfinish(self) -> Generator[None, list[list[str]], list[str]]:
@@ -100,11 +102,20 @@ class Console:
             with live.hidden(self._config):
                 self._write(wrap(line, get_width(), rest="    "))
 
+    def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+        """Keep the reason of ``pytest.exit``, which pytest would print after the verdict, as an exception."""
+        reporter = self._config.pluginmanager.get_plugin("terminalreporter")
+        if reporter is not None and isinstance(excinfo.value, pytest.exit.Exception):
+            self._exit_reason = excinfo.value.msg
+            reporter._report_keyboardinterrupt = lambda: None  # pytest has no option for this
+
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_sessionfinish(self) -> Generator[None, None, None]:
         """Print the conclusion after all that pytest has to say, such as where it was interrupted."""
         yield
         config = self._config
+        if self._exit_reason:
+            self._write([*self._exit_reason.splitlines(), ""])
         if not has_summary(config):
             return
         summary = build_summary(config)
@@ -140,17 +151,18 @@ def _describe_settings(config: pytest.Config) -> list[str]:
     return []
 
 
-def _format_short_plan(config: pytest.Config, planned: Plan) -> list[str]:
+def _format_short_plan(config: pytest.Config, planned: RunPlan) -> list[str]:
     settings = config.stash[SETTINGS]
     width = get_width()
-    groups = group_by_experiment(config.stash[CHOSEN])
+    chosen = config.stash[CHOSEN]
+    findings = config.stash.get(FINDINGS, [])
 
-    lines = plan.format_problems(config.stash.get(FINDINGS, []), verbose=False)
+    lines = plan.format_problems(findings, verbose=False)
     if settings.app:
         lines += plan.format_application(settings.app)
     if lines:
         lines.append("")
     lines += [*format_faults(planned.experiments, width), ""]
     lines += wrap_all([describe_size(planned)], width)
-    lines += plan.advise_workers(config, groups, ending.load_estimates(config))
+    lines += plan.advise_workers(config, group_by_experiment(chosen), ending.load_estimates(config))
     return lines + resumed_run.format_earlier_problems(config)

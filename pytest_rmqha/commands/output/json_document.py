@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.base.masking.known import masked_data
 from pytest_rmqha.commands.output.console import get_command, has_plan
-from pytest_rmqha.commands.output.plan import Plan, build_plan
+from pytest_rmqha.commands.output.plan import RunPlan, build_plan
 from pytest_rmqha.commands.output.spelling import spell_options
 from pytest_rmqha.deployment.describe import COLUMNS
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
@@ -38,7 +38,7 @@ def format_document(config: pytest.Config | None, result: Manifest | None, exit_
     return json.dumps(masked_data(document), indent=2)
 
 
-def _describe_plan(plan: Plan) -> Document:
+def _describe_plan(plan: RunPlan) -> Document:
     experiments = []
     for experiment in plan.experiments:
         scenarios = [{"id": scenario.id, "title": scenario.title} for scenario in experiment.scenarios]

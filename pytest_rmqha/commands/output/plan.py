@@ -33,7 +33,7 @@ class PlannedExperiment:
 
 
 @dataclass(frozen=True)
-class Plan:
+class RunPlan:
     """What a run would do. The experiments are in running order, and ``seconds`` includes the start of the stack."""
 
     stack: Description
@@ -43,10 +43,12 @@ class Plan:
     deselected: tuple[Deselected, ...]
 
 
-def build_plan(config: pytest.Config) -> Plan:
+def build_plan(config: pytest.Config) -> RunPlan:
     """Return the plan of a session that has selected its scenarios."""
     settings = config.stash[SETTINGS]
-    groups = group_by_experiment(config.stash[CHOSEN])
+    chosen = config.stash[CHOSEN]
+    deselected = config.stash[DESELECTED]
+    groups = group_by_experiment(chosen)
     estimates = ending.load_estimates(config)
     experiments_per_id: Counter[str] = Counter()
     for group in groups:
@@ -61,12 +63,12 @@ def build_plan(config: pytest.Config) -> Plan:
             seconds=estimates.of(group.nodeids, group.estimate).seconds,
         )
         experiments.append(experiment)
-    return Plan(
+    return RunPlan(
         stack=get_backend(settings).describe_deployment(config.stash[CONFIGURATION].deployment, settings),
         series=settings.version,
         experiments=tuple(experiments),
         seconds=estimates.bring_up().seconds + sum(experiment.seconds for experiment in experiments),
-        deselected=tuple(config.stash[DESELECTED]),
+        deselected=tuple(deselected),
     )
 
 
@@ -86,7 +88,7 @@ def format_faults(experiments: Sequence[PlannedExperiment], width: int) -> list[
     return lines
 
 
-def describe_size(plan: Plan) -> str:
+def describe_size(plan: RunPlan) -> str:
     tests = format_count(sum(experiment.tests for experiment in plan.experiments), "test")
     duration = format_count(max(round(plan.seconds / 60), 1), "minute")
     return f"{tests}, about {duration}. Add -v for the scenarios, what is left out, and the usual substitutions."

@@ -23,7 +23,7 @@ CONTINUATION_INDENT = "    "
 
 
 class _PrintedCause(TypedDict):
-    """One problem of a test. ``ids`` are its scenarios, such as "N1 V11" or "R9 step 2"."""
+    """One problem of a test. ``ids`` is its label."""
 
     ids: str
     outcome: str
@@ -31,18 +31,21 @@ class _PrintedCause(TypedDict):
     details: list[str]
 
 
+def label_test(record: ScenarioRecord) -> str:
+    """Return the scenarios of a test, such as "N1 V11" or "R9 step 2"."""
+    ids = " ".join(record.ids)
+    return f"{ids} step {record.upgrade.number}" if record.upgrade else ids
+
+
 def attach_causes(report: pytest.TestReport, record: ScenarioRecord) -> None:
     """Attach each problem's message, findings and first suspect, masked: only this process may know the secrets."""
-    ids = " ".join(record.ids)
-    if record.upgrade:
-        ids += f" step {record.upgrade.number}"
     causes = []
     for problem in list_problems(record):
         details = list(problem.findings)
         if problem.locations:
             details.append(f"see {problem.locations[0]}")
         cause = _PrintedCause(
-            ids=ids,
+            ids=label_test(record),
             outcome=name_outcome(record.outcome),
             message=clean(describe_problem(problem)),
             details=[clean(detail) for detail in details],

@@ -48,9 +48,15 @@ def _is_log_cli_enabled(config: pytest.Config) -> bool:
 
 
 class Display:
-    """A plugin that shows ``status`` while a test runs. The caller keeps ownership of ``fd``."""
+    """A plugin that shows ``status`` while a test runs. The caller keeps ownership of ``fd``.
 
-    def __init__(self, status: Status, fd: int | None, *, terminal: bool, every: float | None = None) -> None:
+    ``whole_lines`` says that the other output never leaves a line unfinished, as pytest's dots do.
+    """
+
+    def __init__(
+        self, status: Status, fd: int | None, *, terminal: bool, every: float | None = None, whole_lines: bool = False
+    ) -> None:
+        self._has_whole_lines = whole_lines
         self.status = status
         self._fd = fd  # None if there is nothing to write to, as after ``stop``
         self._is_terminal = terminal
@@ -100,7 +106,7 @@ class Display:
 
     def _write_heartbeat(self, line: str) -> None:
         """Print the status as a log line. It starts with a newline if the reporter's current line is unfinished."""
-        begin = "" if self._at_line_start else "\n"
+        begin = "" if self._at_line_start or self._has_whole_lines else "\n"
         self._at_line_start = True
         self._write(f"{begin}rmqha {datetime.now(UTC):%H:%M:%S}Z {line}\n")
 

@@ -16,7 +16,7 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output.causes import CausePrinter
 from pytest_rmqha.session.output.display import Display, StatusSender, WorkersDisplay, is_terminal
 from pytest_rmqha.session.output.status import MessageRates, PlannedTest, Status, WorkerProgress, WorkersStatus
-from pytest_rmqha.session.stash import get_verbosity
+from pytest_rmqha.session.stash import get_verbosity, is_command_output
 
 QUIET = -1  # the verbosity of -q
 OUTPUT: pytest.StashKey[int] = pytest.StashKey()
@@ -35,14 +35,17 @@ def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estima
     if _is_wanted(config) and items:
         fd = config.stash[OUTPUT]
         status = Status(_plan_tests(items, estimates), estimates.bring_up().seconds)
-        _start(config, Display(status, fd, terminal=is_terminal(fd, config, os.environ)))
+        terminal = is_terminal(fd, config, os.environ)
+        _start(config, Display(status, fd, terminal=terminal, whole_lines=is_command_output(config)))
 
 
 def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[WorkerProgress]]) -> None:
     """Start the display of a parallel run. ``read`` returns the progress of each busy worker."""
     if _is_wanted(config):
         fd = config.stash[OUTPUT]
-        _start(config, WorkersDisplay(WorkersStatus(read), fd, terminal=is_terminal(fd, config, os.environ)))
+        terminal = is_terminal(fd, config, os.environ)
+        whole_lines = is_command_output(config)
+        _start(config, WorkersDisplay(WorkersStatus(read), fd, terminal=terminal, whole_lines=whole_lines))
 
 
 def relay(

@@ -91,6 +91,15 @@ def test_traceback_of_a_diagnosed_error_needs_v(rmqha, words, has_traceback):
     assert ("= FAILURES =" in result.out) is has_traceback
 
 
+def test_reason_for_ending_early_precedes_the_verdict(rmqha):
+    result = rmqha(["verify", "shop"], PLANTED="pytest.exit('haproxy.cfg has errors', returncode=4)")
+
+    lines = result.out.splitlines()
+    assert "haproxy.cfg has errors" in lines
+    assert lines[-1].startswith("INCOMPLETE: ")
+    assert "_pytest" not in result.text
+
+
 def test_unexpected_error_keeps_its_traceback(rmqha):
     assert "= FAILURES =" in rmqha(["verify", "shop"], PLANTED="1 / 0").out
 

@@ -47,3 +47,8 @@ def test_findings_do_not_quote_the_password():
 def test_wrapping_does_not_turn_a_word_into_a_secret():
     lines = wrap("guest logs in with the default password at the VIP", width=len("guest logs in with the default"))
     assert [clean(line) for line in lines] == lines
+
+
+def test_warning_of_keepalived_about_a_long_password_stays_readable():
+    warning = "keepalived.conf:29: warning: Truncating auth_pass to 8 characters"
+    assert clean(warning) == warning

@@ -29,7 +29,8 @@ def describe_host_needs(words: Words, needs: HostNeeds) -> Iterator[str]:
 
     if needs.runs_images:
         yield words("need_images")
-        yield words("need_space_compose", n=needs.backup_count)
+        if not needs.runs_pods:
+            yield words("need_space_compose", n=needs.backup_count)
     else:
         yield words("need_packages")
         yield " ".join(_describe_space(words, needs))

@@ -106,6 +106,8 @@ class HostNeeds:
     required_patches: tuple[RequiredPatch, ...]
     backup_count: int
     """The number of copies of each broker's data that the upgrade keeps."""
+    runs_pods: bool = False
+    """Whether Kubernetes replaces the brokers. No script then makes backups, and a promise judges the volumes."""
 
     @property
     def would_lose_data(self) -> bool:

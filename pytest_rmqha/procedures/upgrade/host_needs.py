@@ -26,12 +26,15 @@ def find_host_needs(files: Configuration, steps: Sequence[UpgradeStep]) -> HostN
         erlang_ranges=tuple(_find_erlang_range(step) for step in upgrades),
         required_patches=tuple(_list_required_patches(upgrades, hosts)),
         backup_count=1 + len(upgrades),  # the first is from before the point of no return
+        runs_pods=files.deployment.orchestration is not None,
     )
 
 
 def _describe_host(files: Configuration, broker: BrokerSpec) -> BrokerHost:
     name = broker.service
     host = BrokerHost(name, rabbitmq=files.deployment.version)
+    if files.deployment.orchestration is not None:
+        return host
     if files.deployment.software is BrokerSoftware.IMAGE:
         folder = find_node_folder(files.members[name], dict(broker.environment), files.node_names[name])
         return replace(host, data_folder=str(folder), storage=_find_storage(files, name, folder))

@@ -1,5 +1,7 @@
 """What the report says about the real hosts: Erlang, patch releases, space for the backups, and volumes."""
 
+from pathlib import Path
+
 import pytest
 
 from pytest_rmqha.model.expectations.series import Series
@@ -77,3 +79,10 @@ def test_data_in_a_lasting_volume_is_not_blamed(tmp_path, mount):
 
     assert "The data of" not in text
     assert "The Compose host needs space for 3" in text
+
+
+def test_pods_get_no_advice_about_compose():
+    text = describe(Path(__file__).parents[4] / "examples/kubernetes/statefulset")
+
+    assert "needs Erlang" in text
+    assert "compose" not in text.lower()

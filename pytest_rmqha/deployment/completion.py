@@ -20,6 +20,7 @@ from pytest_rmqha.base.advice import (
     Draft,
     NewFile,
     Step,
+    Untestable,
     VerifyCommand,
     advise,
     merge_advice,
@@ -27,13 +28,11 @@ from pytest_rmqha.base.advice import (
     verify_command,
 )
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.listing import search_folder
 from pytest_rmqha.deployment.problems import SeveralProblems
-from pytest_rmqha.deployment.versions import UNKNOWN_SERIES, choose_testable_series
+from pytest_rmqha.deployment.versions import STATE_VERSION, choose_step_to_series, choose_testable_series
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import find_series
-from pytest_rmqha.model.topology import BY_SCRIPT
 
 MAX_ROUNDS = 4
 MAX_FILES = 3000
@@ -200,13 +199,10 @@ def _advise_version(deployment: Deployment, target: Path) -> Advice | None:
     if _has_series(deployment):
         return None
     if not deployment.version:
-        return advise(Draft({"version": UNKNOWN_SERIES}), when="with the series that rabbitmqctl version prints")
+        return STATE_VERSION
 
     series = choose_testable_series(deployment.version)
-    when = f"with RabbitMQ {series} instead of {deployment.version}, which is not supported"
-    image = dict(deployment.topology.images).get("broker")
-    if not image or is_official(image):
-        return advise(Draft({"version": series}), when=when)
-    if deployment.topology.joined_by == BY_SCRIPT:  # another image may lack the script
+    step = choose_step_to_series(deployment, series, target)
+    if isinstance(step, Untestable):
         return None
-    return advise(verify_command(target, f"--image rabbitmq:{series}-management"), when=when)
+    return advise(step, when=f"with RabbitMQ {series} instead of {deployment.version}, which is not supported")

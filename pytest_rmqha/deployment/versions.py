@@ -7,11 +7,16 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from pytest_rmqha.base.advice import Draft, Step, Untestable, advise, verify_command
+from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.model.expectations.series import SERIES, find_series, parse_version
+from pytest_rmqha.model.topology import BY_SCRIPT
 
 UNKNOWN_SERIES = "SERIES"
 """The word that the user replaces in a draft or a command."""
+STATE_VERSION = advise(Draft({"version": UNKNOWN_SERIES}), when="with the series that rabbitmqctl version prints")
 _INSTALLING_FILE = re.compile(
     r"(?i)(?:gnu)?makefile|vagrantfile|dockerfile.*|all|.*\.(?:dockerfile|mk|(?:ba)?sh|ya?ml|ini|tf|tfvars|rb|pp|sls)"
 )
@@ -52,3 +57,23 @@ def choose_testable_series(version: str) -> str:
     if series := find_series(version):
         return series
     return SERIES[0] if parse_version(version) < parse_version(SERIES[0]) else SERIES[-1]
+
+
+def choose_step_to_series(deployment: Deployment, series: str, path: Path) -> Step:
+    """Return how to test the deployment at ``path`` on another series. A stated version replaces no private image."""
+    image = dict(deployment.topology.images).get("broker")
+    if not image or is_official(image):
+        return Draft({"version": series})
+    if _is_joined_by_image(deployment):
+        return Untestable("only its old image knows how the brokers form a cluster")
+    return verify_command(path, f"--image rabbitmq:{series}-management")
+
+
+def _is_joined_by_image(deployment: Deployment) -> bool:
+    """Return whether the script that joins the brokers is inside their image, so that another image would lack it."""
+    for broker in deployment.topology.brokers:
+        service = deployment.services[broker.service]
+        has_command = bool(service.settings.get("command") or service.settings.get("entrypoint"))
+        if has_command or any(file.is_script for file in service.files):
+            return False
+    return deployment.topology.joined_by == BY_SCRIPT

@@ -8,10 +8,8 @@ from itertools import chain
 
 from pytest_rmqha.base.advice import (
     Draft,
-    Step,
     Untestable,
     advise,
-    verify_command,
 )
 from pytest_rmqha.base.masking.known import exempt_name, learn
 from pytest_rmqha.config.lint.logins import require_password_login
@@ -21,16 +19,17 @@ from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_nod
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.cluster_state import refuse_impossible_store
-from pytest_rmqha.deployment.compose.broker_image import is_official, read_version
+from pytest_rmqha.deployment.compose.broker_image import read_version
 from pytest_rmqha.deployment.importer import ImportRefused
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.deployment.problems import Problems
+from pytest_rmqha.deployment.versions import STATE_VERSION, choose_step_to_series, choose_testable_series
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, Series, find_series, format_series, parse_version
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues
-from pytest_rmqha.model.topology import BY_SCRIPT, Topology
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.inputs import ComposeReader, import_deployment, import_for_series, read_topology
 from pytest_rmqha.settings.settings import DEFAULT, OF_IMAGE, Settings
 
@@ -148,7 +147,7 @@ def _check_version(deployment: Deployment, problems: Problems) -> None:
     if overrides.version:
         what += f" in {overrides.locate('version')}"
     if not deployment.version:
-        advice = advise(Draft({"version": "SERIES"}), when="with the series that rabbitmqctl version prints")
+        advice = STATE_VERSION
         note = "You can also add --rmq-version=SERIES, or add a definitions export to the folder"
         got = "no version in any of its files"
         alternatives = [advice]
@@ -173,32 +172,16 @@ def _refuse_old_image(deployment: Deployment) -> None:
 
 def _explain_unsupported_version(deployment: Deployment, what: str, version: str) -> UserInputError:
     """Return the error with the way to test the same files on the nearest supported series."""
-    series = SERIES[0] if parse_version(version) < parse_version(SERIES[0]) else SERIES[-1]
-    image = dict(deployment.topology.images).get("broker")
-    step: Step = Draft({"version": series})
-    note = ""
-    if image and not is_official(image):  # a stated version does not replace such an image
-        lists_files = bool(read_overrides(deployment.folder).compose)
-        path = deployment.folder if lists_files else deployment.main_file or deployment.folder
-        step = verify_command(path, f"--image rabbitmq:{series}-management")
-        note = "If the tag is not RabbitMQ's version, pull the image, so that the run can ask it"
-        if _is_joined_by_image(deployment):
-            step = Untestable("only its old image knows how the brokers form a cluster")
-            return UserInputError(
-                what, f"{version}, which is not supported", SUPPORTED_SERIES, [advise(step)], note=note
-            )
-    advice = advise(step, when=f"to test the same files on RabbitMQ {series}")
-    return UserInputError(what, f"{version}, which is not supported", SUPPORTED_SERIES, [advice], note=note)
+    series = choose_testable_series(version)
+    lists_files = bool(read_overrides(deployment.folder).compose)
+    path = deployment.folder if lists_files else deployment.main_file or deployment.folder
+    step = choose_step_to_series(deployment, series, path)
 
-
-def _is_joined_by_image(deployment: Deployment) -> bool:
-    """Return whether the script that joins the brokers is inside their image, so that another image would lack it."""
-    for broker in deployment.topology.brokers:
-        service = deployment.services[broker.service]
-        has_command = bool(service.settings.get("command") or service.settings.get("entrypoint"))
-        if has_command or any(file.is_script for file in service.files):
-            return False
-    return deployment.topology.joined_by == BY_SCRIPT
+    when = "" if isinstance(step, Untestable) else f"to test the same files on RabbitMQ {series}"
+    is_own_image = not isinstance(step, Draft)
+    note = "If the tag is not RabbitMQ's version, pull the image, so that the run can ask it" if is_own_image else ""
+    got = f"{version}, which is not supported"
+    return UserInputError(what, got, SUPPORTED_SERIES, [advise(step, when=when)], note=note)
 
 
 def _raise_with_later_problems(deployment: Deployment, problems: Problems, validate: FileValidator) -> None:

@@ -18,7 +18,7 @@ CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py test_markdow
 FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options scenarios public claims report images apps engine environment sshd shellcheck clean
-.PHONY: check fast test-images test-contract test-servers test-sabotage
+.PHONY: check docs fast test-images test-contract test-servers test-sabotage
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -60,8 +60,8 @@ check:  ## run ruff, mypy and the fast tests (needs no engine)
 
 # The set-up steps take turns because each may run apt-get. The sabotage tests run alone, because brokers that compete
 # for the cores miss their time limits.
-test:  ## run ruff, mypy and the unit, plugin, contract, server and sabotage tests, and a sample of the audit
-	@scripts/steps.sh $(SETUP) "unit lint test-images" "test-contract test-servers" test-sabotage
+test:  ## build the manual, and run ruff, mypy, the unit, plugin, contract, server and sabotage tests, and a sample of the audit
+	@scripts/steps.sh $(SETUP) "unit lint docs test-images" "test-contract test-servers" test-sabotage
 
 test-images: images
 	$(PY) -m tests.servers.build_image
@@ -87,6 +87,9 @@ lint: environment  ## run ruff, import-linter and mypy
 	.venv/bin/lint-imports --no-cache
 	.venv/bin/mypy
 	.venv/bin/mypy suites/conftest.py
+
+docs: environment  ## build the manual as a site with search, in build/site
+	.venv/bin/zensical build --strict --clean
 
 unit: environment  ## run the tests that need no engine
 	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup

@@ -1,6 +1,6 @@
 """Run with: make apps APPS=pika && pytest examples/apps/test_failover.py"""
 
-from pytest_rmqha.faults.node import killed
+from pytest_rmqha.testing import killed
 
 
 def test_orders_survive_the_loss_of_their_broker(rmq_app, rmq_cluster, rmq_chaos):

@@ -11,6 +11,7 @@ from pathlib import Path
 from tests.support.live_runs import ROOT
 
 BLOCK = re.compile(r"^```(console|text)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+OMISSION = "..."
 EXIT_COMMENT = "# exits with "
 
 
@@ -44,6 +45,7 @@ def test_commands_of_the_tutorial_print_what_it_shows(tmp_path):
             if language == "console":
                 output = run_command(line, tmp_path)
             else:
-                assert unwrap(line) in unwrap(output)
+                for excerpt in line.split(OMISSION):
+                    assert unwrap(excerpt) in unwrap(output)
 
-    assert len(list(tmp_path.glob("reports/*/verdict.html"))) == 3
+    assert len(list(tmp_path.glob("reports/**/verdict.html"))) == 3

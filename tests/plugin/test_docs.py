@@ -18,7 +18,7 @@ from tests.plugin.conftest import CONFTEST, in_session
 from tests.support.doc_blocks import DOCS, Blocks, blocks
 
 SCENARIO = "writing-a-scenario.md"
-STACK = "../compose/README.md"
+STACK = "details/topologies.md"
 DISK_LIMIT = 500_000_000
 
 

@@ -1,4 +1,7 @@
-"""Finds the edits that make a stack pass, in a bounded number of rounds. README.md describes the method."""
+"""Finds the edits that make a stack pass, in a bounded number of rounds.
+
+docs/details/fix.md describes the method.
+"""
 
 from __future__ import annotations
 

@@ -19,7 +19,8 @@ pytestmark = pytest.mark.skipif(not shutil.which("make"), reason="needs make")
 def run_make(folder: Path, target: str, failing_argument: str = "none") -> tuple[int, list[str]]:
     """Run the Makefile with a stub for each program, and return the exit code and the timed steps."""
     stubs = [folder / "scripts" / name for name in ("engine.sh", "bootstrap.sh", "sshd.sh", "shellcheck.sh")]
-    stubs += [folder / ".venv/bin" / name for name in ("python", "pytest", "rmqha", "ruff", "lint-imports", "mypy")]
+    programs = ("python", "pytest", "rmqha", "ruff", "lint-imports", "mypy", "zensical")
+    stubs += [folder / ".venv/bin" / name for name in programs]
     for stub in stubs:
         stub.parent.mkdir(parents=True, exist_ok=True)
         stub.write_text(f'#!/bin/sh\necho "$0 $*" >>calls\n[ "$1" != {failing_argument} ]\n')
@@ -37,9 +38,9 @@ def test_each_command_runs_once_and_containers_come_last(tmp_path: Path) -> None
     calls = (tmp_path / "calls").read_text().splitlines()
     assert code == 0
     assert len(calls) == len(set(calls))
-    assert set(steps[:7]) == {"engine", "environment", "sshd", "shellcheck", "unit", "lint", "test-images"}
-    assert set(steps[7:9]) == {"test-contract", "test-servers"}
-    assert steps[9:] == ["test-sabotage", "total"]
+    assert set(steps[:8]) == {"engine", "environment", "sshd", "shellcheck", "unit", "lint", "docs", "test-images"}
+    assert set(steps[8:10]) == {"test-contract", "test-servers"}
+    assert steps[10:] == ["test-sabotage", "total"]
 
 
 @pytest.mark.parametrize(("argument", "step"), [("check", "lint"), ("tests/contract", "test-contract")])

@@ -6,8 +6,10 @@ import re
 from pathlib import Path
 
 import pytest
+import yaml
 
 ROOT = Path(__file__).resolve().parents[3]
+DOCS = ROOT / "docs"
 FOLDERS = ("compose", "docs", "examples", "pytest_rmqha", "scripts", "suites", "tests")
 PATTERNS = ("*.md", "reports/README.md", *(f"{folder}/**/*.md" for folder in FOLDERS))
 PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
@@ -26,9 +28,13 @@ def find_anchors(page: Path) -> set[str]:
     return derived.union(re.findall(r'<a id="([^"]+)"', text))
 
 
+def list_relative_links(page: Path) -> list[str]:
+    return re.findall(r"\]\((?!\w+:)([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", read_prose(page)))
+
+
 def find_broken_links(page: Path) -> list[str]:
     broken = []
-    for link in re.findall(r"\]\((?!\w+:)([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", read_prose(page))):
+    for link in list_relative_links(page):
         path, _, anchor = link.partition("#")
         target = page.parent / path if path else page
         if not target.exists() or (anchor and target.suffix == ".md" and anchor not in find_anchors(target)):
@@ -47,10 +53,24 @@ def test_the_readme_links_to_every_page() -> None:
     assert linked == {page.name for page in ROOT.glob("docs/*.md")}
 
 
+def test_the_site_lists_every_page() -> None:
+    navigation = yaml.safe_load((ROOT / "mkdocs.yml").read_text(encoding="utf-8"))["nav"]
+    listed = re.findall(r"[\w/-]+\.md", str(navigation))
+
+    assert sorted(listed) == sorted(page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md"))
+
+
+@pytest.mark.parametrize("page", sorted(DOCS.rglob("*.md")), ids=lambda page: page.relative_to(DOCS).as_posix())
+def test_no_link_leaves_the_manual(page: Path) -> None:
+    paths = [link.partition("#")[0] for link in list_relative_links(page)]
+
+    assert [path for path in paths if not (page.parent / path).resolve().is_relative_to(DOCS)] == []
+
+
 def test_every_page_that_the_code_names_exists() -> None:
     """Messages name pages too, and stored reports keep those names."""
     sources = (file for folder in ("pytest_rmqha", "suites", "scripts") for file in ROOT.glob(f"{folder}/**/*.py"))
-    named = {name for file in sources for name in re.findall(r"\bdocs/[\w-]+\.md", file.read_text(encoding="utf-8"))}
+    named = {name for file in sources for name in re.findall(r"\bdocs/[\w/-]+\.md", file.read_text(encoding="utf-8"))}
 
     assert "docs/scenarios.md" in named
     assert [name for name in named if not (ROOT / name).exists()] == []

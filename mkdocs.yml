@@ -1,0 +1,63 @@
+# The manual as a site. `make docs` builds it with Zensical.
+site_name: pytest-rmqha
+site_description: Test a highly available RabbitMQ stack under real faults
+site_dir: build/site
+# The site then also works from a folder, without a server.
+use_directory_urls: false
+theme:
+  font: false
+  features: [content.code.copy, navigation.sections, navigation.footer, search.highlight]
+plugins: [search, offline]
+nav:
+  - index.md
+  - tutorial.md
+  - concepts.md
+  - troubleshooting.md
+  - limits.md
+  - Guides:
+      - deployments.md
+      - kubernetes.md
+      - fix.md
+      - howto-2016.md
+      - rollouts.md
+      - ci.md
+      - from-mirrored-to-quorum.md
+      - servers.md
+      - applications.md
+      - campaigns.md
+      - agreement.md
+      - draining-an-isolated-node.md
+      - writing-a-scenario.md
+  - Reference:
+      - commands.md
+      - options.md
+      - results.md
+      - configuration.md
+      - scenarios.md
+      - api.md
+      - compatibility.md
+  - Background:
+      - gate.md
+      - known-behaviour.md
+      - client-libraries.md
+      - performance.md
+      - architecture.md
+  - In detail:
+      - details/methods.md
+      - details/queues.md
+      - details/workload.md
+      - details/timing.md
+      - details/copy.md
+      - details/images.md
+      - details/deployments.md
+      - details/configuration.md
+      - details/topologies.md
+      - details/diagnosis.md
+      - details/fix.md
+      - details/rollouts.md
+      - details/applications.md
+      - details/campaigns.md
+      - details/servers.md
+      - details/parallel.md
+      - details/reports.md
+      - details/results.md

@@ -17,8 +17,8 @@ from typing import Any
 import yaml
 
 from pytest_rmqha.base.advice import Advice, Command, NewFile, advise, quote_path
+from pytest_rmqha.base.masking.words import SUBSTITUTE
 from pytest_rmqha.config.source.yaml_reader import parse_nodes
-from pytest_rmqha.deployment.kubernetes.references import SUBSTITUTE
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.manual_setup import has_setup_command
 from pytest_rmqha.deployment.servers.main_files import BROKER_KINDS, MAIN_FILES

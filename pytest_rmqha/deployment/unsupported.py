@@ -7,13 +7,16 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pytest_rmqha.base.advice import (
+    Command,
     Untestable,
     advise,
 )
 from pytest_rmqha.deployment.ansible import RENDERING_NOTE, advise_rendering
 from pytest_rmqha.deployment.collecting import advise_collecting
 from pytest_rmqha.deployment.docker_run import advise_compose_files
+from pytest_rmqha.deployment.kubernetes.resources import RENDERED_FOLDER
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
+from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_KIND
 from pytest_rmqha.deployment.listing import Listing, read_head
 from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
 from pytest_rmqha.deployment.servers.layout import Layout
@@ -23,6 +26,10 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 
 MAX_NAMES_SHOWN = 5
+EXPORT_CLUSTER = f"""\
+mkdir -p {RENDERED_FOLDER}
+kubectl get rabbitmqclusters --all-namespaces --output yaml > {RENDERED_FOLDER}/resources.yaml
+rmqha verify {RENDERED_FOLDER}"""
 ADVISED_BROKERS = ("mq1", "mq2", "mq3")
 """The names for brokers that have settings, but that no file names."""
 
@@ -101,6 +108,11 @@ def _explain_terraform(folder: Path, files: Mapping[str, Path]) -> UserInputErro
     if not names:
         return None
     got = f"a Terraform configuration ({format_list(names, MAX_NAMES_SHOWN)})"
+    if any(OPERATOR_KIND in read_head(files[name]) for name in names):
+        expected = f"the {OPERATOR_KIND} as it is applied"
+        advice = advise(Command(EXPORT_CLUSTER), when="to read it from your Kubernetes cluster")
+        return UserInputError(f"deployment {folder}", got, expected, [advice])
+
     expected = "the brokers' files, which exist only on the servers that Terraform has created"
     advice = advise_collecting(when="to copy them from those servers")
     note = "If the brokers run in containers there, copy their Compose file instead. A managed service cannot be tested"

@@ -102,7 +102,7 @@ def adopt_deployment_series(settings: Settings, topology: Topology, validate: Fi
     if deployment.uses_reference_files:
         return settings
     if not settings.image:
-        _refuse_old_image(deployment)
+        refuse_old_image(deployment)
     if is_series_stated(settings):
         return settings
     if find_series(deployment.version) is None:
@@ -162,7 +162,7 @@ def _check_version(deployment: Deployment, problems: Problems) -> None:
     problems.add(_explain_unsupported_version(deployment, what, deployment.version))
 
 
-def _refuse_old_image(deployment: Deployment) -> None:
+def refuse_old_image(deployment: Deployment) -> None:
     """Raise UserInputError if the tag names a series that is too old. Stating another would not change the image."""
     image = dict(deployment.topology.images).get("broker", "")
     version = read_version(image) if image else ""

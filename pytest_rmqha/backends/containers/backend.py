@@ -13,6 +13,7 @@ from pytest_rmqha.backends.common.files import (
     collect_problems,
     is_series_stated,
     read_deployment_topology,
+    refuse_old_image,
     resolve_store,
 )
 from pytest_rmqha.backends.containers import application, broker_image, doctor, kept, next_version
@@ -69,6 +70,8 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
     image = image_overrides(settings, topology).get("broker")
     version = image_store.detect_version(image) if image else ""
     if image and version:
+        if not settings.image:
+            refuse_old_image(import_deployment(settings, topology))
         if is_series_stated(settings) or find_series(version) is None:
             image_store.require_series(image, version, settings.broker_series)
         settings = adopt_series(settings, version, image)

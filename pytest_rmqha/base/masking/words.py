@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 MASKED = "***"
+SUBSTITUTE = "rmqha-substitute"
+"""Stands for a secret that the copy does not have. It is never masked, so a draft that has it can be copied."""
 
 # The parts of the patterns. All are compiled with re.VERBOSE, and only a secret is ever in a capturing group.
 
@@ -270,7 +272,7 @@ def _find_spans(line: str) -> Iterator[tuple[int, int]]:
 
     position = 0
     for start, end in sorted(spans, key=_leftmost_then_longest):
-        if position <= start < end and not line.startswith(MASKED, start):
+        if position <= start < end and not line.startswith((MASKED, SUBSTITUTE), start):
             yield start, end
             position = end
 

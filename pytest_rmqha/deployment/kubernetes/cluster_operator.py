@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from pytest_rmqha.base.masking.words import SUBSTITUTE
 from pytest_rmqha.config.rabbitmq.broker_settings import parse_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file
 from pytest_rmqha.deployment.kubernetes.embedded import extract_file
-from pytest_rmqha.deployment.kubernetes.references import SECRET, SUBSTITUTE, References
+from pytest_rmqha.deployment.kubernetes.references import SECRET, References
 from pytest_rmqha.deployment.kubernetes.resources import Resource
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.workload import DEFAULT_NAMESPACE, BrokerWorkload, count_replicas, read_label

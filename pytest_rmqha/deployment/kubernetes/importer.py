@@ -149,7 +149,7 @@ def _choose_image(
     workload: BrokerWorkload, own_image: OwnImage | None, stated_version: str, notes: Notes
 ) -> BrokerImageChoice:
     image = workload.image
-    if BITNAMI.search(image):
+    if workload.is_bitnami or BITNAMI.search(image):
         choice = choose_management_image(f"rabbitmq:{read_version(image) or 'latest'}", stated_version, notes)
         notes.substitute(f"{choice.image} replaces {image}.")
         return choice

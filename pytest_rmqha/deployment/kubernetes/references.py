@@ -21,8 +21,6 @@ from pytest_rmqha.model.notes import format_list
 
 CONFIG_MAP = "ConfigMap"
 SECRET = "Secret"  # noqa: S105 (it is a kind of resource)
-SUBSTITUTE = "rmqha-substitute"
-"""The value of a key whose Secret is not in the folder."""
 
 
 class Item(NamedTuple):

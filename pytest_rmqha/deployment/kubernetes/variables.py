@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.deployment.kubernetes.references import CONFIG_MAP, SECRET, SUBSTITUTE, References
+from pytest_rmqha.base.masking.words import SUBSTITUTE
+from pytest_rmqha.deployment.kubernetes.references import CONFIG_MAP, SECRET, References
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.workload import BrokerWorkload
 

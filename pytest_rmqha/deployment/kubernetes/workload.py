@@ -13,6 +13,7 @@ from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.kubernetes.resources import Resource
 from pytest_rmqha.deployment.kubernetes.values import Value
 
+BITNAMI_FOLDER = "/bitnami/rabbitmq"
 OPERATOR_KIND = "RabbitmqCluster"
 STATEFUL_SET = "StatefulSet"
 WORKLOAD_KINDS = (OPERATOR_KIND, STATEFUL_SET, "Deployment")
@@ -53,8 +54,14 @@ class BrokerWorkload:
 
     @property
     def is_bitnami(self) -> bool:
-        """Whether Bitnami's scripts start the broker. The operator replaces all that they would generate."""
-        return not self.is_operated and BITNAMI.search(self.image) is not None
+        """Whether Bitnami's scripts start the broker. The operator replaces all that they would generate.
+
+        A copy of the image in another registry may have any name, but its pod still mounts Bitnami's folders.
+        """
+        if self.is_operated or is_official(self.image):
+            return False
+        mounts = [mount["mountPath"].text for mount in self.container["volumeMounts"].items]
+        return BITNAMI.search(self.image) is not None or any(path.startswith(BITNAMI_FOLDER) for path in mounts)
 
     @property
     def pod(self) -> Value:

@@ -677,6 +677,12 @@ cases:
       helm: {rmqha-rendered/resources.yaml: *cluster}
     files: {values.yaml: "replicaCount: 3\nclustering: {forceBoot: false}"}
 
+  terraform-that-creates-a-rabbitmqcluster:
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    outputs:
+      kubectl: {rmqha-rendered/resources.yaml: *cluster}
+    files: {main.tf: 'resource "kubernetes_manifest" "bus" { manifest = { kind = "RabbitmqCluster" } }'}
+
   terraform-that-creates-servers:
     brokers: [mq1, mq2]
     answers: {HOST: mq1 mq2}

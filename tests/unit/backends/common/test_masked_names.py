@@ -52,3 +52,8 @@ def test_wrapping_does_not_turn_a_word_into_a_secret():
 def test_warning_of_keepalived_about_a_long_password_stays_readable():
     warning = "keepalived.conf:29: warning: Truncating auth_pass to 8 characters"
     assert clean(warning) == warning
+
+
+@pytest.mark.parametrize("draft", ["vars: {cookie: rmqha-substitute, port: 1}", "  db_password: rmqha-substitute"])
+def test_substitute_in_a_draft_can_be_copied(draft):
+    assert clean(draft) == draft

@@ -140,8 +140,9 @@ spec:
 """
 
 
-def test_pods_of_bitnamis_chart_run_on_the_official_image(tmp_path):
-    (tmp_path / "bus.yaml").write_text(BITNAMI_RESOURCES)
+@pytest.mark.parametrize("repository", ["docker.io/bitnami", "registry.example/mirror"])
+def test_pods_of_bitnamis_chart_run_on_the_official_image(tmp_path, repository):
+    (tmp_path / "bus.yaml").write_text(BITNAMI_RESOURCES.replace("docker.io/bitnami", repository))
 
     files = load(tmp_path)
 

@@ -2,7 +2,7 @@
 
 The draft repeats only the ``template`` and ``copy`` tasks for those files, with their conditions and loops, and writes
 below one folder. It gets each role's variables from a copy of the role without tasks, so that they keep their
-precedence. A variable or a fact that the draft lacks stops Ansible with an error.
+precedence. There is no draft if a task sets a variable that the files may use.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any
 import yaml
 
 from pytest_rmqha.base.advice import Advice, Command, NewFile, advise, quote_path
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import SUBSTITUTE
 from pytest_rmqha.config.source.yaml_reader import parse_nodes
 from pytest_rmqha.deployment.listing import read_head
@@ -71,7 +72,12 @@ _UNNEEDED_FILE = re.compile(
     r"systemd|\.service|limits|logrotate|sysctl|syslog|cookie|\.(?:pem|crt|key|ez)\b|/(?:ssl|tls|certs?|errors)\b"
 )
 """Matches the files that the run generates or does not need."""
-_CONFIDENTIAL_NAME = re.compile(r"pass|secret|cookie|token", re.IGNORECASE)
+_CONFIDENTIAL_NAME = re.compile(
+    r"(?:pass(?:word|wd|phrase)?|pwd?|secret|cookie|token|(?<!ssl)(?<!tls)_key)s?(?![a-z])", re.IGNORECASE
+)
+"""Matches in ``admin_pw`` or ``vault_secrets``, but not in ``passive_nodes``."""
+_VARIABLE_FOLDERS = frozenset({"defaults", "group_vars", "host_vars"})
+_TOP_LEVEL_KEY = re.compile(r"^(\w+):", re.MULTILINE)
 _KEY_AND_VALUE = re.compile(r"""(\w+)=((?:\{\{.*?\}\}|"[^"]*"|'[^']*'|\S)+)""")
 """Matches ``dest={{ folder }}/haproxy.cfg`` in the short form of a task."""
 _INVENTORY_NAME = re.compile(r"(?:hosts|inventory)(?:\.(?:ini|ya?ml|txt|cfg))?")
@@ -122,6 +128,8 @@ def advise_rendering(folder: Path, files: Mapping[str, Path]) -> Advice | None:
         when += f" and test them on RabbitMQ {series} ({named.place} names {named.version})"
     lines.append(f"rmqha verify {quote_path(rendered)} --version={series}")
     text = _FIRST_PLAY + "".join(_format_play(play) for play in plays)
+    if clean(text) != text:  # the user would copy a draft that masking has damaged
+        return None
     return advise(NewFile(os.path.relpath(base / PLAYBOOK, folder), text), Command("\n".join(lines)), when=when)
 
 
@@ -153,6 +161,8 @@ class _Project:
         parents = [path.parent for path in self._paths]
         self._roles = list(dict.fromkeys(parent.parent for parent in parents if _is_part_of_role(parent)))
         self._visited: set[Path] = set()
+        self._task_variables: set[str] = set()
+        """The variables that tasks set while they run. The draft lacks them."""
         self.base = min((path.parent for path in self._playbooks), key=lambda path: len(path.parts), default=folder)
         """The folder of the draft. Ansible looks for ``group_vars`` there."""
 
@@ -178,6 +188,7 @@ class _Project:
             if is_unreached and any(self._list_tasks(path, tasks, path.parent.parent, [], depth=0)):
                 raise _NotRenderable
         self._require_all_templates(plays)
+        self._refuse_task_variables()
         return [play for play in plays if play.tasks]
 
     def _list_plays_of_loose_templates(self) -> list[_Play]:
@@ -202,6 +213,25 @@ class _Project:
             names = [path.name for path in self._paths if path.suffix == ".j2" and program in path.name]
             if any(_SETTINGS_NAME.search(name) for name in names) and program not in str(tasks):
                 raise _NotRenderable
+
+    def _refuse_task_variables(self) -> None:
+        """Raise _NotRenderable if a task sets a variable that has a default, which the draft would silently use."""
+        for path in self._paths:
+            if path.suffix == ".j2" or not _VARIABLE_FOLDERS.isdisjoint(path.parts):
+                words = set(re.findall(r"\w+", read_head(path)))
+                if not words.isdisjoint(self._task_variables):
+                    raise _NotRenderable
+
+    def _list_task_variables(self, task: Mapping[str, Any]) -> Iterator[str]:
+        if "set_fact" in task:
+            yield from _read_arguments(task, "set_fact").keys() - {"cacheable"}
+        if "block" in task or not task.keys().isdisjoint(_INCLUDING_MODULES):
+            yield from _as_mapping(task.get("vars"))
+        if "include_vars" in task:  # the name of its file is often a template
+            for path in self._paths:
+                is_candidate = path.parent.name == "vars" and path.stem != "main"
+                if is_candidate or path.name in str(task["include_vars"]):
+                    yield from _TOP_LEVEL_KEY.findall(read_head(path))
 
     def list_setup_files(self) -> list[Path]:
         return [path for path in self._documents if path in self._visited and has_setup_command(read_head(path))]
@@ -270,6 +300,7 @@ class _Project:
             raise _NotRenderable
         for entry in _as_list(tasks):
             task = {key.removeprefix("ansible.builtin."): value for key, value in _as_mapping(entry).items()}
+            self._task_variables.update(self._list_task_variables(task))
             all_conditions = [*conditions, *_as_list(task.get("when"))]
             yield from self._list_tasks(path, task.get("block"), owner, all_conditions, depth=depth + 1)
             for module in task.keys() & _INCLUDING_MODULES:
@@ -365,11 +396,16 @@ def _read_list(path: Path) -> list[dict[str, Any]]:
         if remaining < 0 or depth > 4 * MAX_DEPTH:  # aliases can make a small file endless
             raise _NotRenderable
         if isinstance(node, yaml.MappingNode):
-            return {str(name.value): convert(value, str(name.value), depth + 1) for name, value in node.value}
+            entries = {}
+            for name, value in node.value:
+                # The values below a confidential key are confidential too.
+                deciding_key = key if _CONFIDENTIAL_NAME.search(key) else str(name.value)
+                entries[str(name.value)] = convert(value, deciding_key, depth + 1)
+            return entries
         if isinstance(node, yaml.SequenceNode):
             return [convert(item, key, depth + 1) for item in node.value]
-        is_text = node.tag.endswith(":str")
-        if node.tag == "!vault" or (is_text and _CONFIDENTIAL_NAME.search(key)):
+        may_be_secret = node.tag.endswith((":str", ":int")) and not node.value.startswith("/")
+        if node.tag == "!vault" or (may_be_secret and _CONFIDENTIAL_NAME.search(key)):
             return SUBSTITUTE
         try:
             return yaml.constructor.SafeConstructor().construct_object(node)

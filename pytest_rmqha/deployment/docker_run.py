@@ -15,6 +15,7 @@ from typing import Any
 import yaml
 
 from pytest_rmqha.base.advice import Advice, Draft, NewFile, advise
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.scripts import is_literal, list_commands
 
@@ -49,9 +50,11 @@ _OPTIONS_WITHOUT_EFFECT = ("--label", "-l", "--log-driver", "--log-opt", "--expo
 _FLAG = re.compile(r"-[ditP]+|--(?:detach|rm|tty|interactive|init|privileged|publish-all)(?:=true)?")
 """Matches ``-dit`` or ``--rm``, which take no value and change nothing that a run tests."""
 _MEMBER = re.compile(r"rabbit|haproxy|nginx|keepalived", re.IGNORECASE)
-_CONFIDENTIAL_VARIABLE = re.compile(r"(?P<name>\w*(?:PASS|COOKIE|SECRET|TOKEN)\w*)=.*")
+_CONFIDENTIAL_VARIABLE = re.compile(r"(?P<name>\w*(?:PASS|COOKIE|SECRET|TOKEN)\w*|\w*PWD?)=.*")
 """Matches ``RABBITMQ_ERLANG_COOKIE=abc``. The draft leaves out the value, and the run then generates a cookie."""
 _COOKIE_ARGUMENT = re.compile(r"-setcookie\s+\S+")
+_WRITES_COOKIE = re.compile(r"(?:>|\btee\b).*\.erlang\.cookie")
+"""Matches ``echo SECRET > .erlang.cookie``, which a draft would show."""
 _WRITES_SETTINGS = re.compile(r"(?:>|\bsed\b|\btee\b|\bcp\b).*/etc/(?:rabbitmq|haproxy)")
 """Matches ``echo heartbeat = 5 >> /etc/rabbitmq/rabbitmq.conf``, whose result no Compose file states."""
 
@@ -71,6 +74,8 @@ def advise_compose_files(folder: Path, files: Mapping[str, Path]) -> list[Advice
         brokers = [body for body in services.values() if "rabbit" in str(body.get("image") or body.get("build"))]
         if len(brokers) > 1 and _are_alike(brokers):
             text = yaml.safe_dump({"services": services}, sort_keys=False, width=1000)
+            if clean(text) != text:  # the user would copy a draft that masking has damaged
+                continue
             when = f"to test the containers that {name} starts"
             alternatives.append(advise(NewFile(COMPOSE_FILE, text), Draft({"compose": [COMPOSE_FILE]}), when=when))
     return alternatives[:MAX_DRAFTS]
@@ -138,6 +143,8 @@ class _Script:
         if not name:
             raise _NotUnderstood
         body = {"build": self.context_by_image[image], **body} if is_built else {"image": image, **body}
+        if _WRITES_COOKIE.search(" ".join(command)):
+            raise _NotUnderstood
         if command:
             body["command"] = command
         if self.services.setdefault(name, body) != body:  # the file shows several ways to start it

@@ -13,17 +13,20 @@ from pytest_rmqha.commands.output.console import get_command, has_plan
 from pytest_rmqha.commands.output.plan import RunPlan, build_plan
 from pytest_rmqha.commands.output.spelling import spell_options
 from pytest_rmqha.deployment.describe import COLUMNS
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
 from pytest_rmqha.results.causes import list_changes, list_problems
+from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
-from pytest_rmqha.results.model import SUCCESSFUL, Deselected, Manifest, ScenarioRecord, name_outcome
-from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, name_outcome
+from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.session.output.summary import predict_problems
 from pytest_rmqha.session.stash import FINDINGS, RUN
 
 Document = dict[str, Any]
+ENDED_ABNORMALLY = "INCOMPLETE: the session failed or was interrupted after it had written its result."
 
 
 def format_document(config: pytest.Config | None, result: Manifest | None, exit_code: int) -> str:
@@ -31,6 +34,8 @@ def format_document(config: pytest.Config | None, result: Manifest | None, exit_
     document: Document = {"exit_code": exit_code}
     if config is not None and result is not None:
         document |= _describe_result(result, config.stash[RUN].folder, get_command(config))
+        if exit_code != SAFE and get_exit_code(result) == SAFE:  # the session failed after it had written the manifest
+            document |= {"verdict": ENGLISH(f"verdict_{RunVerdict.INCOMPLETE}"), "summary": ENDED_ABNORMALLY}
     elif config is not None and has_plan(config):
         document |= _describe_plan(build_plan(config))
         document["findings"] = [str(finding) for finding in config.stash.get(FINDINGS, [])]
@@ -64,13 +69,17 @@ def _describe_result(manifest: Manifest, folder: Path, command: str) -> Document
     records = manifest.scenarios
     report = folder / DOCUMENT
     changes = [{"fix": change.fix, "lines": change.positions, "ids": change.ids} for change in list_changes(records)]
+    problems = [_describe_problems(record) for record in records if record.outcome not in SUCCESSFUL]
+    for test in manifest.left_out:
+        if test.has_failed:  # in the run that this one resumes
+            problems.append({"ids": test.ids, "result": FAILED, "messages": [test.reason]})
     return {
         "verdict": name_result(overall_result(manifest)),
         "summary": spell_options(command, " ".join(format_final_lines(manifest))),
         "report": str(report) if report.is_file() else None,
         "manifest": str(folder / MANIFEST),
         "experiments": [_describe_experiment(experiment) for experiment in group_experiments(records)],
-        "problems": [_describe_problems(record) for record in records if record.outcome not in SUCCESSFUL],
+        "problems": problems,
         "changes": changes,
     }
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.base.advice import format_path
-from pytest_rmqha.base.masking.known import exempt_path
+from pytest_rmqha.base.masking.known import clean, exempt_path
 from pytest_rmqha.deployment.kubernetes.resources import YAML_SUFFIXES, Manifests
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.scripts import is_literal, list_commands
@@ -19,7 +19,7 @@ KNOWN_REPOSITORIES = {"bitnami": "https://charts.bitnami.com/bitnami", "stable":
 DEFAULT_NAME = "rabbitmq"
 _BROKER_CHART = re.compile(r"(?:oci://\S+/|[\w-]+/)?rabbitmq(?:-ha)?")
 """Matches ``bitnami/rabbitmq``, but neither a local folder nor the operator's chart."""
-_CONFIDENTIAL_KEY = re.compile(r"password|cookie", re.IGNORECASE)
+_CONFIDENTIAL_KEY = re.compile(r"password|cookie|token$|pwd?$", re.IGNORECASE)
 """Matches ``auth.password``. The chart generates such a value, and the message must not show it."""
 _VALUE_OPTIONS = ("--set", "--set-string")
 _KEPT_OPTIONS = {"--version": "--version", "--repo": "--repo", "-n": "--namespace", "--namespace": "--namespace"}
@@ -94,7 +94,8 @@ def _read_commands(path: Path, manifests: Manifests) -> Iterator[HelmRelease]:
                 alias, _, name = chart.partition("/")
                 if alias in repositories:
                     chart = name
-                    arguments += ["--repo", repositories[alias]]
+                    if "--repo" not in arguments:
+                        arguments += ["--repo", repositories[alias]]
                 yield HelmRelease(path, "a command that installs a public Helm chart", chart, arguments=arguments)
 
 
@@ -105,14 +106,27 @@ def _select_arguments(words: Sequence[str], script: Path, folder: Path) -> Itera
         if not has_value:
             value = next_word
         if option in ("-f", "--values"):
-            path = script.parent / value if (script.parent / value).exists() else folder / value
-            yield from ("--values", format_path(path) if is_literal(value) else "VALUES_FILE")
+            yield from ("--values", _locate(value, script, folder))
+        elif option == "--set-file":
+            key, _, name = value.partition("=")
+            yield from (option, f"{key}={_locate(name, script, folder)}")
+        elif option in ("--set-json", "--set-literal"):
+            key, _, text = value.partition("=")
+            yield from _format_setting(key, text if is_literal(text) and clean(text) == text else None, option)
         elif option in _VALUE_OPTIONS:
             for setting in re.split(r",(?=[\w.]+=)", value):
                 key, _, text = setting.partition("=")
                 yield from _format_setting(key, text if is_literal(text) else None, option)
         elif option in _KEPT_OPTIONS and is_literal(value):
             yield from (_KEPT_OPTIONS[option], value)
+
+
+def _locate(name: str, script: Path, folder: Path) -> str:
+    """Return the path of a file that a script names. The script runs in its own folder, or else at the top."""
+    if not is_literal(name):
+        return "VALUES_FILE"
+    beside_script = script.parent / name
+    return format_path(beside_script if beside_script.exists() else folder / name)
 
 
 def _format_setting(key: str, value: str | None, option: str = "--set") -> list[str]:

@@ -10,6 +10,8 @@ from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 BUCKET = 0.2
 """The load client counts messages in buckets of this many seconds."""
+MOST_HELD = 500
+"""For each stream. A consumer prefetches 200 messages, and a preempting balancer leaves two dead connections."""
 SAME_MOMENT = 0.001
 """Times that differ by no more than this many seconds count as equal."""
 
@@ -34,8 +36,12 @@ def _is_late_wait(history: History, gap: TrafficGap) -> bool:
     """Return whether a consumer's gap after the load is a wait for the last few messages, and not a stall.
 
     Such messages are missing, or a dead connection still holds them. The checks of stalls ignore this wait too.
-    It is a stall if a publisher stalled as well, or if a fault struck while the consumers emptied their queues.
+    It is a stall if a publisher stalled as well, if a fault struck while the consumers emptied their queues, or if
+    more messages followed than dead connections can hold.
     """
+    later_deliveries = sum(count for at, count in history.rates.get(TrafficKind.DELIVER, ()) if at >= gap.end - BUCKET)
+    if later_deliveries > MOST_HELD * len(history.streams):
+        return False
     last_confirm = max(at for at, _ in history.rates[TrafficKind.PUBLISH])
     was_struck = any(last_confirm - IN_FLIGHT_SECONDS <= fault.start < gap.end for fault in history.faults)
     return not was_struck and not _has_stalled_publisher(history, gap)

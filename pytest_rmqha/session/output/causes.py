@@ -16,7 +16,8 @@ from pytest_rmqha.results.model import ScenarioRecord, name_outcome
 
 CAUSES = "rmqha_causes"
 """An attribute of a test's report. It holds only plain values, so that it travels from a pytest-xdist worker."""
-
+NOTES = "rmqha_notes"
+"""Another such attribute, with the notes of an error whose traceback is not shown."""
 
 DETAIL_INDENT = "  "
 CONTINUATION_INDENT = "    "
@@ -54,6 +55,10 @@ def attach_causes(report: pytest.TestReport, record: ScenarioRecord) -> None:
     setattr(report, CAUSES, causes)
 
 
+def attach_notes(report: pytest.TestReport, error: BaseException) -> None:
+    setattr(report, NOTES, [clean(note) for note in getattr(error, "__notes__", ())])
+
+
 class CausePrinter:
     """A plugin for the process that owns the terminal. ``hidden`` keeps the status line off it during a block."""
 
@@ -73,6 +78,9 @@ class CausePrinter:
             if key not in self._printed:
                 self._printed.add(key)
                 indent_by_text |= self._describe_once(cause)
+
+        for note in getattr(report, NOTES, ()):
+            indent_by_text[note] = DETAIL_INDENT
 
         lines: list[str] = []
         for text, indent in indent_by_text.items():

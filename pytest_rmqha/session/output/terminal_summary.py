@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.session import inapplicable
-from pytest_rmqha.session.output.causes import attach_causes
+from pytest_rmqha.session.output.causes import attach_causes, attach_notes
 from pytest_rmqha.session.output.summary import build_summary, has_summary, write_lines
 from pytest_rmqha.session.recorder import PHASES, build_record, is_unsuccessful, to_error
 from pytest_rmqha.session.stash import (
@@ -37,16 +37,16 @@ def pytest_runtest_makereport(
         attach_causes(report, build_record(item))
     error = call.excinfo.value if call.excinfo else None
     if isinstance(error, DiagnosedError) and is_command_output(item.config):
-        setattr(report, EXPLAINED, True)  # the user of a command has not written the test, and needs no traceback
+        # The user of a command has not written the test. They need its notes, such as a failed heal, but no traceback.
+        attach_notes(report, error)
+        setattr(report, EXPLAINED, _is_recorded(item, error))
     elif isinstance(error, InvariantNotUpheld | NoVerdict):
-        setattr(report, EXPLAINED, _is_fully_recorded(item, error))
+        setattr(report, EXPLAINED, _is_recorded(item, error) and not hasattr(error, "__notes__"))
     return report
 
 
-def _is_fully_recorded(item: pytest.Item, error: InvariantNotUpheld | NoVerdict) -> bool:
-    """Return whether the traceback would add nothing. The record has the verdicts, and one line of the first error."""
-    if hasattr(error, "__notes__"):
-        return False
+def _is_recorded(item: pytest.Item, error: DiagnosedError) -> bool:
+    """Return whether the record has the whole message. It has the verdicts, and one line of the first error."""
     has_several_lines = "\n" in str(error).strip()
     if has_several_lines and not error.verdicts:
         return False

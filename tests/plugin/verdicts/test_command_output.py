@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, WRONG_USE
+from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, SAFE, UNSAFE, WRONG_USE
 from tests.plugin.bad_input import machine
 
 FIVE_HOSTS = str(Path(__file__).parents[3] / "examples" / "five-hosts")
@@ -89,6 +89,23 @@ def test_traceback_of_a_diagnosed_error_needs_v(rmqha, words, has_traceback):
     assert "R9 is undecided" in result.out
     assert "the link is still cut" in result.out
     assert ("= FAILURES =" in result.out) is has_traceback
+
+
+def test_failed_heal_is_shown_without_a_traceback(rmqha):
+    planted = "from pytest_rmqha.errors import NotHealed as E; e = E('cut'); e.add_note('Another heal failed'); raise e"
+
+    result = rmqha(["verify", "shop"], PLANTED=planted)
+
+    assert "  Another heal failed\n" in result.out
+    assert "= FAILURES =" not in result.out
+
+
+def test_json_is_not_safe_if_the_session_fails_after_its_result(rmqha, tmp_path):
+    (tmp_path / "suites/conftest.py").write_text("def pytest_unconfigure(): raise KeyboardInterrupt")
+
+    document = json.loads(rmqha(["verify", "shop", "--json"]).out)
+
+    assert (document["exit_code"], document["verdict"]) == (INTERRUPTED, "INCOMPLETE")
 
 
 def test_reason_for_ending_early_precedes_the_verdict(rmqha):

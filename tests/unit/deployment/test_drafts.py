@@ -1,84 +1,71 @@
-"""The drafts for scripts and playbooks are complete, or are not offered."""
+"""A draft that replaces a script or a playbook leads to the same settings, and shows no secret."""
 
 import pytest
-import yaml
 
-from pytest_rmqha.base.advice import NewFile
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from tests.support.advice import write_files
 
-TWO_BROKERS = """
-docker run -d --name mq1 -e RABBITMQ_ERLANG_COOKIE=violet-harbour-42 rabbitmq:4.1
-docker run -d --name mq2 -e RABBITMQ_ERLANG_COOKIE=violet-harbour-42 rabbitmq:4.1
-docker exec mq2 rabbitmqctl join_cluster rabbit@mq1
-"""
+WRITE_SETTINGS = "- template: {src: rabbitmq.conf.j2, dest: /etc/rabbitmq/rabbitmq.conf}\n"
 PLAYBOOK = {
-    "site.yml": "- {hosts: bus, roles: [bus], vars: {bus_password: violet-harbour-42, beat: 7}}",
-    "roles/bus/defaults/main.yml": "folder: /etc/rabbitmq",
-    "roles/bus/tasks/main.yml": """
-        - apt: name=rabbitmq-server
-        - {include_tasks: settings.yml, when: is_managed}
-    """,
-    "roles/bus/tasks/settings.yml": "- template: src=rabbitmq-config.j2 dest={{ folder }}/rabbitmq.config",
-    "roles/bus/templates/rabbitmq-config.j2": "[{rabbit, [{heartbeat, {{ beat }}}]}].",
+    "site.yml": "- {hosts: mq, roles: [rabbitmq]}",
+    "roles/rabbitmq/defaults/main.yml": "strategy: pause_minority",
+    "roles/rabbitmq/templates/rabbitmq.conf.j2": "cluster_partition_handling = {{ strategy }}",
+    "roles/rabbitmq/tasks/main.yml": WRITE_SETTINGS,
+    "roles/rabbitmq/vars/Debian.yml": "strategy: ignore",
 }
 
 
-def list_drafts(folder, files):
-    write_files(folder, files)
-    with pytest.raises(UserInputError) as caught:
+def refuse(folder, files):
+    """Return the message with which these files are refused."""
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    with pytest.raises(UserInputError) as refusal:
         load_deployment(folder)
-    assert {path for path in folder.rglob("*") if path.is_file()} == {folder / name for name in files}
-    return [step.text for advice in caught.value.advice for step in advice.steps if isinstance(step, NewFile)]
-
-
-def test_compose_draft_names_a_secret_without_its_value(tmp_path):
-    [text] = list_drafts(tmp_path, {"up.sh": TWO_BROKERS})
-    assert yaml.safe_load(text)["services"]["mq2"]["environment"] == ["RABBITMQ_ERLANG_COOKIE"]
+    return str(refusal.value)
 
 
 @pytest.mark.parametrize(
-    "line",
+    ("tasks", "has_draft"),
     [
-        "docker run --name mq$N -e RABBITMQ_ERLANG_COOKIE=a rabbitmq:4.1",
-        "docker run --name mq3 --volumes-from mq1 -e RABBITMQ_ERLANG_COOKIE=a rabbitmq:4.1",
-        "docker run --name mq2 rabbitmq:3.13",
-        "docker run --name alone rabbitmq:4.1",
-        "docker exec mq1 sh -c 'echo heartbeat=0 >> /etc/rabbitmq/rabbitmq.conf'",
+        (f"- set_fact: {{is_first: true}}\n{WRITE_SETTINGS}", True),
+        (f"- set_fact: {{strategy: ignore}}\n{WRITE_SETTINGS}", False),
+        (f"- include_vars: '{{{{ ansible_os_family }}}}.yml'\n{WRITE_SETTINGS}", False),
+        (f"- vars: {{strategy: ignore}}\n  block:\n  {WRITE_SETTINGS}", False),
     ],
+    ids=["unrelated fact", "fact", "included variables", "variables of a block"],
 )
-def test_script_that_is_only_partly_understood_gets_no_draft(tmp_path, line):
-    assert not list_drafts(tmp_path, {"up.sh": TWO_BROKERS + line})
+def test_no_playbook_is_drafted_if_a_task_overrides_a_default(tmp_path, tasks, has_draft):
+    message = refuse(tmp_path, {**PLAYBOOK, "roles/rabbitmq/tasks/main.yml": tasks})
+
+    assert ("rmqha-render.yml" in message) is has_draft
 
 
-def test_brokers_that_nothing_joins_get_no_draft(tmp_path):
-    assert not list_drafts(tmp_path, {"up.sh": TWO_BROKERS.replace("join_cluster", "status")})
+def test_drafted_playbook_has_substitutes_for_secrets_only(tmp_path):
+    variables = "{vault_secrets: {admin: violet7}, admin_pw: violet8, db_password: 90817263, passive_nodes: mq3}"
+
+    message = refuse(tmp_path, {**PLAYBOOK, "site.yml": f"- {{hosts: mq, roles: [rabbitmq], vars: {variables}}}"})
+
+    assert "passive_nodes: mq3" in message
+    assert [text for text in ("violet", "90817263", "***") if text in message] == []
 
 
-def test_playbook_draft_repeats_only_the_tasks_that_write_settings(tmp_path):
-    [text] = list_drafts(tmp_path, PLAYBOOK)
+def test_helm_command_keeps_every_option_that_changes_the_result(tmp_path):
+    options = "--set-file extraConfiguration=extra.conf --set-json replicaCount=1 --set ldap.bindpw=violet7"
+    script = f"helm install bus bitnami/rabbitmq --repo https://charts.example {options}\n"
 
-    _, play = yaml.safe_load(text)
-    _make_folders, _write_address, task = play["tasks"]
-    assert play["vars"] == {"bus_password": "rmqha-substitute", "beat": 7}
-    assert play["roles"] == [{"role": "rendered/.roles/bus"}]
-    assert task == {
-        "template": {
-            "src": "roles/bus/templates/rabbitmq-config.j2",
-            "dest": "{{ playbook_dir }}/rendered/{{ inventory_hostname }}/{{ folder }}/rabbitmq.config",
-        },
-        "when": ["is_managed"],
-    }
+    message = refuse(tmp_path, {"install.sh": script, "extra.conf": "heartbeat = 5"})
+
+    assert f"--set-file extraConfiguration={tmp_path}/extra.conf --set-json replicaCount=1" in message
+    assert message.count("--repo") == 1
+    assert "violet7" not in message
 
 
 @pytest.mark.parametrize(
-    "files",
-    [
-        {"more.yml": "- {hosts: bus, tasks: [lineinfile: {path: /etc/rabbitmq/rabbitmq.config, line: x}]}"},
-        {"more.yml": "- {hosts: edge, roles: [someone.haproxy]}"},
-        {"roles/bus/tasks/Debian.yml": "- copy: {src: a, dest: /etc/rabbitmq/advanced.config}"},
-    ],
+    "words", ["-e LDAP_BIND_PW=violet7 rabbitmq:4.1", "rabbitmq:4.1 sh -c 'echo violet7 > .erlang.cookie'"]
 )
-def test_playbook_that_writes_settings_in_another_way_gets_no_draft(tmp_path, files):
-    assert not list_drafts(tmp_path, PLAYBOOK | files)
+def test_drafted_compose_file_has_no_secret(tmp_path, words):
+    lines = [f"docker run -d --name {name} {words}" for name in ("mq1", "mq2")]
+    lines.append("docker exec mq2 rabbitmqctl join_cluster rabbit@mq1")
+
+    assert "violet7" not in refuse(tmp_path, {"start.sh": "\n".join(lines)})

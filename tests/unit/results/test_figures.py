@@ -113,6 +113,7 @@ def test_wait_after_the_last_published_message_is_not_a_gap() -> None:
     [
         ("a publisher stood still", True),
         ("a fault struck after the load", True),
+        ("a backlog followed", True),
         ("a confirmed one is missing", False),
         ("one may be in its queue", False),
         ("a dead connection held it", False),
@@ -128,6 +129,8 @@ def test_wait_after_the_load_is_a_stall_only_with_another_cause(missing: str, is
         stream = Stream("p.q", "q", 1, confirmed=Bitmap.of(0))
     elif missing == "one may be in its queue":
         stream = Stream("p.q", "q", 1, confirmed=Bitmap.of(0), unseen=Bitmap.of(0))
+    elif missing == "a backlog followed":
+        rates["deliver"] += ((159.2, 10_000),)
     else:
         rates["deliver"] += ((159.2, 5),)
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
+from pytest_rmqha.config.source import shipped
 from pytest_rmqha.model.notes import format_list
 
 NARROWING = {"lf": "--last-failed", "ignore": "--ignore", "ignore_glob": "--ignore-glob"}
@@ -14,10 +13,12 @@ NARROWING = {"lf": "--last-failed", "ignore": "--ignore", "ignore_glob": "--igno
 def narrowed(config: pytest.Config) -> list[str]:
     """Return a clause for files or tests named on the command line, and one for each option that skips files.
 
-    A folder argument is assumed to contain the complete suite.
+    A folder argument is assumed to contain the complete suite. Beside the shipped one, a whole file only adds tests.
     """
     stated = config.args if config.args_source is pytest.Config.ArgsSource.ARGS else []
-    named = [word for word in stated if "::" in word or (config.invocation_params.dir / Path(word)).is_file()]
+    paths = {word: (config.invocation_params.dir / word).resolve() for word in stated}
+    has_shipped_suite = shipped.suites_folder().resolve() in paths.values()
+    named = [word for word, path in paths.items() if "::" in word or (path.is_file() and not has_shipped_suite)]
 
     clauses = []
     if named:

@@ -167,8 +167,7 @@ class Cluster:
 
         A member that is killed earlier restarts empty (docs/known-behaviour.md).
         """
-        vhost = vhost or self.vhost
-        ra_name = f"{vhost}_{queue}"
+        ra_name = format_ra_name(vhost or self.vhost, queue)
 
         def await_on(node: Node) -> None:
             node.flush_metadata()
@@ -261,6 +260,11 @@ class Cluster:
             futures = [pool.submit(verb, node) for node in nodes]
             for future in futures:
                 future.result()
+
+
+def format_ra_name(vhost: str, queue: str) -> str:
+    """Return the name under which Ra knows a quorum queue. RabbitMQ escapes the default vhost, and no other."""
+    return f"%2F_{queue}" if vhost == "/" else f"{vhost}_{queue}"
 
 
 def _read_ra_folder(node: Node) -> str:

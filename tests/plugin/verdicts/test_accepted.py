@@ -142,9 +142,9 @@ def test_passing_run_reports_the_cost_of_a_setting(agreed: Agreed) -> None:
 
 def test_the_example_of_the_manual_sets_budgets_and_accepts(session: Session, pytester: pytest.Pytester) -> None:
     (pytester.path / "agreement.yaml").write_text(blocks("agreement.md")["agreement.yaml"])
-    budgets = 'rmq_budget.of("silent_partition", "publishing"), rmq_budget.of("balancer_failover", "failover")'
-    body = f"assert [b.seconds for b in ({budgets})] == [40, 5]\n    slow()"
-    result = session(SLOW + scenario(body, "it", "rmq_budget"), "--rmq-agreement=agreement.yaml")
+    body = 'assert rmq_budget.of("balancer_failover", "failover").seconds == 1\n    slow(3.3, "failover")'
+    test = scenario(body, "it", "rmq_budget").replace('"P2"', '"V2"')
+    result = session(SLOW + test, "--rmq-agreement=agreement.yaml")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(["accepted deviation: *by Messaging team*", "SAFE, with conditions: * (P2).*"])
+    result.stdout.fnmatch_lines(["accepted deviation: *by Messaging team*", "SAFE, with conditions: * (V2).*"])

@@ -108,6 +108,12 @@ def test_json_is_not_safe_if_the_session_fails_after_its_result(rmqha, tmp_path)
     assert (document["exit_code"], document["verdict"]) == (INTERRUPTED, "INCOMPLETE")
 
 
+def test_file_of_own_tests_does_not_make_the_run_incomplete(rmqha, tmp_path):
+    (tmp_path / "test_own.py").write_text("def test_own(): assert 1 + 1 == 2")
+
+    assert rmqha(["verify", "shop", "test_own.py"]).out.splitlines()[-1].startswith("SAFE: ")
+
+
 def test_reason_for_ending_early_precedes_the_verdict(rmqha):
     result = rmqha(["verify", "shop"], PLANTED="pytest.exit('haproxy.cfg has errors', returncode=4)")
 

@@ -154,6 +154,16 @@ def keep_interpreter() -> None:
     verify._become_pytest = partial(_main, "launcher")
 
 
+def use_suite_without_engine(suites: Path) -> None:
+    """Replace the shipped scenarios with one that passes, and leave out the preparation of the engine."""
+    from pytest_rmqha.commands import verify
+    from pytest_rmqha.config.source import shipped
+
+    shipped.suites_folder = lambda: suites
+    verify._prepare_machine = lambda *_, **__: None
+    keep_interpreter()
+
+
 def compose_plugin() -> Path | None:
     """Return the folder in which this machine's Docker client finds the Compose plugin."""
     docker_config = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")

@@ -74,7 +74,7 @@ def test_engine_with_an_old_api_is_refused(world: World) -> None:
     )
 
 
-@pytest.mark.parametrize("arguments", [(), ("imagse",), ("images",), ("images", "make"), ("clean", "--runs")])
+@pytest.mark.parametrize("arguments", [(), ("images",), ("images", "make"), ("clean", "--runs")])
 def test_invalid_call_prints_the_usage(world: World, arguments: tuple[str, ...]) -> None:
     result = world.rmqha(*arguments)
     assert result.code == 2

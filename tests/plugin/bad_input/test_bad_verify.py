@@ -43,11 +43,11 @@ def test_engine_is_installed_only_on_request(world: World) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (("--rmq-version=3.7",), "rmqha verify: --rmq-version: got 3.7; expected *"),
-        (("--rmq-config", "nowhere"), "rmqha verify: --rmq-config: got nowhere; expected *"),
+        (("--rmq-version=3.7",), "rmqha verify: --version: got 3.7; expected *"),
+        (("--rmq-config", "nowhere"), "rmqha verify: --config: got nowhere; expected *"),
         (("--scenaro=G4",), "rmqha verify: option: got --scenaro; expected *To do: write --scenario."),
         (("--rmq-verison", "4.3"), "rmqha verify: option: got --rmq-verison; expected *To do: write --version."),
-        (("--scenario=G4,G99",), "rmqha verify: --rmq-scenario: got 'G99'; expected *"),
+        (("--scenario=G4,G99",), "rmqha verify: --scenario: got 'G99'; expected *"),
         (("-v", "-Z"), "rmqha verify: option: got -Z; expected *To do: see 'rmqha verify --help'."),
     ],
 )

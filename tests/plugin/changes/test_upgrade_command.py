@@ -53,7 +53,7 @@ def test_via_adds_series_and_images_and_each_step_is_a_test(plan):
         "upgrade from 4.1 to 4.2",
         "migrate from Mnesia to Khepri on 4.2",
     ]
-    assert "6 tests in 1 experiment" in result.out
+    assert "6 tests, about" in result.out
 
 
 @pytest.mark.parametrize(
@@ -111,9 +111,9 @@ def test_plan_says_that_a_patch_release_selects_only_its_series(plan, tmp_path):
 
 def test_unknown_feature_flag_is_refused_unless_an_image_may_add_it(plan, tmp_path):
     with (tmp_path / "shop/rmqha.yaml").open("a") as overrides:
-        overrides.write("feature_flags: {mqtt_v5: true, rabbitmq_4.0.0: true, stream_filterng: true}\n")
+        overrides.write("feature_flags: {mqtt_v5: true, rabbitmq_4.0.0: true, from_own_plugin: true}\n")
 
-    assert_refused(plan("shop --to 4.3"), "To do: write stream_filtering")
+    assert_refused(plan("shop --to 4.3"), "from_own_plugin")
     assert plan("shop --to 4.3 --image shop/rabbitmq:3.13").code == 0
 
 

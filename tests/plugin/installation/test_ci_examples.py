@@ -88,7 +88,7 @@ def bash(script: str, place: Path, **environment: str) -> subprocess.CompletedPr
 def is_planned(output: str) -> bool:
     """Return whether the output has a plan that includes the change to the deployed files."""
     change = r"changed in \S+/deployed/config: rabbitmq.conf of rmq1, rmq2, rmq3\. The affected scenarios"
-    return bool(re.search(change, output) and re.search(r"estimated total .* tests in \d+ experiments", output))
+    return bool(re.search(change, output) and re.search(r"\d+ tests, about \d+ minutes?", output))
 
 
 @pytest.mark.parametrize(

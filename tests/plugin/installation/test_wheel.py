@@ -94,7 +94,7 @@ def test_user_project_in_the_current_folder_is_ignored(fresh: Path, tmp_path: Pa
     assert [name for name in SCENARIOS if name not in plan] == []
 
 
-@pytest.mark.parametrize("options", [(), ("-v",)])
+@pytest.mark.parametrize("options", [(), ("-v",), ("-vv",)])
 def test_no_path_leads_from_the_current_folder_into_the_installation(
     fresh: Path, tmp_path: Path, options: tuple[str, ...]
 ) -> None:
@@ -109,8 +109,8 @@ def test_no_path_leads_from_the_current_folder_into_the_installation(
 
     output = run_installed(fresh / "python", "-c", script, *arguments, cwd=tmp_path)
 
-    assert "\nsuites/test_0_promises.py" in output
-    assert "\nERROR suites/test_0_promises.py::" in output
+    assert "\nG3 is undecided" in output
+    assert ("\nsuites/test_0_promises.py::" in output) is ("-vv" in options)
     assert "../" not in output
     (manifest,) = tmp_path.glob("reports/*/manifest.json")
     assert '"nodeid": "suites/test_0_promises.py::' in manifest.read_text()

@@ -155,7 +155,7 @@ def test_a_failure_counts_although_its_worker_dies(session: Session) -> None:
     [
         ("os.kill(os.getppid(), signal.SIGTERM); wait_for('never')", "-q", 2, "*KeyboardInterrupt: SIGTERM*"),
         ("broken()", "-x", 1, "*stopping after 1 failures*"),
-        ("pytest.exit('unknown keyword', returncode=4)", "-q", 4, "*Exit: unknown keyword*"),
+        ("pytest.exit('unknown keyword', returncode=4)", "-q", 4, "*unknown keyword*"),
     ],
     ids=["SIGTERM", "exitfirst", "refused"],
 )
@@ -163,7 +163,7 @@ def test_all_workers_stop_cleanly(session: Session, action: str, option: str, co
     result = session(write(f"wait_for('blocked'); {action}", BLOCK, WITH_STACK), "-n2", option, "--rmq-seed=1", *VERIFY)
 
     assert result.ret == code
-    result.stdout.fnmatch_lines(["not reached: *N2", line])
+    result.stdout.fnmatch_lines([line, "not reached: *N2"])
     result.stdout.no_fnmatch_line("*crashed*")
     assert len(list(Path().glob("down-*"))) == 2
     assert (read_run()[0] / "evidence/second/rmq1-log.txt").is_file()

@@ -51,7 +51,8 @@ def run(session, pytester, monkeypatch):
 def test_inapplicable_scenario_is_neither_passed_nor_open(run, options):
     result, manifest = run("", *options)
 
-    result.assert_outcomes(passed=1, skipped=1)
+    result.stdout.no_fnmatch_line("N2 passed*")
+    result.stdout.no_fnmatch_line("*SKIPPED*")
     assert [record.ids for record in manifest.scenarios] == [("N1",)]
     assert [(deselection.ids, deselection.code, deselection.reason) for deselection in manifest.left_out] == [
         (("N2",), "not_applicable", "requires a publisher")

@@ -2,7 +2,6 @@
 
 import os
 from functools import partial
-from pathlib import Path
 
 import pytest
 
@@ -23,16 +22,6 @@ def test_one():
 """
 
 
-def use_suite_without_engine(suites: Path) -> None:
-    """Replace the shipped scenarios with one that passes, and leave out the preparation of the engine."""
-    from pytest_rmqha.commands import verify
-    from pytest_rmqha.config.source import shipped
-
-    shipped.suites_folder = lambda: suites
-    verify._prepare_machine = lambda *_, **__: None
-    machine.keep_interpreter()
-
-
 @pytest.fixture
 def rmqha(tmp_path):
     """Return a function that runs the command in a folder with the deployment ``shop``."""
@@ -42,7 +31,7 @@ def rmqha(tmp_path):
     write_cluster(tmp_path / "shop")
 
     def run(words, **variables):
-        change = partial(use_suite_without_engine, tmp_path / "suites")
+        change = partial(machine.use_suite_without_engine, tmp_path / "suites")
         return machine.run("rmqha", words, tmp_path, {**os.environ, **variables}, change)
 
     return run

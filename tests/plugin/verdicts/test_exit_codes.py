@@ -66,7 +66,7 @@ def test_lost_evidence_gives_no_verdict(session: Session, pytester: pytest.Pytes
 
 def test_rerun_hint_names_the_same_command(session: Session) -> None:
     result = session(TWO.format(whole="", two="holds()"), "-q", *VERIFY, "-k", "one", "--rmq-seed=3")
-    result.stdout.fnmatch_lines(["to repeat: rmqha verify -k one --rmq-seed=3"])
+    result.stdout.fnmatch_lines(["to repeat: rmqha verify -k one --seed=3"])
 
 
 def test_verify_does_not_name_the_engine_a_second_time(session: Session) -> None:

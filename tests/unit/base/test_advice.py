@@ -48,5 +48,5 @@ def test_combined_problems_have_all_first_steps():
     problems.add(refuse(advise(ROLES)))
     with pytest.raises(UserInputError) as caught:
         problems.raise_if_any()
-    assert caught.value.advice == (advise(Command("make"), ROLES),)
+    assert caught.value.advice == (advise(ROLES, Command("make")),)  # a command may need the files
     assert "\n    other\nAlso:" in str(caught.value)

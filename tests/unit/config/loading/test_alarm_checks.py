@@ -78,14 +78,15 @@ def test_unknown_proxy_may_see_alarms(program, may_see):
 
 @pytest.mark.parametrize("series", ["3.10", "4.3"])
 @pytest.mark.parametrize(("check", "is_in_gate"), [("", False), (ALARMS, True)])
-def test_memory_alarm_joins_the_gate_only_for_such_a_check(tmp_path, series, check, is_in_gate):
+def test_memory_alarm_joins_the_gate_only_for_such_a_check(tmp_path, monkeypatch, series, check, is_in_gate):
     (tmp_path / "enabled_plugins").write_text("[rabbitmq_management].")
     if check:
         (tmp_path / "haproxy.cfg").write_text(HAPROXY.format(check=check, options=""))
     _, files = read(tmp_path, line=series)
     marks = Marks(scenarios=(CATALOGUE["L1"],), profile="nightly")
+    monkeypatch.setattr(selection, "_check_stack", lambda *_: selection.NO_OBJECTION)
 
-    objection = selection._check_profile(marks, SimpleNamespace(profile="gate", servers=None), files)
+    objection = selection._check_profile(marks, SimpleNamespace(profile="gate", servers=None), files, {})
 
     assert bool(objection) is not is_in_gate
 

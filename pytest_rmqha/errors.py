@@ -161,7 +161,9 @@ class UserInputError(Exception):
         self.overridable = overridable or any(isinstance(step, Draft) for step in steps)
 
     def __str__(self) -> str:
-        return clean(f"{self.what}: got {self.got}; expected {self.allowed}. To do: {end_sentence(self.remedy)}")
+        ends_with_list = str(self.got).endswith("\n")
+        expected = f"Expected {self.allowed}" if ends_with_list else f"; expected {self.allowed}"
+        return clean(f"{self.what}: got {self.got}{expected}. To do: {end_sentence(self.remedy)}")
 
 
 class ConsentRequired(UserInputError):

@@ -55,6 +55,7 @@ def format_table(columns: list[str], rows: list[str]) -> str:
 
 def format_option_row(option: Option) -> str:
     usage = option.option if option.is_flag else f"{option.option}={option.metavar}"
+    usage = usage.replace("|", "` or `")  # GitHub and the site disagree on how to escape it in a table
     default = f"`{option.default}`" if option.default else ""
     if option.name in CONSENT:
         return format_row(f"`{usage}`", "refused", "refused", default, option.help)

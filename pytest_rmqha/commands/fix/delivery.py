@@ -137,8 +137,8 @@ def _describe_result(request: Request, outcome: SearchResult, result: str, *, is
     if request.arguments.write and not outcome.comparison.is_harmless:
         sentences.append("--write did not apply it, because of the warnings above.")
     if outcome.decisions:
-        questions = [decision for decision in outcome.decisions if decision.edit.question]
-        sentences.append(f"{shorten(request.decisions_file)} drafts {format_count(len(questions), 'decision')}.")
+        decisions = format_count(len(outcome.decisions), "decision")
+        sentences.append(f"{shorten(request.decisions_file)} drafts {decisions}.")
     return " ".join(sentences)
 
 

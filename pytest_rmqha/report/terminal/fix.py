@@ -16,7 +16,7 @@ from pytest_rmqha.procedures.fix.search import JudgedRepair, Proof, SearchResult
 from pytest_rmqha.procedures.fix.trials import Failure
 from pytest_rmqha.procedures.rollout.steps import plan_steps
 from pytest_rmqha.results.causes import list_changes
-from pytest_rmqha.results.compare.files import deployed_changes
+from pytest_rmqha.results.compare.files import SILENT, deployed_changes
 from pytest_rmqha.results.model import Manifest
 
 MAX_LINES = 24
@@ -96,6 +96,8 @@ def _format_repair(number: int, repair: Repair, sentence: str, width: int) -> li
 
     for change in deployed_changes(repair.files_before, repair.files_after, clean):
         note = f": {change.note}" if change.note else ""
+        if change.note == SILENT:
+            note = f": changed {SILENT}"
         lines.append(sanitise(f"{INDENT}{change.name} of {', '.join(change.members)}{note}"))
         lines += [sanitise(f"{INDENT}  {truncate(line, MAX_LINE_LENGTH)}") for line in change.lines[:MAX_LINES]]
         if len(change.lines) > MAX_LINES:

@@ -32,8 +32,8 @@ def test_consent_has_no_variable_and_no_ini_key() -> None:
     assert "| `--rmq-allow-clients` | refused | refused |" in options.format_page()
 
 
-def test_a_row_escapes_the_column_separator() -> None:
-    expected = "| `--rmq-how-much=A\\|B` | `RMQ_HOW_MUCH` | `rmq_how_much` | `1` | how much it is |"
+def test_a_row_has_no_column_separator_in_its_usage() -> None:
+    expected = "| `--rmq-how-much=A` or `B` | `RMQ_HOW_MUCH` | `rmq_how_much` | `1` | how much it is |"
     assert options.format_option_row(OPTION) == expected
 
 

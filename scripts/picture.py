@@ -13,7 +13,7 @@ PICTURE = Path(__file__).resolve().parents[1] / "docs" / "report.png"
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 BROWSER_OPTIONS = (
     "--headless",
-    "--window-size=1100,900",
+    "--window-size=1100,830",
     "--hide-scrollbars",
     "--disable-gpu",
     "--no-first-run",

@@ -166,7 +166,8 @@ TEXTS: Mapping[str, str] = {
     "outages": "Outages",
     "outages_lead": (
         "An outage is the longest time for which one client under load got no confirm or no delivery. "
-        "Each bar is a fault that caused one of 0.25 s or more, in the order of the run, and links to its plot. "
+        "Each bar is a fault that caused one of 0.25 s or more, in the order of the run. "
+        "It links to its plot, if that is in the folder of this report. "
         "Single messages can arrive later, if a dead connection holds them: the plots show that as latency."
     ),
     "outages_none": "No client stalled for 0.25 s or more.",

@@ -22,6 +22,7 @@ from experiments.partitions.cuts import (
     find_injection_time,
     isolate_broker_silently,
     recovery_budget,
+    require_no_lasting_split,
     rule_out_pause,
     watch_paused,
 )
@@ -132,6 +133,7 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
 @experiment(seconds=14, under_load=True)
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage, rmq_budget, rmq_diagnose):
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
+    require_no_lasting_split(rmq_stage)
     *others, victim = rmq_stage.cluster.nodes  # spare the first node: G1's idle clients need 90 s without a fault
     workload = rmq_stage.workload_led_by(victim)
 
@@ -282,6 +284,7 @@ def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Dia
 
 def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, diagnose: Diagnoser) -> None:
     """Cut the link between the second and third brokers. Both or neither must pause, as the strategy prescribes."""
+    require_no_lasting_split(stage)
     cluster = stage.cluster
     leader, second, third, *_ = cluster.nodes
     expected = expect_partial_partition(stage.series, read_partition_strategy(leader.evaluate))

@@ -235,16 +235,21 @@ class Chaos:
         within = extend_for_queues(fault.gone_within, self._queue_count)
         every = partial(self._choose_recovery_pause, fault)
         early_end: EarlyEnd[bool] = EarlyEnd(lambda _is_gone: fault.explain_no_recovery())
-        with self._timeline.waiting(f"“{fault}” gone"):
-            self._poll(
-                fault.is_gone,
-                what=what,
-                within=within,
-                every=every,
-                error=NotHealed,
-                extend=self._extend_recovery,
-                early_end=early_end if self._may_end_early else None,
-            )
+        try:
+            with self._timeline.waiting(f"“{fault}” gone"):
+                self._poll(
+                    fault.is_gone,
+                    what=what,
+                    within=within,
+                    every=every,
+                    error=NotHealed,
+                    extend=self._extend_recovery,
+                    early_end=early_end if self._may_end_early else None,
+                )
+        except NotHealed:
+            if early_end.reason:
+                self._record(EventKind.NOTE, fault, text=early_end.reason, rules_out_recovery=True)
+            raise
 
     def _choose_recovery_pause(self, fault: Fault, waited: float) -> float:
         """Poll a broker less often as its boot goes on, because each poll takes CPU time from it."""

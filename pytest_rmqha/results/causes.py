@@ -176,7 +176,10 @@ def list_problems(record: ScenarioRecord) -> list[Check | Error]:
 
 
 def rank_causes(records: Iterable[ScenarioRecord]) -> list[Cause]:
-    """Return the problems of the promises that did not pass: by severity, then by size, then in catalogue order."""
+    """Return the problems of the promises that did not pass, the most serious first.
+
+    Within one severity, those that can lead to a loss come first, then the larger ones, then the catalogue's order.
+    """
     causes: list[Cause] = []
     for record in records:
         if record.kind == PROMISE and record.outcome not in SUCCESSFUL:
@@ -186,7 +189,8 @@ def rank_causes(records: Iterable[ScenarioRecord]) -> list[Cause]:
 
 def _rank_cause(cause: Cause) -> tuple[object, ...]:
     catalogue_place = min(place(name) for name in cause.record.ids)
-    return cause.severity, -cause.size, catalogue_place
+    is_urgent = any(_is_urgent(suggestion, cause) for suggestion in _list_fixes(cause))
+    return cause.severity, not is_urgent, -cause.size, catalogue_place
 
 
 def list_changes(records: Iterable[ScenarioRecord]) -> list[Change]:

@@ -118,6 +118,7 @@ class Composition:
         body = document["services"][service]
         deployment = self.configuration.deployment
         body["environment"] = {**(body.get("environment") or {}), **self.variables}
+        body["environment"] |= project.UNBOUND_SCHEDULERS
         needs_log_file = deployment.allows_start_scripts and project.reads_log_file(deployment.services[service])
         if not needs_log_file:
             body["environment"] |= project.LOG_TO_CONSOLE

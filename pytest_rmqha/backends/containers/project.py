@@ -28,6 +28,9 @@ DATA = "/var/lib/rabbitmq"
 DROP_INS = PurePosixPath("/etc/rabbitmq/conf.d")
 LOG_TO_CONSOLE = {"RABBITMQ_LOGS": "-"}
 """Overrides the outputs in the configuration files. The checks read the console."""
+UNBOUND_SCHEDULERS = {"RABBITMQ_SCHEDULER_BIND_TYPE": "u"}
+"""RabbitMQ binds its first scheduler, which does most of the work, to the first core. Brokers that share a machine
+would all wait for that one core."""
 READS_LOG_FILE = re.compile(r"^[^#\n]*\b(?:tail|grep|cat)\b.*(?:/log/|\.log\b|RABBITMQ_LOG)", re.MULTILINE)
 """Matches ``tail -f /var/log/rabbitmq/*.log``."""
 PROXY_VARIABLES = (

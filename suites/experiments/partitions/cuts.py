@@ -28,6 +28,7 @@ from pytest_rmqha.testing import (
     experiment,
     isolated,
     matches_in_time,
+    require,
     seconds,
     with_grace,
 )
@@ -63,6 +64,7 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
     They must not reconnect, or one could open a channel on the isolated broker and by chance meet the separate problem
     that the demonstration of P3 covers.
     """
+    require_no_lasting_split(stage)
     keeper, victim, *others = stage.cluster.nodes
     tick_time = stage.cluster.tick_time()
     workload = stage.workload_led_by(keeper, patience=confirm_timeout(tick_time))
@@ -90,6 +92,22 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
         attempted_while_cut=attempted - attempted_before,
         confirmed_while_cut=confirmed - confirmed_before,
         tick_time=tick_time,
+    )
+
+
+def require_no_lasting_split(stage: Stage) -> None:
+    """Leave the scenario undecided if an earlier cut has split the cluster for good, and this one would too.
+
+    That failure has been reported, and each further split would cost the rebuild of the cluster.
+    """
+    splits = [event for event in stage.timeline.events if event.data.get("rules_out_recovery")]
+    if not splits:
+        return
+    strategy = explain_ignored_partitions(stage.cluster.nodes)
+    require(
+        not strategy,
+        f"no link was cut, because the cluster stayed split after the fault “{splits[0].subject}”, and {strategy}. "
+        "Correct that, and run this scenario again",
     )
 
 

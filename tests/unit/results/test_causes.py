@@ -46,6 +46,13 @@ def test_loss_comes_before_outages_risks_and_exposure():
     assert [cause.record for cause in ranked] == [LOST, NEVER, SLOW, RISK, OPEN]
 
 
+def test_outage_that_can_lead_to_a_loss_comes_before_a_longer_one():
+    strategy = Location("rabbitmq.conf", fix="Use pause_minority.", rule="rabbitmq.no-partition-strategy")
+    split = make_failed_record("P2", fail("stalls", strategy, value=5, unit="s"))
+
+    assert [cause.record for cause in rank_causes([NEVER, split])] == [split, NEVER]
+
+
 def test_changes_that_prevent_a_loss_come_before_those_for_outages():
     ticktime = Location("rabbitmq.conf", fix="Lower net_ticktime.", rule="rabbitmq.default-ticktime")
     strategy = Location("rabbitmq.conf", fix="Use pause_minority.", rule="rabbitmq.no-partition-strategy")
@@ -54,7 +61,7 @@ def test_changes_that_prevent_a_loss_come_before_those_for_outages():
     fixes = [change.fix for change in list_changes([OPEN, RISK, SLOW, split, LOST])]
 
     assert fixes[:3] == ["Pause.", "Use pause_minority.", "Replicate."]
-    assert fixes[3:] == ["Check faster.", "Lower net_ticktime.", "Require a login."]
+    assert fixes[3:] == ["Lower net_ticktime.", "Check faster.", "Require a login."]
 
 
 def test_rules_against_loss_exist():

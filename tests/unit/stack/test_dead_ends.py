@@ -55,6 +55,15 @@ def test_split_that_every_broker_ignores_is_not_waited_for(world, evidence):
     assert f"after 6 s, because rmq1 is partitioned from {B} and cluster_partition_handling is ignore" in message
 
 
+@pytest.mark.parametrize(("strategy", "expected"), [("ignore", 1), ("autoheal", 0)])
+def test_timeline_marks_only_a_split_that_cannot_heal(world, evidence, strategy, expected):
+    evidence.strategies["rmq3"] = strategy
+
+    fail_to_recover(world, evidence)
+
+    assert sum(bool(event.data.get("rules_out_recovery")) for event in world.timeline.events) == expected
+
+
 @pytest.mark.parametrize("strategy", ["pause_minority", "autoheal", "{pause_if_all_down,[a@b],ignore}", ""])
 def test_split_is_waited_for_if_one_broker_may_heal_it(world, evidence, strategy):
     evidence.strategies["rmq3"] = strategy

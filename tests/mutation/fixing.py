@@ -1,4 +1,7 @@
-"""Lets ``rmqha fix`` repair a detected mistake. The case's scenarios stand in for the whole gate."""
+"""Lets ``rmqha fix`` repair a detected mistake, or leave a sound configuration alone.
+
+The case's scenarios stand in for the whole gate.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from pathlib import Path
 from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
 from pytest_rmqha.procedures.fix.search import Search
-from tests.mutation.judging import Result
+from tests.mutation.judging import PASSED_GATE, Result
 
 # The outcomes, as stored in results.json.
 PASSES = "passes"
@@ -17,6 +20,8 @@ PASSES_AFTER_DECISION = "passes after a decision"
 STILL_FAILS = "still fails"
 WORSE = "worse"
 UNDECIDED = "undecided"
+EMPTY_PATCH = "empty patch"
+NEEDLESS_PATCH = "needless patch"
 
 
 class CaseScenarios:
@@ -38,7 +43,7 @@ class CaseScenarios:
 
 
 def try_fix(change, result: Result, folder: Path, reports: Path, budget_scale: str) -> Result:
-    """Return the result with what the fix has achieved. ``reports`` holds the run that has detected the mistake."""
+    """Return the result with what the fix has achieved. ``reports`` holds the run that gave ``result``."""
     words = [f"--config={folder}", f"--version={change.line}", f"--budget-scale={budget_scale}"]
     words += [f"--from={manifest.parent}" for manifest in reports.glob("*/manifest.json")]
     request = fix_request.read_request(fix_request.build_parser().parse_args(words))
@@ -52,7 +57,10 @@ def try_fix(change, result: Result, folder: Path, reports: Path, budget_scale: s
             scenarios.trials.append(({}, earlier))
         try:
             found = Search(workspace, request.settings.series, scenarios).run(earlier)
-            outcome = _judge(found, workspace, scenarios)
+            if result.outcome == PASSED_GATE:
+                outcome = NEEDLESS_PATCH if found.revision else EMPTY_PATCH
+            else:
+                outcome = _judge(found, workspace, scenarios)
         except NoResult:
             return replace(result, fix=UNDECIDED)
 

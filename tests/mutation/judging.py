@@ -21,6 +21,8 @@ MISSED = "missed"
 REFUSED = "refused by the preflight"
 PASSED_GATE = "green"
 FALSE_ALARM = "FALSE ALARM"
+EXPECTED_OUTCOMES = (CAUGHT, REFUSED, PASSED_GATE)
+"""After these, the case also goes to ``rmqha fix``."""
 
 MAX_MESSAGE_LENGTH = 900
 _REFUSAL = re.compile(r"(\S+?):(\d+): error: ")  # "haproxy.cfg:21: error: "

@@ -37,7 +37,6 @@ RESULTS = ROOT / "tests" / "mutation" / "results.json"
 PAGE = ROOT / "tests" / "mutation" / "README.md"
 TIMEOUT = 1500
 """Seconds after which a run counts as hung. A complete gate takes at most 720."""
-EXPECTED_OUTCOMES = (judging.CAUGHT, judging.REFUSED, judging.PASSED_GATE)
 Change = Mutant | Harmless
 CASES = {change.id: change for change in (*MUTANTS, *HARMLESS, *PUBLIC_STACKS)}
 
@@ -62,7 +61,7 @@ def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None
         if stops_early and result.ran and result.outcome in (judging.OTHER_FAILURE, judging.NO_VERDICT):
             reports = Path(scratch) / "reports-of-all"
             result = _gate(change, folder, reports, *options)
-        if result.outcome in (judging.CAUGHT, judging.REFUSED):
+        if result.outcome in judging.EXPECTED_OUTCOMES:
             result = fixing.try_fix(change, result, folder, reports, budget_scale)
         if evidence is not None:
             shutil.copytree(scratch, evidence / change.id, dirs_exist_ok=True)
@@ -194,7 +193,7 @@ def _is_expected(change: Change, result: Result) -> bool:
     """Return whether the outcome is acceptable. A mutant may be missed only if its ``missed`` explains why."""
     if result.outcome == judging.MISSED:
         return isinstance(change, Mutant) and bool(change.missed)
-    return result.outcome in EXPECTED_OUTCOMES and result.fix != fixing.WORSE
+    return result.outcome in judging.EXPECTED_OUTCOMES and result.fix not in (fixing.WORSE, fixing.NEEDLESS_PATCH)
 
 
 def report(text: str) -> None:

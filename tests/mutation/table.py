@@ -74,28 +74,28 @@ def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
         f"- The preflight reported {len(reported)} of the mutants. "
         f"Of the {len(unreported)} that it did not report, the gate caught {unreported.count(judging.CAUGHT)}."
     )
-    yield _summarise_fixes(results)
 
 
-def _summarise_fixes(results: Mapping[str, Result]) -> str:
-    detected = [result for result in results.values() if result.outcome in (judging.CAUGHT, judging.REFUSED)]
-    fixes = Counter(result.fix or NOT_RUN for result in detected)
-    return f"- Fixes of the detected mistakes ({len(detected)}): {_format_counts(fixes) or 'none'}."
 
 
 def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str, Result]) -> str:
     outcomes: Counter[str] = Counter()
     suspects: Counter[str] = Counter()
+    fixes: Counter[str] = Counter()
     for change in changes:
         result = results.get(change.id)
         outcome = OUTCOMES[result.outcome] if result else NOT_RUN
         outcomes[outcome] += 1
         if suspect := _classify_suspect(change, result):
             suspects[suspect] += 1
+        if result and result.outcome in judging.EXPECTED_OUTCOMES:
+            fixes[result.fix or NOT_RUN] += 1
 
     summary = f"- {title} ({len(changes)}): {_format_counts(outcomes)}."
     if suspects:
         summary += f" First suspect: {_format_counts(suspects)}."
+    if fixes:
+        summary += f" Fix: {_format_counts(fixes)}."
     return summary
 
 

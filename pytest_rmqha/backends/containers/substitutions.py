@@ -93,7 +93,7 @@ def _list_additions(deployment: Deployment) -> Iterator[str]:
     yield f"The run adds the administrator {ADMIN}, and users and virtual hosts for its load."
     if not all(map(reads_log_file, brokers)):
         yield "The brokers log to the console (RABBITMQ_LOGS=-), where the run reads their logs."
-    yield UsualSubstitution("The brokers' schedulers are not bound to cores, because the brokers share a machine.")
+    yield "The brokers' schedulers are not bound to cores, because the brokers share a machine."
     if any(proxy.program == HAPROXY for proxy in topology.balancers):
         yield "HAProxy loads one more file, with the statistics page from which the run reads its state."
     if topology.links:

@@ -5,6 +5,7 @@ The case's scenarios stand in for the whole gate.
 
 from __future__ import annotations
 
+import os
 import tempfile
 from dataclasses import replace
 from pathlib import Path
@@ -13,9 +14,11 @@ from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
 from pytest_rmqha.procedures.fix.search import Search
 from tests.mutation.judging import PASSED_GATE, Result
+from tests.mutation.mutant import write_reference
 
 # The outcomes, as stored in results.json.
 PASSES = "passes"
+RESTORES_REFERENCE = "restores the reference"
 PASSES_AFTER_DECISION = "passes after a decision"
 STILL_FAILS = "still fails"
 WORSE = "worse"
@@ -24,22 +27,39 @@ EMPTY_PATCH = "empty patch"
 NEEDLESS_PATCH = "needless patch"
 
 
+class ReferenceRestored(Exception):
+    """The patched files are the reference, on which the control has passed every scenario of the case."""
+
+
 class CaseScenarios:
     """Runs all scenarios of a case, whichever are asked for, and only once on the same files."""
 
-    def __init__(self, runner, workspace, ids):
+    def __init__(self, runner, workspace, change):
         self.runner = runner
         self.workspace = workspace
-        self.ids = ids
+        self.change = change
         self.trials = []
 
     def __call__(self, _ids, subject):
         for revision, trial in self.trials:
             if revision == self.workspace.revision:
                 return trial
-        trial = self.runner(self.ids, subject)
+        if describe_files(self.workspace.folder) == describe_reference(self.change.line):
+            raise ReferenceRestored
+        trial = self.runner(self.change.scenarios, subject)
         self.trials.append((self.workspace.revision, trial))
         return trial
+
+
+def describe_files(folder):
+    """Return the content of each file by name, and whether it is executable."""
+    files = [file for file in folder.rglob("*") if file.is_file()]
+    return {file.relative_to(folder): (file.read_bytes(), os.access(file, os.X_OK)) for file in files}
+
+
+def describe_reference(line):
+    with tempfile.TemporaryDirectory() as scratch:
+        return describe_files(write_reference(line, Path(scratch) / "reference"))
 
 
 def try_fix(change, result: Result, folder: Path, reports: Path, budget_scale: str) -> Result:
@@ -52,20 +72,27 @@ def try_fix(change, result: Result, folder: Path, reports: Path, budget_scale: s
     with tempfile.TemporaryDirectory(prefix="rmqha-fix-") as scratch:
         workspace, settings = fix_request.make_copy(request, Path(scratch))
         runner = Runner(fix_request.list_run_arguments(request, settings), reports.with_name("fix"), lambda _: None)
-        scenarios = CaseScenarios(runner, workspace, change.scenarios)
+        scenarios = CaseScenarios(runner, workspace, change)
         if earlier is not None:
             scenarios.trials.append(({}, earlier))
+        search = Search(workspace, request.settings.series, scenarios)
         try:
-            found = Search(workspace, request.settings.series, scenarios).run(earlier)
+            found = search.run(earlier)
             if result.outcome == PASSED_GATE:
                 outcome = NEEDLESS_PATCH if found.revision else EMPTY_PATCH
             else:
                 outcome = _judge(found, workspace, scenarios)
+        except ReferenceRestored:
+            return replace(result, fix=RESTORES_REFERENCE, fix_rules=_list_rules(search.repairs))
         except NoResult:
             return replace(result, fix=UNDECIDED)
 
     repairs = [*(judged.repair for judged in found.repairs), *found.decisions]
-    return replace(result, fix=outcome, fix_rules=" ".join(repair.rule.id for repair in repairs))
+    return replace(result, fix=outcome, fix_rules=_list_rules(repairs))
+
+
+def _list_rules(repairs):
+    return " ".join(repair.rule.id for repair in repairs)
 
 
 def _judge(found, workspace, scenarios):
@@ -79,7 +106,10 @@ def _judge(found, workspace, scenarios):
         return STILL_FAILS
 
     workspace.check_out(found.decisions[-1].after)
-    trial = scenarios((), "with the decisions")
+    try:
+        trial = scenarios((), "with the decisions")
+    except ReferenceRestored:
+        return PASSES_AFTER_DECISION
     if _has_passed(trial):
         return PASSES_AFTER_DECISION
     return STILL_FAILS if trial.failures else UNDECIDED

@@ -67,24 +67,29 @@ def advise_compose_files(folder: Path, files: Mapping[str, Path]) -> list[Advice
     """Return a draft for each file whose ``docker run`` lines start several brokers."""
     alternatives = []
     for name, path in sorted(files.items(), key=lambda entry: entry[1].suffix == ".md"):  # scripts first
+        script = _Script(folder, path)
         try:
-            services = _Script(folder, path).read_services()
+            services = script.read_services()
         except _NotUnderstood:
             continue
         brokers = [body for body in services.values() if "rabbit" in str(body.get("image") or body.get("build"))]
-        if len(brokers) > 1 and _are_alike(brokers):
+        if len(brokers) > 1 and _are_alike(brokers, has_variants=script.has_variants):
             text = yaml.safe_dump({"services": services}, sort_keys=False, width=1000)
             if clean(text) != text:  # the user would copy a draft that masking has damaged
                 continue
             when = f"to test the containers that {name} starts"
+            if script.has_variants:
+                when += ", each with the last of its commands"
             alternatives.append(advise(NewFile(COMPOSE_FILE, text), Draft({"compose": [COMPOSE_FILE]}), when=when))
     return alternatives[:MAX_DRAFTS]
 
 
-def _are_alike(brokers: Sequence[Mapping[str, Any]]) -> bool:
+def _are_alike(brokers: Sequence[Mapping[str, Any]], *, has_variants: bool) -> bool:
     """Return whether the brokers can be one cluster. A README may also show a single broker, without a cookie."""
     traits = {(body.get("image"), "cookie" in str(body).lower()) for body in brokers}
-    return len(traits) == 1
+    mount_counts = {len(body.get("volumes", ())) for body in brokers}
+    is_of_one_variant = not has_variants or len(mount_counts) == 1
+    return len(traits) == 1 and is_of_one_variant
 
 
 @dataclass
@@ -95,6 +100,8 @@ class _Script:
     path: Path
     services: dict[str, dict[str, Any]] = field(default_factory=dict)
     context_by_image: dict[str, str] = field(default_factory=dict)
+    has_variants: bool = False
+    """Whether a README starts a container in several ways. A tutorial ends with its most complete one."""
 
     def read_services(self) -> dict[str, dict[str, Any]]:
         for command, *arguments in self._list_engine_commands():
@@ -147,8 +154,15 @@ class _Script:
             raise _NotUnderstood
         if command:
             body["command"] = command
-        if self.services.setdefault(name, body) != body:  # the file shows several ways to start it
+        self._add_service(name, body)
+
+    def _add_service(self, name: str, body: dict[str, Any]) -> None:
+        if self.services.setdefault(name, body) == body:
+            return
+        if self.path.suffix != ".md":  # a script may choose among them
             raise _NotUnderstood
+        self.services[name] = body
+        self.has_variants = True
 
     def _read_option(self, body: dict[str, Any], option: str, value: str) -> None:
         is_shared_network = option in _NETWORK_OPTIONS and value != "host" and not value.startswith("container:")

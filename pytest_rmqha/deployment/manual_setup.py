@@ -1,4 +1,4 @@
-"""Finds policies and definitions that a deployment gets from a job, a script or an operator, and that a run lacks."""
+"""Finds policies, definitions and settings that a deployment gets from a job, a script or an operator."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NOT_APPLIED = (
     f"{FILE_NAME}"
 )
 _SCRIPT_NAME = re.compile(
-    r"(?i)makefile|justfile|[^.]*(?:init|setup)[^.]*|setup.*\.ya?ml|.*\.(?:(?:ba)?sh|ps1|bat|cmd|py)"
+    r"(?i)makefile|justfile|vagrantfile|[^.]*(?:init|setup)[^.]*|setup.*\.ya?ml|.*\.(?:(?:ba)?sh|ps1|bat|cmd|py)"
 )
 """Matches ``Makefile``, ``init-cluster`` or ``policies.sh``: the files that someone may run after the start."""
 _INSTRUCTIONS_NAME = re.compile(r"(?i)readme.*")
@@ -28,10 +28,27 @@ _SETUP_COMMAND = re.compile(
     r"|api/(?:policies|definitions))",  # curl http://mq1:15672/api/definitions
     re.MULTILINE,
 )
+_SETTINGS_EDIT = re.compile(
+    r"^[^#\n]*?(?:>[ \t]*|\b(?:tee|sed -i)[^\n|]*? )[\"']?"
+    r"/etc/(?:rabbitmq/(?:rabbitmq|advanced|conf\.d/)|haproxy/haproxy\.cfg|keepalived/keepalived\.conf)",
+    re.MULTILINE,
+)
+"""Matches ``echo heartbeat = 5 >> /etc/rabbitmq/rabbitmq.conf``, and the same with ``tee`` or ``sed -i``."""
 _EXPORT_KEY = re.compile(
     r'"(?:rabbit(?:mq)?_version"\s*:\s*"\d|(?:vhosts|queues|exchanges|policies|permissions)"\s*:\s*\[)'
 )
 """Matches ``"rabbit_version": "3`` or ``"queues": [``. An export may have any name, so its content decides."""
+
+
+def find_settings_edits(files: Mapping[str, Path]) -> list[str]:
+    """Return the first place in each script that writes or edits the settings of a broker or a proxy."""
+    places = []
+    for name, path in files.items():
+        text = read_head(path) if _SCRIPT_NAME.fullmatch(path.name) else ""
+        if edit := _SETTINGS_EDIT.search(text):
+            line = text.count("\n", 0, edit.end()) + 1
+            places.append(f"{name}:{line}")
+    return places
 
 
 def has_setup_command(text: str) -> bool:

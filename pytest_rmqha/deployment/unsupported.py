@@ -42,10 +42,18 @@ _SIGN_OF_CLUSTER = re.compile(
     r"(?:join_cluster"
     r"|classic_config\.nodes\.\w+\s*=|peer_discovery_backend\s*="  # rabbitmq.conf
     r"|cluster_nodes\W+\w+@"  # {cluster_nodes, {['rabbit@mq1'
-    r"|CLUSTER_WITH"  # a variable of third-party images
+    r"|CLUSTER_WITH|RABBITMQ_CLUSTER_NODE_NAME"  # variables of third-party images
     r"|--scale[ =]\S*(?:rabbit|mq))",  # docker compose up --scale rabbit=3
     re.MULTILINE,
 )
+_INSTALLS_PACKAGE = re.compile(r"^[^#\n]*\b(?:apt(?:-get)?|yum|dnf|zypper|dpkg|rpm)\b.*rabbitmq-server", re.MULTILINE)
+"""Matches ``apt-get install -y rabbitmq-server``."""
+_SIGN_OF_SETTINGS = re.compile(
+    r"/etc/rabbitmq|rabbitmq(?:-env)?\.conf|advanced\.config|RABBITMQ_(?:NODE|CONFIG|USE_|SERVER_)"
+    r"|ctl (?:eval|set_vm_|set_disk_)|--ram\b|node_type"
+    r"|(?i:haproxy|nginx|keepalived|pacemaker|docker|ansible|puppet|chef|salt)"
+)
+"""Matches whatever may give a broker other settings than the defaults, or put a proxy in front of it."""
 
 
 def explain_missing_brokers(layout: Layout) -> UserInputError:
@@ -141,9 +149,25 @@ def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError |
 
     got = f"scripts, settings or instructions that form a cluster ({format_list(names)})"
     expected = "a Compose service or a folder of files for each broker, because scripts and playbooks are not run"
-    advice = advise_collecting(when="to copy the resulting files from the servers")
+    alternatives = [advise_collecting(when="to copy the resulting files from the servers")]
+    if _keeps_default_settings(files):
+        when = "as the scripts leave RabbitMQ's settings at their defaults, with one name for each of your brokers"
+        alternatives.insert(0, advise(draft_roles(ADVISED_BROKERS, StatedRole.BROKER), when=when))
     note = "If the brokers run in containers, define one Compose service for each"
-    return UserInputError(f"deployment {folder}", got, expected, [advice], note=note)
+    return UserInputError(f"deployment {folder}", got, expected, alternatives, note=note)
+
+
+def _keeps_default_settings(files: Mapping[str, Path]) -> bool:
+    """Return whether shell commands install and join the brokers, and nothing suggests settings or a proxy."""
+    installs_package = False
+    for name, path in files.items():
+        text = read_head(path)
+        if _SIGN_OF_SETTINGS.search(name) or _SIGN_OF_SETTINGS.search(text):
+            return False
+        is_script = path.name == "Vagrantfile" or path.suffix in (".sh", ".bash")
+        if is_script and _INSTALLS_PACKAGE.search(text):
+            installs_package = True
+    return installs_package
 
 
 def _describes_cluster(path: Path) -> bool:

@@ -14,7 +14,7 @@ from pytest_rmqha.deployment.discovery import find_peers, reject_external_discov
 from pytest_rmqha.deployment.importer import ImportRefused, Source
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.listing import list_folder
-from pytest_rmqha.deployment.manual_setup import find_setup_files
+from pytest_rmqha.deployment.manual_setup import find_settings_edits, find_setup_files
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import DEBIAN, FILE_NAME, StatedRole
 from pytest_rmqha.deployment.problems import Problems
@@ -35,6 +35,7 @@ from pytest_rmqha.deployment.unsupported import ADVISED_BROKERS, explain_missing
 from pytest_rmqha.deployment.versions import find_named_version
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import (
     AMQP,
     BY_DISCOVERY,
@@ -284,6 +285,12 @@ def _note_defaults(members: Members, topology: Topology) -> None:
     unconfigured = ", ".join(broker.hostname for broker in members.brokers if not broker.has_settings)
     if unconfigured:
         notes.assume(f"The folder has no RabbitMQ settings for {unconfigured}, so RabbitMQ's defaults apply.")
+    edits = format_list(find_settings_edits(members.layout.list_loose_files()))
+    if edits and members.is_copy:
+        notes.assume(
+            f"The servers' files are those in the folder, although a script writes them ({edits}). "
+            "What it writes is NOT TESTED. To test the result, run rmqha collect."
+        )
     if topology.joined_by == BY_OPERATOR and len(topology.brokers) > 1:
         notes.assume("The brokers are joined with rabbitmqctl join_cluster, as an operator would join them.")
     if topology.entry_port and not members.overrides.entry_port:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from pytest_rmqha.deployment.loader import load_deployment
 from tests.support.server_folders import BROKERS, DISCOVERY, make_haproxy, make_keepalived, write_and_load
 
 HAPROXY = {"image": "haproxy:3.0", "volumes": ["./lb.cfg:/usr/local/etc/haproxy/haproxy.cfg"]}
@@ -108,3 +109,21 @@ def test_broker_behind_no_proxy_is_named(tmp_path, files, served, unserved):
     notes = find_notes(tmp_path, {**files, config_name: config}, "No proxy forwards")
 
     assert notes.partition("AMQP to ")[2].partition(", so")[0] == unserved
+
+
+@pytest.mark.parametrize(
+    ("command", "is_named"),
+    [
+        ("echo 'heartbeat = 5' | sudo tee -a /etc/rabbitmq/rabbitmq.conf", True),
+        ("cat > /etc/rabbitmq/rabbitmq.conf <<END", True),
+        ("cp /vagrant/rabbitmq.conf /etc/rabbitmq/rabbitmq.conf", False),
+    ],
+)
+def test_script_that_writes_the_settings_of_servers_is_named(tmp_path, command, is_named):
+    (tmp_path / "rabbitmq.conf").write_text("cluster_partition_handling = autoheal\n")
+    (tmp_path / "rmqha.yaml").write_text("roles: {mq1: broker, mq2: broker}\n")
+    (tmp_path / "node.sh").write_text(f"#!/bin/sh\n{command}\n")
+
+    assumptions = load_deployment(tmp_path).assumptions
+
+    assert any("node.sh:2" in text for text in assumptions) is is_named

@@ -69,3 +69,10 @@ def test_drafted_compose_file_has_no_secret(tmp_path, words):
     lines.append("docker exec mq2 rabbitmqctl join_cluster rabbit@mq1")
 
     assert "violet7" not in refuse(tmp_path, {"start.sh": "\n".join(lines)})
+
+
+@pytest.mark.parametrize("line", ["cp /vagrant/settings /etc/rabbitmq/", "apt-get install -y haproxy"])
+def test_default_settings_are_not_advised_if_a_script_may_change_the_stack(tmp_path, line):
+    script = f"apt-get install -y rabbitmq-server\n{line}\nrabbitmqctl join_cluster rabbit@mq1\n"
+
+    assert "roles:" not in refuse(tmp_path, {"node.sh": script})

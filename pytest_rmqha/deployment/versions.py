@@ -52,6 +52,11 @@ def find_named_version(files: Mapping[str, Path]) -> NamedVersion | None:
     return mentions[0] if len(series) == 1 else None
 
 
+def is_too_old(version: str) -> bool:
+    """Return whether the version is known, and older than every supported series."""
+    return bool(version) and parse_version(version) < parse_version(SERIES[0])
+
+
 def choose_testable_series(version: str) -> str:
     """Return the supported series that is nearest to a version."""
     if series := find_series(version):
@@ -60,11 +65,19 @@ def choose_testable_series(version: str) -> str:
 
 
 def choose_step_to_series(deployment: Deployment, series: str, path: Path) -> Step:
-    """Return how to test the deployment at ``path`` on another series. A stated version replaces no private image."""
+    """Return how to test the deployment at ``path`` on another series.
+
+    A stated version replaces a private image only if that is too old. Unlike ``--image``, it also joins the brokers.
+    """
     image = dict(deployment.topology.images).get("broker")
     if not image or is_official(image):
         return Draft({"version": series})
-    if _is_joined_by_image(deployment):
+    is_built = any(deployment.services[broker.service].build for broker in deployment.topology.brokers)
+    is_joined_by_image = _is_joined_by_image(deployment)
+    has_old_image = is_too_old(deployment.version) and not deployment.stated_version  # as its tag or Dockerfile shows
+    if has_old_image and (is_built or is_joined_by_image):
+        return Draft({"version": series})
+    if is_joined_by_image:
         return Untestable("only its old image knows how the brokers form a cluster")
     return verify_command(path, f"--image rabbitmq:{series}-management")
 

@@ -7,28 +7,20 @@ becomes ``rabbitmq:4.2-management-alpine``. Any other image is used as it is.
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Collection, Sequence
-from pathlib import Path
 from typing import NamedTuple
 
 from pytest_rmqha.base.advice import (
     Advice,
-    Command,
     Draft,
     advise,
-    quote_path,
 )
-from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
-from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
-from pytest_rmqha.deployment.discovery import strip_domain
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, parse_version
 
-BITNAMI_SETTINGS = "/opt/bitnami/rabbitmq/etc/rabbitmq/rabbitmq.conf"
 COPIED_FOLDER = "copied"
 
 _OFFICIAL_REPOSITORY = re.compile(
@@ -59,29 +51,6 @@ def is_official(image: str) -> bool:
     return bool(_OFFICIAL_REPOSITORY.fullmatch(repository) and _OFFICIAL_TAG.fullmatch(tag))
 
 
-def reject_bitnami(brokers: Sequence[Candidate], compose_files: Sequence[Path]) -> None:
-    """Raise UserInputError for Bitnami's images, which do not read /etc/rabbitmq."""
-    unsupported = [broker for broker in brokers if BITNAMI.search(broker.image)]
-    if not unsupported:
-        return
-    exempt_path(BITNAMI_SETTINGS)  # "bitnami" is also the image's default password
-    compose = " ".join(["docker compose", *(f"-f {quote_path(file)}" for file in compose_files)])
-    lines = []
-    for broker in unsupported:
-        folder = shlex.quote(f"{COPIED_FOLDER}/{strip_domain(broker.hostname)}")
-        lines.append(f"mkdir -p {folder} && {compose} cp {broker.name}:{BITNAMI_SETTINGS} {folder}/")
-    version = read_version(unsupported[0].image) or "SERIES"
-    lines.append(f"rmqha verify {COPIED_FOLDER} --version={version}")
-    when = "to test the settings that the image has generated in the running containers"
-    raise UserInputError(
-        f"image of {', '.join(broker.name for broker in unsupported)}",
-        "a Bitnami image, which is not supported",
-        "the official image, or one that also reads its configuration from /etc/rabbitmq",
-        [advise(Command("\n".join(lines)), when=when)],
-        note="To test a proxy too, copy its files into a further sub-folder",
-    )
-
-
 def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes: Notes) -> BrokerImageChoice:
     """Return the image of all brokers and its version. ``stated_version`` is that in rmqha.yaml."""
     images = [broker.image for broker in brokers]
@@ -96,7 +65,9 @@ def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes
 
     image, version = choose_management_image(image, stated_version, notes)
     for broker in brokers:
-        if broker.image != image:
+        if broker.replaced_image:
+            notes.substitute(f"{image} replaces {broker.replaced_image}.", broker.name)
+        elif broker.image != image:
             reason = "" if "management" in broker.image else ", because the checks read the management API"
             notes.substitute(f"{image} replaces {broker.image}{reason}.", broker.name)
     return BrokerImageChoice(image, version)

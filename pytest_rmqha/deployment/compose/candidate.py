@@ -25,6 +25,8 @@ from pytest_rmqha.model.topology import Pairs
 _FILE_SUFFIXES = (".conf", ".config", ".cfg", ".json", ".sh", ".pem", ".crt", ".key", ".yaml", ".yml", ".ez")
 """The suffixes which show that a mount is meant to be a file, and not a folder that Docker would create."""
 _WEB_CONTENT_FOLDERS = ("/usr/share", "/var/www")
+_KEYS_OF_IMAGE = ("build", "command", "entrypoint", "user", "working_dir")
+_OFFICIAL_HEALTH_CHECK = {"test": ["CMD", "rabbitmq-diagnostics", "-q", "ping"], "interval": "5s", "retries": 60}
 
 _TOOL_NAME = re.compile(r"exporter|perf-?test|consumer|producer|publisher|client|admin|operator|scout")
 """Matches ``haproxy-exporter`` or ``rabbitmq-client``. Such an image is named after a program that it does not run."""
@@ -55,10 +57,21 @@ class Candidate:
     name: str
     body: Mapping[str, Any]
     project: Mapping[str, Any]
+    replaced_image: str = ""
+    """The image in the user's files, if the official one stands in for it."""
 
     def replace_keys(self, **values: object) -> Candidate:
         """Return a copy whose definition has these values."""
         return replace(self, body={**self.body, **values})
+
+    def replace_image(self, version: str) -> Candidate:
+        """Return a broker that runs the official image of this version, without what relies on its former image."""
+        body = {key: value for key, value in self.body.items() if key not in _KEYS_OF_IMAGE}
+        body["image"] = f"rabbitmq:{version}-management"
+        if "healthcheck" in body:  # other services may wait for it
+            body["healthcheck"] = _OFFICIAL_HEALTH_CHECK
+        former_image = str(self.body.get("image") or f"the image that is built from {self.image}")
+        return replace(self, body=body, replaced_image=former_image)
 
     @cached_property
     def stage(self) -> BuildStage | None:
@@ -173,7 +186,12 @@ class Candidate:
 
         possible_scripts = _drop_config_arguments(words)
         scripts = [file for file in self.files if file.is_script or file.target in possible_scripts]
-        return _append_called_scripts(text, scripts)
+        text = _append_called_scripts(text, scripts)
+        if mentions(text, ["supervisord"]):
+            programs = join_text(file for file in self.files if "[program:" in file.text)
+            uncalled_scripts = [script for script in scripts if not mentions(text, [script.name])]
+            text += "\n" + _append_called_scripts(programs, uncalled_scripts)
+        return text
 
     @property
     def start_commands(self) -> str:

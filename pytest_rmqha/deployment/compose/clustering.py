@@ -21,13 +21,15 @@ from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.compose.broker_image import (
     is_official,
 )
-from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
+from pytest_rmqha.deployment.compose.candidate import Candidate, join_names, join_text
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
 from pytest_rmqha.deployment.compose.overlay import Overlay
+from pytest_rmqha.deployment.compose.peers import is_called, list_peers
 from pytest_rmqha.deployment.discovery import reject_external_discovery
 from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
 
 _DISCOVERY_KEY = re.compile(r"classic_config\.nodes|cluster_nodes|cluster_formation\.dns")
@@ -60,8 +62,36 @@ def find_join_method(context: ImportContext, brokers: Sequence[Candidate], servi
     if any(_joins_by_variables(broker) for broker in brokers):
         notes.assume("The brokers' image forms the cluster from its variables.")
         return BY_SCRIPT
+    if any(broker.replaced_image and list_peers(broker) for broker in brokers):
+        _reject_several_seeds(brokers)
+        notes.substitute("The run joins the brokers with join_cluster, in place of the scripts of their image.")
+        for broker in brokers:
+            if _asks_for_ram_node(broker):  # with RAM nodes, the power cuts would not be tested
+                notes.substitute("it is a disc node, although its variables ask for a RAM node.", broker.name)
+        return BY_OPERATOR
     notes.assume("No broker joins the others by itself, so the run joins them as disc nodes, with join_cluster.")
     return BY_OPERATOR
+
+
+def _asks_for_ram_node(broker: Candidate) -> bool:
+    variables = broker.environment
+    return variables.get("RABBITMQ_NODE_TYPE") == "queue-ram" or variables.get("RAM_NODE", "").lower() in ("true", "1")
+
+
+def _reject_several_seeds(brokers: Sequence[Candidate]) -> None:
+    """Raise UserInputError if the brokers join separate clusters, which the run would merge."""
+    joined_hosts = []
+    joining_brokers = []
+    for broker in brokers:
+        other_hosts = [peer.host for peer in list_peers(broker) if not is_called(peer.host, broker.names)]
+        if other_hosts:
+            joined_hosts += other_hosts
+            joining_brokers.append(broker)
+    joined_brokers = [broker for broker in brokers if any(is_called(host, broker.names) for host in joined_hosts)]
+    seeds = [broker for broker in joined_brokers if broker not in joining_brokers]
+    if len(seeds) > 1:
+        remedy = "give the brokers of all clusters but one the role ignore in rmqha.yaml"
+        raise UserInputError("brokers", f"separate clusters around {join_names(seeds)}", "one cluster", remedy)
 
 
 def _advise_node_list(context: ImportContext, brokers: Sequence[Candidate]) -> Advice:
@@ -88,6 +118,9 @@ def needs_cookie(brokers: Sequence[Candidate], services: Mapping[str, Service], 
     """Return whether the brokers state no cookie, but evidently get a common one from outside the project."""
     if len(brokers) == 1 or any(_states_cookie(broker, services[broker.name]) for broker in brokers):
         return False
+
+    if any(broker.replaced_image for broker in brokers):  # it may be in that image
+        return True
 
     project = brokers[0].project
     expects_external_cookie = _mentions_cookie(project) or _have_external_home(brokers)

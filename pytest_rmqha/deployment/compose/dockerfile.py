@@ -285,6 +285,12 @@ def list_image_files(stage: BuildStage, copier: Copier) -> list[ImageFile]:
     ]
 
 
+def list_missing_copies(stage: BuildStage) -> list[CopyStep]:
+    """Return the steps whose source is a plain name that does not exist, so that the build fails."""
+    plain_steps = [step for step in stage.copies if not set("*?[$").intersection(step.pattern)]
+    return [step for step in plain_steps if not _find_sources(stage.build.context, step.pattern)]
+
+
 def _find_sources(context: Path, pattern: str) -> list[Path]:
     relative_pattern = os.path.normpath(f"/{pattern}").lstrip("/")  # ".." cannot leave the context
     if not relative_pattern:

@@ -10,16 +10,20 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.base.advice import (
+    Advice,
+    Command,
     advise,
+    quote_path,
 )
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image
 from pytest_rmqha.deployment.compose.brokers import enable_management, list_amqp_ports, name_broker_files
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.context import ImportContext
-from pytest_rmqha.deployment.compose.dockerfile import replace_base
+from pytest_rmqha.deployment.compose.dockerfile import list_missing_copies, replace_base
 from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.overlay import RESET, Overlay
+from pytest_rmqha.deployment.compose.own_image import read_own_version
 from pytest_rmqha.deployment.compose.peers import (
     list_servers,
 )
@@ -105,6 +109,8 @@ def import_brokers(context: ImportContext, brokers: list[Candidate]) -> Imported
     except UserInputError as error:
         context.problems.add(error)
         image_choice = BrokerImageChoice(image="", version="")  # go on with the shipped image
+    if not image_choice.version:
+        image_choice = image_choice._replace(version=read_own_version(context, brokers[0]))
 
     sharing = [broker for broker in brokers if len(brokers) > 1 and not _has_own_network(broker)]
     if sharing:
@@ -186,7 +192,7 @@ def _may_be_proxy(context: ImportContext, service: Candidate, brokers: Sequence[
     stated_role = read_stated_role(service, context.overrides.roles)
     if stated_role:
         return stated_role == StatedRole.PROXY
-    return service not in brokers
+    return all(service.name != broker.name for broker in brokers)
 
 
 def _copy_proxy(
@@ -224,4 +230,22 @@ def _copy(context: ImportContext, service: Candidate) -> Service:
     for mount in service.missing_mounts:
         what = f"mount at {mount['target']} of service {service.name}"
         context.problems.add(UserInputError(what, f"no file {mount['source']}", "a file", remedy))
-    return copy_service(service.name, service.body, context.project, context.notes)
+    _report_missing_settings(context, service)
+    return copy_service(service.name, service.body, service.project, context.notes)
+
+
+def _report_missing_settings(context: ImportContext, service: Candidate) -> None:
+    """Record a problem for each file of settings that the Dockerfile copies, but that its context lacks."""
+    if service.stage is None:
+        return
+    for step in list_missing_copies(service.stage):
+        source = service.stage.build.context / step.pattern
+        if source.suffix not in (".conf", ".config", ".cfg"):
+            continue
+        namesakes = [path for path in context.project_files if path.name == source.name]
+        remedy: str | list[Advice] = "create it"
+        if len(namesakes) == 1:
+            command = Command(f"cp {quote_path(namesakes[0])} {quote_path(source)}")
+            remedy = [advise(command, when="if the folder's file of that name is meant")]
+        what = f"build in {service.stage.build.context}"
+        context.problems.add(UserInputError(what, f"no file {source}", "the file that the Dockerfile copies", remedy))

@@ -6,7 +6,7 @@ import os
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path, PurePosixPath
+from pathlib import Path, PurePath, PurePosixPath
 from typing import Any
 
 from pytest_rmqha.base.masking.known import learn
@@ -47,7 +47,7 @@ MACHINE_PATHS = (
 """The paths of the host that belong to the machine rather than to a project. They are never copied."""
 
 
-def is_within(path: str | Path, folders: Iterable[str | Path]) -> bool:
+def is_within(path: str | PurePath, folders: Iterable[str | PurePath]) -> bool:
     """Return whether the path is one of the folders, or lies below one."""
     return any(PurePosixPath(path).is_relative_to(folder) for folder in folders)
 

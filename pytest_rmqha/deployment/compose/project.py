@@ -20,7 +20,7 @@ from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, find_
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.accounting import describe_unserved_brokers
 from pytest_rmqha.deployment.compose.assembly import ImportedStack, build_deployment
-from pytest_rmqha.deployment.compose.broker_image import reject_bitnami
+from pytest_rmqha.deployment.compose.bitnami import translate_bitnami
 from pytest_rmqha.deployment.compose.brokers import list_amqp_ports
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.clustering import find_join_method
@@ -38,6 +38,7 @@ from pytest_rmqha.deployment.compose.overrides import (
     find_ineffective_roles,
     find_ineffective_settings,
 )
+from pytest_rmqha.deployment.compose.own_image import replace_old_image
 from pytest_rmqha.deployment.compose.peers import (
     find_unknown_hosts,
     find_unserved_brokers,
@@ -164,11 +165,11 @@ def _select_brokers(context: ImportContext, services: ProjectServices) -> list[C
     elif not active_brokers:
         context.problems.add(_explain_missing_brokers(context.folder, services.active), decisive=True)
 
-    _reject_unsupported_brokers(context, active_brokers or inactive_brokers, services.active)
+    reject_replicas(context, active_brokers or inactive_brokers, proxies=services.active)
     if not active_brokers:  # a misspelt name under roles in rmqha.yaml may be the cause
         _check_overrides(context, inactive_brokers, ImportedProxies(), references=[])
         context.problems.raise_if_any()
-    return active_brokers
+    return [replace_old_image(context, broker) for broker in translate_bitnami(context, active_brokers)]
 
 
 def _explain_inactive_brokers(brokers: Sequence[Candidate]) -> UserInputError:
@@ -189,13 +190,6 @@ def _explain_missing_brokers(folder: Path, services: Sequence[Candidate]) -> Use
         "a service that runs RabbitMQ",
         [advice],
     )
-
-
-def _reject_unsupported_brokers(
-    context: ImportContext, brokers: Sequence[Candidate], services: Sequence[Candidate]
-) -> None:
-    reject_bitnami(brokers, context.compose_files)
-    reject_replicas(context, brokers, proxies=services)
 
 
 def _choose_join_method(context: ImportContext, brokers: ImportedBrokers) -> str | None:

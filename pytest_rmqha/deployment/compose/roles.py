@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
-from pathlib import Path
 
 from pytest_rmqha.deployment.compose.candidate import Candidate, mentions
 from pytest_rmqha.deployment.compose.mounts import is_within
@@ -23,12 +21,9 @@ _ROLE_BY_LABEL = {
 }
 _BROKER_FOLDERS = ("/etc/rabbitmq", "/var/lib/rabbitmq")
 _BROKER_VARIABLES = ("RABBITMQ_ERLANG_COOKIE", "RABBITMQ_NODENAME", "ERLANG_COOKIE", "CLUSTER_WITH")
-_OFFICIAL_IMAGES = ("haproxy", "nginx", "rabbitmq")
 
 _PROXY_IMAGE = re.compile(r"nginx|openresty|envoy|traefik|caddy|socat|proxy|balancer|gobetween")
 """Matches ``envoy`` or ``tcp-proxy``. A client also names a broker and its port, so the image must tell them apart."""
-_PROXY_PROGRAM = re.compile("haproxy|nginx")
-"""Matches ``haproxy`` in ``rabbit-haproxy``, which is the image of a proxy although it mentions RabbitMQ."""
 _JOB_COMMAND = re.compile(
     r"(?<![\w-])(?:rabbitmq(?:ctl|admin|-diagnostics|-plugins|-queues)|curl|wget|sleep|tail|chown)(?![\w-])"
 )
@@ -132,23 +127,3 @@ def is_keepalived(service: Candidate) -> bool:
     """Return whether the service has keepalived or its files, alone or beside a proxy."""
     is_installed = "keepalived" in service.program or mentions(service.build_steps, ["keepalived"])
     return is_installed or any("keepalived" in target for target in service.targets)
-
-
-def find_local_dockerfile(service: Candidate, paths: Sequence[Path]) -> Path | None:
-    """Return the Dockerfile of an image that is in no registry, such as ``our-haproxy``, if exactly one fits it."""
-    if service.stage or "/" in service.image or service.program in _OFFICIAL_IMAGES:
-        return None
-    if proxy_program := _PROXY_PROGRAM.search(service.program):
-        program = proxy_program[0]
-    elif "rabbit" in service.program:
-        program = "rabbit"
-    else:
-        return None
-
-    dockerfiles = []
-    for path in paths:
-        if path.name == "Dockerfile":
-            built_service = replace(service, body={"build": {"context": str(path.parent)}})
-            if program in built_service.program:
-                dockerfiles.append(path)
-    return dockerfiles[0] if len(dockerfiles) == 1 else None

@@ -142,7 +142,7 @@ def _is_compose_file(path: Path) -> bool:
     if path.suffix not in (".yml", ".yaml") or path.name == FILE_NAME:
         return False
     head = read_head(path)
-    has_compose_name = "compose" in path.name
+    has_compose_name = "compose" in path.name or path.name == "fig.yml"  # Compose was once called Fig
     if not has_compose_name and not _TOP_LEVEL_KEY.search(head):
         return False
 

@@ -1,7 +1,7 @@
 """Lists the services of a Compose project, with stand-ins for what exists only on its authors' machines.
 
 A checkout may lack a mounted file, but have an example of it such as ``haproxy.cfg.dist``. It may also name an image
-that is in no registry, but have its Dockerfile.
+that is built by hand, and have its Dockerfile.
 """
 
 from __future__ import annotations
@@ -14,9 +14,7 @@ from pathlib import Path
 from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates, list_inactive
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.files import find_example
-from pytest_rmqha.deployment.compose.roles import (
-    find_local_dockerfile,
-)
+from pytest_rmqha.deployment.compose.own_image import find_local_dockerfile
 from pytest_rmqha.deployment.listing import is_file
 
 

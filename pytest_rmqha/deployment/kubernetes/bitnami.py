@@ -32,14 +32,19 @@ def states_settings(files: Mapping[PurePosixPath, ConfigFile]) -> bool:
     return MOUNTED_SETTINGS / "rabbitmq.conf" in files and MOUNTED_SETTINGS / "custom.conf" not in files
 
 
+def format_plugins(variables: Mapping[str, str]) -> str:
+    """Return the enabled_plugins that the script would write."""
+    plugins = variables.get("RABBITMQ_PLUGINS", "").replace(",", " ").replace(";", " ").split()
+    enabled = [*ALWAYS_ENABLED, *plugins] if plugins else ["rabbitmq_management"]
+    return f"[{','.join(dict.fromkeys(enabled))}].\n"
+
+
 def translate_files(
     files: Mapping[PurePosixPath, ConfigFile], variables: Mapping[str, str]
 ) -> dict[PurePosixPath, ConfigFile]:
     """Return the files at the paths of the official image, with the list of plugins that the script would write."""
-    plugins = variables.get("RABBITMQ_PLUGINS", "").replace(",", " ").replace(";", " ").split()
-    enabled = [*ALWAYS_ENABLED, *plugins] if plugins else ["rabbitmq_management"]
     plugins_target = BROKER_TARGETS[PLUGINS_FILE]
-    translated = {PurePosixPath(plugins_target): make_file(plugins_target, f"[{','.join(dict.fromkeys(enabled))}].\n")}
+    translated = {PurePosixPath(plugins_target): make_file(plugins_target, format_plugins(variables))}
     for path, file in files.items():
         target = path
         for folder in (MOUNTED_SETTINGS, PurePosixPath(INSTALLATION, "etc/rabbitmq")):

@@ -296,7 +296,7 @@ cases:
         distribution.listener.port_range.min = 26000
         distribution.listener.port_range.max = 26000
 
-  bitnami:
+  bitnami-with-ldap:
     brokers: [mq1, mq2, mq3]
     outputs:
       docker: {copied/mq1/rabbitmq.conf: *autoheal, copied/mq2/rabbitmq.conf: *autoheal, copied/mq3/rabbitmq.conf: *autoheal}
@@ -314,6 +314,7 @@ cases:
             environment:
               RABBITMQ_NODE_NAME: rabbit@mq1
               RABBITMQ_NODE_TYPE: stats
+              RABBITMQ_ENABLE_LDAP: "yes"
               RABBITMQ_ERL_COOKIE: field-only-cookie
             volumes:
             - ./.state/mq1:/bitnami
@@ -650,7 +651,60 @@ cases:
     brokers: [bus-server-0, bus-server-1, bus-server-2]
     files: {config/mq1/rabbitmq.conf: *peers, config/mq2/rabbitmq.conf: *peers, k8s/bus.yaml: *cluster}
 
+  bitnami-node-of-the-default-type:
+    brokers: [oak, elm]
+    files:
+      compose.yaml: |
+        services:
+          oak: {image: "bitnami/rabbitmq:3.13", environment: {RABBITMQ_NODE_NAME: rabbit@oak}}
+          elm:
+            image: bitnami/rabbitmq:3.13
+            environment: {RABBITMQ_NODE_NAME: rabbit@elm, RABBITMQ_CLUSTER_NODE_NAME: rabbit@oak}
+
+  settings-outside-the-build-context:
+    brokers: [oak, elm]
+    files:
+      compose.yaml: "services: {oak: {build: image}, elm: {build: image}}"
+      image/Dockerfile: |
+        FROM rabbitmq:3.13-management
+        COPY rabbitmq.conf /etc/rabbitmq/
+      settings/rabbitmq.conf: *autoheal
+
+  provisioner-that-keeps-the-defaults:
+    brokers: [mq1, mq2, mq3]
+    answers: {SERIES: "3.13"}
+    files:
+      Vagrantfile: 'Vagrant.configure("2") { |config| config.vm.provision "shell", path: "node.sh" }'
+      node.sh: |
+        apt-get install -y rabbitmq-server
+        rabbitmqctl join_cluster rabbit@mq1
+
+  project-of-fig:
+    brokers: [oak, elm]
+    files:
+      fig.yml: |
+        oak: {image: "rabbitmq:3.6-management"}
+        elm: {image: "rabbitmq:3.6-management"}
+
+  tutorial-that-starts-the-containers-again:
+    brokers: [oak, elm]
+    files:
+      README.md: |
+        docker run -d --name oak -h oak rabbitmq:3.13-management
+        docker run -d --name oak -h oak -e RABBITMQ_ERLANG_COOKIE=field-only-cookie rabbitmq:3.13-management
+        docker run -d --name elm -h elm -e RABBITMQ_ERLANG_COOKIE=field-only-cookie rabbitmq:3.13-management
+        docker exec elm rabbitmqctl join_cluster rabbit@oak
+
+  old-image-whose-tag-has-no-version:
+    files:
+      rmqha.yaml: "version: '3.5'"
+      compose.yaml: |
+        services:
+          oak: {image: registry.invalid/rabbitmq-server, hostname: oak, ports: [5672]}
+          elm: {image: registry.invalid/rabbitmq-server, hostname: elm, environment: {CLUSTER_WITH: oak}}
+
   old-image-that-joins-by-variables:
+    brokers: [oak, elm]
     files:
       compose.yaml: |
         services:

@@ -303,8 +303,8 @@ sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
     ("services", "message"),
     [
         (
-            brokers(image="bitnami/rabbitmq:3.9", volumes=["./absent.conf:/a.conf"]),
-            "^image of a, b: got a Bitnami image",
+            brokers(image="bitnami/rabbitmq:3.9", command="/start.sh", volumes=["./absent.conf:/a.conf"]),
+            "^image of a, b: got Bitnami's image with a command of its own",
         ),
         (brokers(deploy={"replicas": 3}), "^service a, b: got 3 replicas"),
         ({"db": {"image": "postgres"}}, "got no broker among db.*roles:"),

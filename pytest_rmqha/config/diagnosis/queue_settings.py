@@ -8,10 +8,14 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.rules.definitions import DROPS_MESSAGES
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.queues.queue import Queue
+
+DROPPING_LIMITS = ("message-ttl", "expires", "max-length", "max-length-bytes")
+"""A location of one of these names the rule for them, so that ``rmqha fix`` finds its edit."""
 
 
 class DefinedPolicy(NamedTuple):
@@ -34,7 +38,9 @@ class _SettingsSource:
     def locate_key(self, key: str, why: str, fix: str) -> Location:
         line = find_entry_line(self.file, self.section, self.entry, key)
         json_object = json.dumps({key: self.settings[key]}, ensure_ascii=False)
-        return locate(self.file, line, json_object.removeprefix("{").removesuffix("}"), why, fix)
+        text = json_object.removeprefix("{").removesuffix("}")
+        rule = DROPS_MESSAGES if key.removeprefix("x-") in DROPPING_LIMITS else ""
+        return locate(self.file, line, text, why, fix, rule)
 
 
 def locate_settings(

@@ -46,6 +46,8 @@ from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import format_list
 
+DROPS_MESSAGES = "definitions.drops-messages"
+
 # What a queue must keep while its consumers reconnect.
 MIN_LENGTH = 100
 MIN_LENGTH_BYTES = MIN_LENGTH * 1024
@@ -345,7 +347,7 @@ def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Ent
 
 
 @rule(
-    id="definitions.drops-messages",
+    id=DROPS_MESSAGES,
     also_in="topology.json",
     pattern=r'.*"(x-)?(message-ttl|expires|max-length(-bytes)?)"',
     symptoms=[Symptom.DROPPED],

@@ -41,8 +41,11 @@ class CaseScenarios:
         self.trials = []
 
     def __call__(self, _ids, subject):
-        for revision, trial in self.trials:
-            if revision == self.workspace.revision:
+        # The mutant's run stopped at its first failure, so it cannot show whether a patch has made anything worse.
+        has_tested_patch = any(revision for revision, _ in self.trials)
+        for revision, trial in reversed(self.trials):
+            stopped_early = not revision and not trial.is_finished
+            if revision == self.workspace.revision and not (stopped_early and has_tested_patch):
                 return trial
         if describe_files(self.workspace.folder) == describe_reference(self.change.line):
             raise ReferenceRestored
@@ -76,12 +79,13 @@ def try_fix(change, result: Result, folder: Path, reports: Path, budget_scale: s
         if earlier is not None:
             scenarios.trials.append(({}, earlier))
         search = Search(workspace, request.settings.series, scenarios)
+        if result.outcome == PASSED_GATE:  # without a failure, only the files can justify an edit
+            search.repair_from_files()
+            outcome = NEEDLESS_PATCH if search.repairs else EMPTY_PATCH
+            return replace(result, fix=outcome, fix_rules=_list_rules(search.repairs))
         try:
             found = search.run(earlier)
-            if result.outcome == PASSED_GATE:
-                outcome = NEEDLESS_PATCH if found.revision else EMPTY_PATCH
-            else:
-                outcome = _judge(found, workspace, scenarios)
+            outcome = _judge(found, workspace, scenarios)
         except ReferenceRestored:
             return replace(result, fix=RESTORES_REFERENCE, fix_rules=_list_rules(search.repairs))
         except NoResult:

@@ -41,3 +41,15 @@ def test_files_that_differ_from_the_reference_are_run(workspace, alter):
     CaseScenarios(runner, workspace, MUTANT)((), "with 1 edit")
 
     runner.assert_called_once_with(MUTANT.scenarios, "with 1 edit")
+
+
+def test_run_that_stopped_early_is_completed_for_the_comparison_with_a_patch(workspace):
+    (workspace.folder / "rabbitmq.conf").write_text("heartbeat = 0\n")
+    stopped, complete = Mock(is_finished=False), Mock(is_finished=True)
+    scenarios = CaseScenarios(Mock(return_value=complete), workspace, MUTANT)
+    scenarios.trials.append(({}, stopped))
+    assert scenarios((), "on your files") is stopped
+
+    scenarios.trials.append(({"rabbitmq.conf": "patched"}, Mock()))
+
+    assert scenarios((), "on your files, for comparison") is complete

@@ -7,6 +7,7 @@ from variables if they include none, and merges a ``custom.conf`` into it. At it
 
 from __future__ import annotations
 
+import os
 import posixpath
 import re
 import shlex
@@ -22,8 +23,9 @@ from pytest_rmqha.config.source.config_file import BROKER_TARGETS
 from pytest_rmqha.deployment.compose.broker_image import COPIED_FOLDER, read_version
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names, split_image
 from pytest_rmqha.deployment.compose.context import ImportContext
-from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE, is_within
+from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE, Copier, is_within
 from pytest_rmqha.deployment.compose.overlay import Overlay
+from pytest_rmqha.deployment.compose.peers import list_configured_peers
 from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.discovery import strip_domain
 from pytest_rmqha.deployment.generated import PLUGINS_FILE
@@ -48,6 +50,9 @@ _DOUBTFUL_FOLDERS = (_OFFICIAL_SETTINGS, f"{INSTALLATION}/plugins")
 """It is not known whether every release of the image reads the first. The official image has its plugins elsewhere."""
 _UNREAD_FOLDER = "/bitnami/conf"
 """Projects mount settings here, but the scripts do not look for them."""
+_INIT_SCRIPTS_FOLDER = "/docker-entrypoint-initdb.d"
+_TMPFS_ENTRY = "tmpfs entry"
+"""The type of a mount that stands for an entry under the service's key ``tmpfs``."""
 _CUSTOM_TARGET = f"{_OFFICIAL_SETTINGS}/conf.d/90-custom.conf"
 """RabbitMQ reads this file after rabbitmq.conf, which has the effect of Bitnami's merge."""
 _YES = ("yes", "true", "1")
@@ -82,10 +87,13 @@ def translate_bitnami(context: ImportContext, brokers: Sequence[Candidate]) -> l
         exempt_path(broker.image)  # "bitnami" is also the image's default password
         if obstacle := _find_obstacle(broker):
             raise _explain_obstacle(context, originals, obstacle)
-    _reject_ignored_seeds(context, originals)
 
     translated = [_translate(context, broker) if broker in originals else broker for broker in brokers]
+    without_peer_list = [broker.name for broker in translated if not list_configured_peers(broker)]
+    _reject_ignored_seeds(context, [broker for broker in originals if broker.name in without_peer_list])
     _reject_unusable_node_names(translated)
+    if len(brokers) > 1:
+        _note_missing_cookies(context, [broker for broker in translated if broker.replaced_image])
     context.notes.substitute(SUBSTITUTION)
     return translated
 
@@ -102,6 +110,11 @@ def _find_obstacle(broker: Candidate) -> str:
     for target in broker.targets:
         if is_within(target, _DOUBTFUL_FOLDERS):
             return f"a mount at {target}"
+    for mount in broker.mounts:
+        is_named_volume = mount.get("type") != "bind" and mount.get("source")
+        if is_named_volume and is_within(mount["target"], _SETTINGS_FOLDERS):
+            exempt_path(mount["target"])
+            return f"a named volume at {mount['target']}"
     return ""
 
 
@@ -131,8 +144,7 @@ def _reject_ignored_seeds(context: ImportContext, brokers: Sequence[Candidate]) 
     for broker in brokers:
         variables = broker.environment
         names_other_node = variables.get(SEED_VARIABLE, "") not in ("", variables.get("RABBITMQ_NODE_NAME"))
-        has_peer_list = any("classic_config.nodes" in file.text for file in broker.files)
-        if names_other_node and not has_peer_list and variables.get(TYPE_VARIABLE) not in JOINING_TYPES:
+        if names_other_node and variables.get(TYPE_VARIABLE) not in JOINING_TYPES:
             alone.append(broker)
             overlay.amend(broker.name, environment=f"{{{TYPE_VARIABLE}: queue-disc}}")
     if alone:
@@ -153,6 +165,14 @@ def _reject_unusable_node_names(brokers: Sequence[Candidate]) -> None:
             raise UserInputError(what, name, "a name of its own at which the other brokers reach it", remedy)
 
 
+def _note_missing_cookies(context: ImportContext, brokers: Sequence[Candidate]) -> None:
+    for broker in brokers:
+        has_cookie_file = f"{BROKER_HOME}/{COOKIE_FILE}" in broker.targets
+        if "RABBITMQ_ERLANG_COOKIE" not in broker.environment and not has_cookie_file:
+            sentence = "RABBITMQ_ERL_COOKIE is set outside the project; without it, no join succeeds."
+            context.notes.assume(sentence, broker.name)
+
+
 def _translate(context: ImportContext, broker: Candidate) -> Candidate:
     variables = {name: value for name, value in broker.environment.items() if value}
     for name in _ACTION_VARIABLES:
@@ -165,11 +185,11 @@ def _translate(context: ImportContext, broker: Candidate) -> Candidate:
         sentence = f"the files in {_UNREAD_FOLDER} have no effect, because the image reads {MOUNTED_SETTINGS}."
         context.notes.assume(sentence, broker.name)
 
-    moved = broker.replace_keys(
-        volumes=list(_move_volumes(broker.mounts)),
-        configs=[_move_file(mount) for mount in broker.body.get("configs", ())],
-        secrets=[_move_file(mount) for mount in broker.body.get("secrets", ())],
-    )
+    if any(is_within(target, [_INIT_SCRIPTS_FOLDER]) for target in broker.targets):
+        sentence = f"the scripts in {_INIT_SCRIPTS_FOLDER} do not run, so any settings that they write are NOT TESTED."
+        context.notes.substitute(sentence, broker.name)
+
+    moved = _move_mounts(context, broker)
     if BROKER_TARGETS["rabbitmq.conf"] not in moved.targets:
         moved = _add_file(moved, BROKER_TARGETS["rabbitmq.conf"], _format_settings(variables))
     if "RABBITMQ_PLUGINS" in variables and BROKER_TARGETS[PLUGINS_FILE] not in moved.targets:
@@ -177,10 +197,6 @@ def _translate(context: ImportContext, broker: Candidate) -> Candidate:
 
     has_env_conf = BROKER_TARGETS["rabbitmq-env.conf"] in moved.targets
     moved = moved.replace_keys(environment=_translate_variables(variables, has_env_conf=has_env_conf))
-    has_cookie = "RABBITMQ_ERLANG_COOKIE" in moved.environment or f"{BROKER_HOME}/{COOKIE_FILE}" in moved.targets
-    if SEED_VARIABLE in variables and not has_cookie:
-        sentence = "RABBITMQ_ERL_COOKIE is set outside the project; without it, no join succeeds."
-        context.notes.assume(sentence, broker.name)
     return moved.replace_image(_choose_version(context, broker.image))
 
 
@@ -192,12 +208,35 @@ def _choose_version(context: ImportContext, image: str) -> str:
     return series
 
 
-def _move_volumes(mounts: Sequence[Mount]) -> Iterator[Mount]:
+def _move_mounts(context: ImportContext, broker: Candidate) -> Candidate:
+    """Return the service with its volumes, tmpfs entries, configs and secrets at the paths of the official image."""
+    mounts = broker.mounts
+    for entry in broker.body.get("tmpfs", ()):  # TARGET[:OPTIONS]
+        target, colon, options = str(entry).partition(":")
+        mounts.append({"type": _TMPFS_ENTRY, "target": target, "suffix": colon + options})
+
+    volumes = []
+    tmpfs = []
+    for mount in _move_volumes(mounts, Copier(broker.name, context.absolute_folder, context.notes)):
+        if mount.get("type") == _TMPFS_ENTRY:
+            tmpfs.append(mount["target"] + mount["suffix"])
+        else:
+            volumes.append(mount)
+
+    moved = broker.replace_keys(
+        volumes=volumes,
+        configs=[_move_file(mount) for mount in broker.body.get("configs", ())],
+        secrets=[_move_file(mount) for mount in broker.body.get("secrets", ())],
+    )
+    return moved.replace_keys(tmpfs=tmpfs) if "tmpfs" in broker.body else moved
+
+
+def _move_volumes(mounts: Sequence[Mount], copier: Copier) -> Iterator[Mount]:
     """Yield the mounts at the paths of the official image. A folder of settings becomes a mount for each file."""
     has_data_mount = False
     for mount in sorted(mounts, key=lambda mount: str(mount["target"]), reverse=True):  # the innermost first
         target = PurePosixPath(mount["target"])
-        yield from _list_settings_within(mount)
+        yield from _list_settings_within(mount, copier)
         if is_within(DEFAULT_DATA, [target]):
             if not has_data_mount:
                 yield {**mount, "target": BROKER_HOME}
@@ -211,7 +250,7 @@ def _move_volumes(mounts: Sequence[Mount]) -> Iterator[Mount]:
             yield mount
 
 
-def _list_settings_within(mount: Mount) -> Iterator[Mount]:
+def _list_settings_within(mount: Mount, copier: Copier) -> Iterator[Mount]:
     """Yield a mount for each file that a folder of the host puts into one of Bitnami's folders of settings."""
     if mount.get("type") != "bind":
         return
@@ -220,9 +259,12 @@ def _list_settings_within(mount: Mount) -> Iterator[Mount]:
     folders = [source] if is_within(target, _SETTINGS_FOLDERS) else []
     if target in MOUNTED_SETTINGS.parents:
         folders.append(source / MOUNTED_SETTINGS.relative_to(target))
+    roots = (source.resolve(), copier.project_folder.resolve())
     for folder in folders:
         for path in sorted(folder.rglob("*")):
-            if path.is_file():
+            if not is_within(os.path.realpath(path), roots):
+                copier.note_outside_link(path)
+            elif path.is_file():
                 yield _move_file({**mount, "source": str(path), "target": str(target / path.relative_to(source))})
 
 

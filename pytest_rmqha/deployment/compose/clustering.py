@@ -27,6 +27,7 @@ from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
 from pytest_rmqha.deployment.compose.overlay import Overlay
 from pytest_rmqha.deployment.compose.peers import is_called, list_peers
+from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.discovery import reject_external_discovery
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
@@ -119,7 +120,10 @@ def needs_cookie(brokers: Sequence[Candidate], services: Mapping[str, Service], 
     if len(brokers) == 1 or any(_states_cookie(broker, services[broker.name]) for broker in brokers):
         return False
 
-    if any(broker.replaced_image for broker in brokers):  # it may be in that image
+    replaced_images = [broker.replaced_image for broker in brokers if broker.replaced_image]
+    if replaced_images:
+        if not all(BITNAMI.search(image) for image in replaced_images):  # its translation has made such a note
+            notes.assume("The brokers' old image supplies a common Erlang cookie; without it, no join succeeds.")
         return True
 
     project = brokers[0].project

@@ -69,6 +69,7 @@ class BuildStage:
     entrypoint: list[str] = field(default_factory=list)
     command: list[str] = field(default_factory=list)
     workdir: str = "/"
+    path: Path | None = None  # of the Dockerfile, unless that is inline
 
 
 @dataclass(frozen=True)
@@ -107,6 +108,7 @@ def read_dockerfile(service: str, declared: Mapping[str, Any], folder: Path) -> 
     if stage is None:
         expected = f"a stage named {build.target}" if build.target else "a FROM instruction"
         raise UserInputError(what, path, expected, "correct the Dockerfile")
+    stage.path = None if inline_text else path
     learn(find_secrets_in_data(stage.environment))
     return stage
 

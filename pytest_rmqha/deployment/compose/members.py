@@ -16,14 +16,14 @@ from pytest_rmqha.base.advice import (
     quote_path,
 )
 from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image
+from pytest_rmqha.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image, read_version
 from pytest_rmqha.deployment.compose.brokers import enable_management, list_amqp_ports, name_broker_files
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.dockerfile import list_missing_copies, replace_base
 from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.overlay import RESET, Overlay
-from pytest_rmqha.deployment.compose.own_image import read_own_version
+from pytest_rmqha.deployment.compose.own_image import find_installed_version
 from pytest_rmqha.deployment.compose.peers import (
     list_servers,
 )
@@ -110,7 +110,7 @@ def import_brokers(context: ImportContext, brokers: list[Candidate]) -> Imported
         context.problems.add(error)
         image_choice = BrokerImageChoice(image="", version="")  # go on with the shipped image
     if not image_choice.version:
-        image_choice = image_choice._replace(version=read_own_version(context, brokers[0]))
+        image_choice = image_choice._replace(version=_read_own_version(context, brokers[0], image_notes))
 
     sharing = [broker for broker in brokers if len(brokers) > 1 and not _has_own_network(broker)]
     if sharing:
@@ -123,6 +123,15 @@ def import_brokers(context: ImportContext, brokers: list[Candidate]) -> Imported
         with context.problems.collecting():
             copies[broker.name] = _copy_broker(context, broker, image_choice.image)
     return ImportedBrokers(candidates=brokers, copies=copies, image_choice=image_choice, image_notes=image_notes)
+
+
+def _read_own_version(context: ImportContext, broker: Candidate, notes: Notes) -> str:
+    """Return the version in the image's tag, or else the one that its Dockerfiles install, or ""."""
+    installed = find_installed_version(context, broker)
+    if installed is None:
+        return read_version(broker.image)
+    notes.assume(f"The brokers run RabbitMQ {installed.version}, which {installed.place} names.")
+    return installed.version
 
 
 def _has_own_network(broker: Candidate) -> bool:

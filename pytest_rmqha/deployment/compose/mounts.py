@@ -81,12 +81,15 @@ class Copier:
             remedy = f"make it readable ({error.strerror})"
             raise UserInputError(what, error.filename, "a readable file or folder", remedy) from None
 
+    def note_outside_link(self, path: Path) -> None:
+        """Record that a link is not followed."""
+        self.notes.substitute(f"{self.format_path(path)} is not copied: it is a link out of the project.", self.service)
+
     def _walk(self, path: Path, target: str, roots: Sequence[Path], ancestors: Sequence[Path]) -> Iterator[ConfigFile]:
         """Yield the files and the empty folders within ``roots``. A link to one of the ``ancestors`` is a loop."""
         real_path = Path(os.path.realpath(path))
         if not is_within(real_path, roots):
-            sentence = f"{self.format_path(path)} is not copied: it is a link out of the project."
-            self.notes.substitute(sentence, self.service)
+            self.note_outside_link(path)
         elif real_path.is_file():
             self._count(path, size=real_path.stat().st_size)
             yield replace(read_file(path, target), name=posixpath.basename(target))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Sequence
 from dataclasses import replace
@@ -16,7 +17,7 @@ from pytest_rmqha.deployment.compose.roles import is_broker
 from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.listing import read_head
-from pytest_rmqha.deployment.versions import find_named_version, is_too_old
+from pytest_rmqha.deployment.versions import NamedVersion, find_named_version, is_too_old
 from pytest_rmqha.model.expectations.series import parse_version
 
 _OFFICIAL_IMAGES = ("haproxy", "nginx", "rabbitmq")
@@ -77,14 +78,40 @@ def _fits(build: Candidate, service: Candidate) -> bool:
     return len(series) <= 1 and is_broker(service) and is_broker(build)
 
 
-def read_own_version(context: ImportContext, broker: Candidate) -> str:
-    """Return the version in the image's tag, or else the one that the folder's Dockerfiles install, or ""."""
-    version = read_version(broker.image)
-    if version or not broker.stage:
-        return version
-    dockerfiles = {str(path): path for path in context.project_files if path.name == "Dockerfile"}
-    named = find_named_version(dockerfiles)
-    return named.version if named else ""
+def find_installed_version(context: ImportContext, broker: Candidate) -> NamedVersion | None:
+    """Return the version that the broker's Dockerfile, or that of its base, installs, unless the tag shows one."""
+    if read_version(broker.image) or not broker.stage:
+        return None
+    paths = [broker.stage.path] if broker.stage.path else []
+    for path in context.project_files:
+        if path.name == "Dockerfile" and _is_built_from(broker.image, path, context.project_files):
+            paths.append(path)
+    return find_named_version({os.path.relpath(path, context.absolute_folder): path for path in paths})
+
+
+def _is_built_from(image: str, dockerfile: Path, paths: Sequence[Path]) -> bool:
+    """Return whether a private image is named after the Dockerfile's folder, or a build command names both."""
+    program = split_image(image).program
+    folder = dockerfile.parent
+    is_private = "/" in image or "rabbit" in program  # unlike ubuntu, which ubuntu/Dockerfile would only build upon
+    if is_private and (program == folder.name or program.endswith(f"-{folder.name}")):
+        return True
+
+    for path in paths:
+        if not _SCRIPT_NAME.fullmatch(path.name) and not path.name.lower().startswith("readme"):
+            continue
+        for line in read_head(path).splitlines():
+            if _BUILD_COMMAND.search(line) and _names_build(line, path.parent, program, dockerfile):
+                return True
+    return False
+
+
+def _names_build(command: str, working_folder: Path, program: str, dockerfile: Path) -> bool:
+    """Return whether a command names an image of this program, and the Dockerfile or its folder."""
+    words = [word.strip("\"'`") for word in command.split()]
+    names_image = any(split_image(word).program == program for word in words)
+    named_paths = [Path(os.path.normpath(working_folder / word)) for word in words if word]
+    return names_image and (dockerfile in named_paths or dockerfile.parent in named_paths)
 
 
 def replace_old_image(context: ImportContext, broker: Candidate) -> Candidate:
@@ -93,8 +120,14 @@ def replace_old_image(context: ImportContext, broker: Candidate) -> Candidate:
     The image's scripts rely on its paths and its release, so only the files that it has in /etc/rabbitmq are kept.
     """
     stated_version = context.overrides.version
-    if not stated_version or is_official(broker.image) or not is_too_old(read_own_version(context, broker)):
+    if not stated_version or is_official(broker.image):
         return broker
+    installed = find_installed_version(context, broker)
+    if not is_too_old(installed.version if installed else read_version(broker.image)):
+        return broker
+    if installed:
+        sentence = f"RabbitMQ {stated_version} replaces {installed.version}, which {installed.place} names."
+        context.notes.substitute(sentence)
 
     mounts = broker.mounts
     for file in broker.files:
@@ -102,6 +135,8 @@ def replace_old_image(context: ImportContext, broker: Candidate) -> Candidate:
             mounts.append({"type": "bind", "source": str(file.origin), "target": file.target})
     lost_parts = "scripts, variables and plugins" if broker.stage else "settings, scripts and plugins"
     context.notes.substitute(f"The {lost_parts} that are built into the brokers' old image are NOT TESTED.")
+    if broker.stage:
+        context.notes.substitute("Any settings that a RUN step or the base of that image writes are NOT TESTED.")
     if broker.body.keys() & {"command", "entrypoint"}:
         context.notes.substitute("the copy runs without the service's command and entrypoint.", broker.name)
 

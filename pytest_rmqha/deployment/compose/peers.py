@@ -40,14 +40,19 @@ _NGINX_SERVER = re.compile(r"\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)")
 
 def list_peers(broker: Candidate) -> list[HostReference]:
     """Return the hosts that a broker's settings, join commands and variables name as its peers."""
-    files = name_broker_files(broker, Service(files=broker.files), Notes()).files
-    peers = locate_peers(MemberFiles(files, environment=broker.environment))
+    peers = list_configured_peers(broker)
     for host in _list_joined_hosts(broker):
         peers.append(HostReference(host, f"join_cluster of {broker.name}"))
     for variable, value in broker.environment.items():
         for host in _list_hosts_in_variable(variable, value):
             peers.append(HostReference(host, f"{variable} of {broker.name}"))
     return peers
+
+
+def list_configured_peers(broker: Candidate) -> list[HostReference]:
+    """Return the hosts that a broker's effective settings list for peer discovery."""
+    files = name_broker_files(broker, Service(files=broker.files), Notes()).files
+    return locate_peers(MemberFiles(files, environment=broker.environment))
 
 
 def _list_joined_hosts(broker: Candidate) -> Iterator[str]:

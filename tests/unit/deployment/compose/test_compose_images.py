@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 import yaml
 
@@ -10,12 +12,14 @@ from pytest_rmqha.config.source.config_file import MemberFiles, find_file
 from pytest_rmqha.config.source.deployment import Storage
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.topology import BY_OPERATOR, BY_SCRIPT
+from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
 from tests.support.advice import write_files
 
 STRATEGY = "cluster_partition_handling"
 AUTOHEAL = f"{STRATEGY} = autoheal\n"
 DISC_NODE = "it is a disc node, although its variables ask for a RAM node."
+PEERS = "cluster_formation.classic_config.nodes.1 = bus@oak\n"
+NO_JOIN = "without it, no join succeeds."
 JOIN = "#!/bin/sh\nrabbitmq-server &\nrabbitmqctl join_cluster rabbit@$CLUSTER_WITH\n"
 OLD_IMAGE = {
     "base/Dockerfile": "FROM centos\nRUN yum install -y rabbitmq-server-3.6.2-1.noarch.rpm\n",
@@ -108,6 +112,74 @@ def test_bitnami_brokers_with_the_default_node_name_are_refused(tmp_path):
         load(tmp_path, bitnami(variables={"RABBITMQ_NODE_NAME": ""}))
 
 
+@pytest.mark.parametrize(
+    ("tmpfs", "volumes", "moved", "storage"),
+    [
+        ("/bitnami/rabbitmq/mnesia", [], ["/var/lib/rabbitmq"], Storage.TMPFS),
+        ("/bitnami:size=1g", [], ["/var/lib/rabbitmq:size=1g"], Storage.TMPFS),
+        ("/bitnami/rabbitmq/mnesia", ["./state:/bitnami"], ["/var/lib/rabbitmq"], Storage.TMPFS),
+        ("/bitnami", ["./state:/bitnami/rabbitmq/mnesia"], [], Storage.LASTING),
+    ],
+)
+def test_bitnami_data_is_on_a_tmpfs_if_that_is_the_innermost_mount(
+    tmp_path: Path, tmpfs: str, volumes: list[str], moved: list[str], storage: Storage
+) -> None:
+    oak = load(tmp_path, bitnami(tmpfs=[tmpfs], volumes=volumes)).services["oak"]
+
+    assert oak.storage == {"/var/lib/rabbitmq": storage}
+    assert oak.settings.get("tmpfs", []) == moved
+
+
+@pytest.mark.parametrize(("text", "folder"), [(f"# {PEERS}", "/bitnami/rabbitmq/conf"), (PEERS, "/bitnami/conf")])
+def test_ineffective_peer_list_does_not_excuse_an_ignored_seed(tmp_path: Path, text: str, folder: str) -> None:
+    services = bitnami({"RABBITMQ_NODE_TYPE": "stats"}, volumes=[f"./a.conf:{folder}/rabbitmq.conf"])
+
+    with pytest.raises(UserInputError, match="RABBITMQ_NODE_TYPE of elm, ash"):
+        load(tmp_path, services, {"a.conf": text})
+
+
+def test_effective_peer_list_excuses_an_ignored_seed(tmp_path: Path) -> None:
+    services = bitnami({"RABBITMQ_NODE_TYPE": "stats"}, volumes=["./a.conf:/bitnami/rabbitmq/conf/custom.conf"])
+
+    assert load(tmp_path, services, {"a.conf": PEERS}).topology.joined_by == BY_DISCOVERY
+
+
+def test_bitnami_init_scripts_are_noted_as_not_tested(tmp_path: Path) -> None:
+    deployment = load(tmp_path, bitnami(volumes=["./init:/docker-entrypoint-initdb.d"]), {"init/a.sh": "true\n"})
+
+    assert any("initdb.d do not run" in text and "NOT TESTED" in text for text in deployment.substitutions)
+
+
+def test_bitnami_settings_in_a_named_volume_are_refused(tmp_path: Path) -> None:
+    with pytest.raises(UserInputError, match="a named volume at /bitnami/rabbitmq/conf"):
+        load(tmp_path, bitnami(volumes=["settings:/bitnami/rabbitmq/conf"]))
+
+
+@pytest.mark.parametrize("cookie", ["", "field-only-cookie"])
+def test_bitnami_peer_list_without_a_cookie_is_noted(tmp_path: Path, cookie: str) -> None:
+    services = bitnami({"RABBITMQ_ERL_COOKIE": cookie}, volumes=["./a.conf:/bitnami/rabbitmq/conf/rabbitmq.conf"])
+    for body in services.values():
+        body["environment"].pop("RABBITMQ_CLUSTER_NODE_NAME", None)
+
+    deployment = load(tmp_path, services, {"a.conf": PEERS})
+
+    notes = [text for text in deployment.assumptions if NO_JOIN in text]
+    assert len(notes) == (0 if cookie else 1)
+
+
+def test_link_out_of_the_project_in_bitnami_settings_is_not_copied(tmp_path: Path) -> None:
+    project = tmp_path / "project"
+    write_files(tmp_path, {"outside.txt": "private\n", "project/shared.conf": AUTOHEAL, "project/conf/a.txt": ""})
+    (project / "conf/outside.txt").symlink_to(tmp_path / "outside.txt")
+    (project / "conf/custom.conf").symlink_to(project / "shared.conf")
+
+    deployment = load(project, bitnami(volumes=["./conf:/bitnami/rabbitmq/conf"]))
+
+    assert find_file(deployment.services["oak"].files, "outside.txt") is None
+    assert any("./conf/outside.txt is not copied" in text for text in deployment.substitutions)
+    assert read_values(deployment)[STRATEGY] == "autoheal"
+
+
 def test_separate_clusters_are_not_joined(tmp_path):
     services = bitnami()
     services["fir"] = {**services["oak"], "environment": {"RABBITMQ_NODE_NAME": "bus@fir"}}
@@ -142,7 +214,48 @@ def test_application_is_not_built_from_the_dockerfile_of_the_brokers(tmp_path):
 
 
 def test_version_of_an_own_image_is_that_which_its_dockerfiles_install(tmp_path):
-    assert load(tmp_path, own(), OLD_IMAGE).version == "3.6.2"
+    deployment = load(tmp_path, own(), OLD_IMAGE)
+
+    assert deployment.version == "3.6.2"
+    assert "The brokers run RabbitMQ 3.6.2, which base/Dockerfile:2 names." in deployment.assumptions
+
+
+@pytest.mark.parametrize(
+    ("command", "is_base"),
+    [
+        ("", False),
+        ("docker build -t acme/old legacy", False),
+        ("docker build -t acme/rabbit ../other", False),
+        ("docker build -t acme/rabbit ./legacy", True),
+    ],
+)
+@pytest.mark.parametrize("stated_version", ["", "3.13"])
+def test_another_dockerfile_gives_the_version_only_if_it_builds_the_base(
+    tmp_path: Path, command: str, is_base: bool, stated_version: str
+) -> None:
+    files = {
+        "node/Dockerfile": "FROM acme/rabbit:latest\nEXPOSE 5672\n",
+        "legacy/Dockerfile": "FROM rabbitmq:3.6\n",
+        "build.sh": command,
+        "rmqha.yaml": "roles: {oak: broker, elm: broker}\n",
+    }
+    if stated_version:
+        files["rmqha.yaml"] += f"version: '{stated_version}'\n"
+
+    deployment = load(tmp_path, {"oak": {"build": "node"}, "elm": {"build": "node"}}, files)
+
+    notes = deployment.assumptions + deployment.substitutions
+    is_replaced = deployment.services["oak"].build is None
+    assert any("3.6, which legacy/Dockerfile:1 names" in text for text in notes) is is_base
+    assert deployment.version == (stated_version or ("3.6" if is_base else ""))
+    assert is_replaced is (is_base and bool(stated_version))
+
+
+def test_settings_and_cookie_that_are_lost_with_an_old_image_are_noted(tmp_path: Path) -> None:
+    deployment = load(tmp_path, own(), {**OLD_IMAGE, "rmqha.yaml": "version: '3.8'"})
+
+    assert any("settings that a RUN step or the base" in text for text in deployment.substitutions)
+    assert any(NO_JOIN in text for text in deployment.assumptions)
 
 
 def test_stated_version_replaces_an_old_image_and_keeps_its_settings(tmp_path):

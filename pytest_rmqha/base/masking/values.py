@@ -17,7 +17,7 @@ from pytest_rmqha.base.masking.words import MASKED
 MIN_LENGTH = 4  # a shorter password would match everywhere, so it is not masked
 MIN_DISTINCTIVE_LENGTH = 6  # a shorter one is masked only as a whole word
 # These default passwords and common words are never masked: they are easy to guess, and logs are full of them.
-_DEFAULTS = {"admin", "guest", "haproxy", "monitor", "password", "rabbit", "rabbitmq", "secret", "test"}
+_DEFAULTS = {"admin", "bitnami", "guest", "haproxy", "monitor", "password", "rabbit", "rabbitmq", "secret", "test"}
 COMMON = frozenset(_DEFAULTS | {"default", "disabled", "enabled", "false", "none", "null", "true"})
 
 _PERCENT_ESCAPE = re.compile("%..")  # %2F

@@ -17,7 +17,7 @@ from pathlib import Path, PurePosixPath
 from typing import Any
 
 from pytest_rmqha.base.advice import Command, advise, quote_path
-from pytest_rmqha.base.masking.known import exempt_path, learn
+from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS
 from pytest_rmqha.deployment.compose.broker_image import COPIED_FOLDER, read_version
@@ -84,7 +84,6 @@ def translate_bitnami(context: ImportContext, brokers: Sequence[Candidate]) -> l
         return list(brokers)
 
     for broker in originals:
-        exempt_path(broker.image)  # "bitnami" is also the image's default password
         if obstacle := _find_obstacle(broker):
             raise _explain_obstacle(context, originals, obstacle)
 
@@ -113,13 +112,11 @@ def _find_obstacle(broker: Candidate) -> str:
     for mount in broker.mounts:
         is_named_volume = mount.get("type") != "bind" and mount.get("source")
         if is_named_volume and is_within(mount["target"], _SETTINGS_FOLDERS):
-            exempt_path(mount["target"])
             return f"a named volume at {mount['target']}"
     return ""
 
 
 def _explain_obstacle(context: ImportContext, brokers: Sequence[Candidate], obstacle: str) -> UserInputError:
-    exempt_path(GENERATED_SETTINGS)
     compose = " ".join(["docker compose", *(f"-f {quote_path(file)}" for file in context.compose_files)])
     lines = []
     for broker in brokers:
@@ -180,8 +177,6 @@ def _translate(context: ImportContext, broker: Candidate) -> Candidate:
             context.notes.substitute(f"{name} has no effect in the copy, and is NOT TESTED.", broker.name)
 
     if any(is_within(target, [_UNREAD_FOLDER]) for target in broker.targets):
-        exempt_path(_UNREAD_FOLDER)
-        exempt_path(str(MOUNTED_SETTINGS))
         sentence = f"the files in {_UNREAD_FOLDER} have no effect, because the image reads {MOUNTED_SETTINGS}."
         context.notes.assume(sentence, broker.name)
 

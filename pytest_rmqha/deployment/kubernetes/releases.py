@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.base.advice import format_path
-from pytest_rmqha.base.masking.known import clean, exempt_path
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.kubernetes.resources import YAML_SUFFIXES, Manifests
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.scripts import is_literal, list_commands
@@ -49,9 +49,6 @@ class HelmRelease:
 
     @property
     def command(self) -> str:
-        for word in (self.chart, *self.arguments):
-            if word.startswith(("oci://", "https://charts.")):
-                exempt_path(word)  # "bitnami" is also a common password
         return shlex.join(["helm", "template", self.name, self.chart, *self.arguments])
 
 

@@ -61,11 +61,12 @@ def test_a_long_secret_is_found_within_a_word_and_a_plain_word_is_not() -> None:
 
 
 def test_common_password_is_not_masked_in_reports() -> None:
-    known.learn(["a", "abc", "guest", "default", "gate", "passed"])
+    known.learn(["a", "abc", "guest", "bitnami", "default", "gate", "passed"])
     manifest = {"outcome": "passed", "profile": {"value": "gate", "source": "default"}, "user": "guest", "n": 3}
 
     assert known.masked_data(manifest) == manifest
     assert known.clean("a guest of abc") == "a guest of abc"
+    assert known.clean("read ./bitnami/a.conf") == "read ./bitnami/a.conf"
 
 
 def test_a_plain_word_is_masked_in_messages_and_stays_in_code() -> None:

@@ -11,7 +11,7 @@ from pytest_rmqha.base.advice import (
     advise,
 )
 from pytest_rmqha.config.lint.peers import BACKEND, CLASSIC
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.errors import UserInputError
 
@@ -58,15 +58,24 @@ def locate_peers(files: MemberFiles) -> list[HostReference]:
     return peers
 
 
+def find_external_discovery(files: MemberFiles) -> BrokerSetting | None:
+    """Return the setting that makes peer discovery ask another service, if there is one."""
+    for key, setting in read_settings(files).values.items():
+        if key.endswith("discovery_backend") and _EXTERNAL_BACKEND.search(setting.value):
+            return setting
+    return None
+
+
 def reject_external_discovery(files: MemberFiles, advice: Advice | None = None) -> None:
     """Raise UserInputError if peer discovery needs a service that the run does not have.
 
     The default advice edits the setting, which suits files that are copies.
     """
-    for key, setting in read_settings(files).values.items():
-        if key.endswith("discovery_backend") and _EXTERNAL_BACKEND.search(setting.value):
-            what = f"peer discovery in {setting.file.where(setting.line)}"
-            expected = "classic_config, because only brokers and proxies are started"
-            file, line = setting.file.place(setting.line)
-            edit = Correction(str(file.origin), line, setting.value, "classic_config")
-            raise UserInputError(what, setting.value, expected, [advice or advise(edit, when="for the test")])
+    setting = find_external_discovery(files)
+    if setting is None:
+        return
+    what = f"peer discovery in {setting.file.where(setting.line)}"
+    expected = "classic_config, because only brokers and proxies are started"
+    file, line = setting.file.place(setting.line)
+    edit = Correction(str(file.origin), line, setting.value, "classic_config")
+    raise UserInputError(what, setting.value, expected, [advice or advise(edit, when="for the test")])

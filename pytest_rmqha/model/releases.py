@@ -159,6 +159,7 @@ VHOST_REQUIRED = SeriesChange("3.13")
 """A single-vhost export is rejected at boot (``any_orphaned_in_doc``), also by later patches of 3.11 and 3.12."""
 
 MIRRORS_REMOVED = SeriesChange("4.0")
+CLASSIC_QUEUES_V1_REMOVED = SeriesChange("4.0")
 BUILT_IN_AMQP_1_0 = SeriesChange("4.0")
 KHEPRI_SUPPORTED = SeriesChange("4.0")
 DEFAULT_DELIVERY_LIMIT = SeriesChange("4.0")

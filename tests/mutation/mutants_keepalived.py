@@ -20,7 +20,7 @@ CHECK = "exec curl -fsS -o /dev/null --max-time 1 http://127.0.0.1:8405/alive\n"
 ECHO = 'echo "$(date -u +%Y-%m-%dT%H:%M:%S.%3NZ) $1 $2 $3 $4" >> /var/log/keepalived/notify.log\n'
 STARTS_AND_STOPS = """\
 case "$3" in
-  MASTER) pkill -USR1 -f '^/bin/sh /usr/local/bin/start-balancer' ;;
+  MASTER) pgrep -x haproxy || /usr/sbin/haproxy -W -D -f /etc/haproxy/haproxy.cfg -p /run/haproxy.pid ;;
   *) pkill -TERM -x haproxy ;;
 esac
 """

@@ -18,7 +18,13 @@ from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.compose.brokers import name_broker_files
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
 from pytest_rmqha.deployment.compose_file.interpolation import InterpolationError, interpolate
-from pytest_rmqha.deployment.discovery import HOST_NAME, HostReference, locate_peers, strip_domain
+from pytest_rmqha.deployment.discovery import (
+    HOST_NAME,
+    HostReference,
+    find_external_discovery,
+    locate_peers,
+    strip_domain,
+)
 from pytest_rmqha.deployment.notes import Notes
 
 _JOIN_COMMAND = re.compile(r"join_cluster[^;&|\n@]*@([^\s;&|)]+)")
@@ -51,8 +57,17 @@ def list_peers(broker: Candidate) -> list[HostReference]:
 
 def list_configured_peers(broker: Candidate) -> list[HostReference]:
     """Return the hosts that a broker's effective settings list for peer discovery."""
+    return locate_peers(_get_files(broker))
+
+
+def asks_service_for_peers(broker: Candidate) -> bool:
+    """Return whether a broker's peer discovery asks a service such as Consul."""
+    return find_external_discovery(_get_files(broker)) is not None
+
+
+def _get_files(broker: Candidate) -> MemberFiles:
     files = name_broker_files(broker, Service(files=broker.files), Notes()).files
-    return locate_peers(MemberFiles(files, environment=broker.environment))
+    return MemberFiles(files, environment=broker.environment)
 
 
 def _list_joined_hosts(broker: Candidate) -> Iterator[str]:

@@ -9,7 +9,7 @@ from pytest_rmqha.base.advice import advise
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.overlay import RESET, Overlay
-from pytest_rmqha.deployment.compose.peers import list_peers
+from pytest_rmqha.deployment.compose.peers import asks_service_for_peers, list_peers
 from pytest_rmqha.deployment.compose_file.container_settings import get_nested
 from pytest_rmqha.errors import UserInputError
 
@@ -38,14 +38,24 @@ def reject_replicas(context: ImportContext, members: Sequence[Candidate], *, pro
         total += len(hostnames)
 
     first = replicated[0]
-    got = f"{first.replicas} replicas" if first.replicas != "1" else "a service that Swarm replicates"
+    got = _describe_replication(first)
     expected = "one container per service; replicas are not supported"
     advice = advise(*overlay.list_steps(), when=f"to test a separate service for each of {total} containers")
     raise UserInputError(f"service {join_names(replicated)}", got, expected, [advice])
 
 
+def _describe_replication(member: Candidate) -> str:
+    if member.replicas != "1":
+        return f"{member.replicas} replicas"
+    if _is_global(member) or "{{" in member.hostname:
+        return "a service that Swarm replicates"
+    return "one broker whose peer discovery expects others, as 'docker compose up --scale' would start them"
+
+
 def _is_replicated(member: Candidate, members: Sequence[Candidate]) -> bool:
     if member.replicas != "1" or "{{" in member.hostname:
+        return True
+    if len(members) == 1 and asks_service_for_peers(member):
         return True
     return _is_global(member) and not _is_pinned(member, members)
 
@@ -79,7 +89,7 @@ def _list_hostnames(member: Candidate, *, is_alone: bool) -> list[str]:
 
     if member.replicas.isdecimal() and member.replicas != "1":
         count = min(max(int(member.replicas), 1), MAX_DRAFTED)
-    elif is_alone and (_is_global(member) or member.replicas != "1"):
+    elif is_alone and (_is_global(member) or member.replicas != "1" or asks_service_for_peers(member)):
         count = ASSUMED_NODES
     else:
         count = 1

@@ -76,6 +76,12 @@ def restore_table_wait(match: Match, _: Configuration) -> Iterator[Change]:
         yield remove_setting(setting)
 
 
+@edit("Remove the setting for version 1 of classic queues, with which the broker does not start.")
+def remove_queue_version(match: Match, _: Configuration) -> Iterator[Change]:
+    for setting in _list_matched_settings(match):
+        yield remove_setting(setting)
+
+
 @edit(
     "Stop forcing the boot, which discards the newer data of the other brokers.",
     caution="After a full stop, a broker then waits for the one that stopped last.",

@@ -32,6 +32,7 @@ from pytest_rmqha.config.lint.peers import (
     STRATEGY_KEY,
 )
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.objectives import SHORT_TICK
 
@@ -446,6 +447,28 @@ def _parse_size(text: str) -> int | None:
     base = 1000 if unit == "b" else 1024
     multiple: int = base ** _SIZE_EXPONENTS[prefix]
     return int(amount) * multiple
+
+
+@finder_rule(
+    id="rabbitmq.removed-queue-version",
+    warns=True,
+    source="RabbitMQ 4.0 release notes",
+    message="version 1 of classic queues was removed in 4.0, and the broker does not start with this setting",
+    fix="Remove the setting.",
+    edit=edits.remove_queue_version,
+    example=Example(
+        before=rabbitmq_conf("classic_queue.default_version = 1"),
+        after=rabbitmq_conf("classic_queue.default_version = 2"),
+        series="4.0",
+    ),
+)
+def find_removed_queue_version(context: Context) -> Iterator[Place]:
+    series = context.stack.series
+    if series is None or not releases.CLASSIC_QUEUES_V1_REMOVED.is_in(series.name):
+        return
+    setting = context.settings.values.get("classic_queue.default_version")
+    if setting and _to_integer(setting.value) == 1:
+        yield Place.at_setting(setting)
 
 
 def _parse_key(line: str) -> str:

@@ -43,6 +43,7 @@ RULE_BY_CASE = {
     "R22": "rabbitmq.expects-proxy-protocol",
     "R22a": "haproxy.sends-proxy-protocol",
     "R23": "definitions.guest-user",
+    "R25": "rabbitmq.removed-queue-version",
     "O10": "rabbitmq.force-boot",
     "P01": "definitions.single-copy",
     "P02": "definitions.no-automatic-sync",

@@ -315,6 +315,10 @@ sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
         (brokers(networks={"n": {"ipv4_address": "none"}}), "address of service a"),
         (brokers(volumes=["./consul:/etc/rabbitmq/rabbitmq.conf"]), "peer discovery in .*consul:1"),
         (
+            {"a": {"image": IMAGE, "volumes": ["./consul:/etc/rabbitmq/rabbitmq.conf"]}},
+            "got one broker whose peer discovery expects others.*each of 3 containers",
+        ),
+        (
             brokers(volumes=["${V_DIR}/absent.conf:/etc/rabbitmq/rabbitmq.conf"]),
             "(?s)service a.*not set: V_DIR.*service b",
         ),

@@ -76,8 +76,6 @@ def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
     )
 
 
-
-
 def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str, Result]) -> str:
     outcomes: Counter[str] = Counter()
     suspects: Counter[str] = Counter()
@@ -95,12 +93,16 @@ def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str
     if suspects:
         summary += f" First suspect: {_format_counts(suspects)}."
     if fixes:
-        summary += f" Fix: {_format_counts(fixes)}."
+        summary += f" Fix: {_format_fixes(fixes)}."
     return summary
 
 
 def _format_counts(counts: Counter[str]) -> str:
     return ", ".join(f"{count} {name}" for name, count in counts.most_common())
+
+
+def _format_fixes(counts: Counter[str]) -> str:
+    return ", ".join(f"{name} ({count})" for name, count in counts.most_common())
 
 
 def _format_table(results: Mapping[str, Result]) -> Iterator[str]:

@@ -82,7 +82,7 @@ def test_cut_is_held_until_both_sides_have_noticed_and_ignored_it(
 def test_no_link_is_cut_after_a_lasting_split(experiments, stage, evidence):
     stage.timeline.add(EventKind.NOTE, "rmq3 cut off", rules_out_recovery=True)
 
-    with pytest.raises(NoVerdict, match="stayed split after the fault “rmq3 cut off”, and .* is ignore"):
+    with pytest.raises(NoVerdict, match=r"stayed split after the fault “rmq3 cut off”, and .* is ignore"):
         experiments("partitions.cuts").isolate_broker_silently(stage)
 
 

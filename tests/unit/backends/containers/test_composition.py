@@ -113,6 +113,14 @@ def test_what_the_compose_file_sets_wins_over_the_defaults() -> None:
     assert made["lb1"]["environment"]["http_proxy"] == made["rmqha-client"]["environment"]["HTTPS_PROXY"] == ""
 
 
+def test_schedulers_of_brokers_are_not_bound_to_the_cores_that_they_share() -> None:
+    bind_type = "RABBITMQ_SCHEDULER_BIND_TYPE"
+
+    made = make_composition(make_topology(2), {"rmq1": {"environment": {bind_type: "db"}}}).render()["services"]
+
+    assert [made[name]["environment"].get(bind_type) for name in ("rmq1", "rmq2", "lb1")] == ["u", "u", None]
+
+
 def test_the_runs_variables_replace_those_of_brokers_only() -> None:
     composition = make_composition(make_topology(2), {"rmq1": {"environment": {project.COOKIE: "theirs"}}})
     composition.variables = {project.COOKIE: "ours"}

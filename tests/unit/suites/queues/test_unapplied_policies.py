@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.config.diagnosis.rules.definitions import DROPS_MESSAGES
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.plan import make_plan
@@ -20,7 +21,7 @@ HIDDEN = "definitions.hidden-policy"
 VOIDED = "definitions.voided-policy"
 RETRY = queue("pay.retry", message_ttl=5000)
 DEAD_LETTERS = {"dead-letter-exchange": "pay"}
-TTL_LINE = ("", '"x-message-ttl": 5000')
+TTL_LINE = (DROPS_MESSAGES, '"x-message-ttl": 5000')
 
 
 @pytest.fixture(autouse=True)
@@ -100,10 +101,10 @@ def test_limit_is_blamed_if_no_policy_is_known_to_be_kept_from_the_queue(other):
 def test_expiry_is_still_blamed_because_a_deleted_queue_dead_letters_nothing():
     checks, target = prepare(queue("pay.retry", expires=5000), DEFAULTS, make_policy("retry", 0, DEAD_LETTERS))
 
-    assert list_blamed(lose_messages(checks, target)) == [("", '"x-expires": 5000')]
+    assert list_blamed(lose_messages(checks, target)) == [(DROPS_MESSAGES, '"x-expires": 5000')]
 
 
-@pytest.mark.parametrize(("overflow", "rule"), [("reject-publish", HIDDEN), ("drop-head", "")])
+@pytest.mark.parametrize(("overflow", "rule"), [("reject-publish", HIDDEN), ("drop-head", DROPS_MESSAGES)])
 def test_hidden_overflow_setting_counts_only_if_it_rejects(overflow, rule):
     checks, target = prepare(queue("pay", max_length=5), DEFAULTS, make_policy("full", 0, {"overflow": overflow}))
 

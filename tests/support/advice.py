@@ -40,13 +40,15 @@ class User:
     """Someone in ``folder``, which is the current one.
 
     ``answers`` are the values for the words in capitals. ``outputs`` has, by program, the files that it delivers;
-    those of ``rmqha collect`` are relative to the folder that the command names.
+    those of ``rmqha collect`` are relative to the folder that the command names. With ``has_real_tools``, no stand-in
+    replaces a program.
     """
 
     folder: Path
     monkeypatch: pytest.MonkeyPatch
     answers: Mapping[str, str] = field(default_factory=dict)
     outputs: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    has_real_tools: bool = False
     options: dict[str, str] = field(default_factory=lambda: {"deployment": "."})
 
     def plan(self) -> Deployment:
@@ -98,6 +100,8 @@ class User:
                 parser = argparse.ArgumentParser()
                 collect.add(parser.add_subparsers())
                 write_files(self.folder / parser.parse_args(words).into, self.outputs["collect"])
+            case _ if self.has_real_tools:
+                subprocess.run(["sh", "-ec", line], cwd=self.folder, check=True)
             case _:
                 path = f"{self._install_stand_ins()}{os.pathsep}{os.environ['PATH']}"
                 subprocess.run(["sh", "-ec", line], cwd=self.folder, env={"PATH": path}, check=True)

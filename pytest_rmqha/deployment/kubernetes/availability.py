@@ -23,10 +23,17 @@ OPERATOR_VOLUME = "persistence"
 OPERATOR_DATA = PurePosixPath("/var/lib/rabbitmq/mnesia")
 EPHEMERAL_VOLUMES = ("emptyDir", "ephemeral")
 LOSES_MESSAGES = "so pods that are replaced together lose every message"
-USE_CLAIM = "Mount a volume from volumeClaimTemplates at /var/lib/rabbitmq. An existing cluster must be created again."
+USE_CLAIM = (
+    "Mount a volume from volumeClaimTemplates at /var/lib/rabbitmq. An existing cluster must be created again, and "
+    "loses its data: export its definitions and let consumers empty its queues first."
+)
 USE_PARALLEL = (
     "Set podManagementPolicy: Parallel. The field cannot be changed in place: delete the StatefulSet with "
     "--cascade=orphan, which keeps its pods, and apply it again."
+)
+REMOVE_ORDER = (
+    "Remove this line. The field cannot be changed in place: delete the StatefulSet with --cascade=orphan, which "
+    "keeps its pods, and the operator creates it again."
 )
 PORTS_OPEN_DURING_BOOT = ("4369", "25672")
 _NEEDS_BOOT = re.compile(
@@ -139,7 +146,7 @@ def _check_start_order(workload: BrokerWorkload) -> Verdict:
 
     reason = "after a full stop, the first pod waits for peers that start only when it is ready"
     if workload.is_operated:  # the operator's probes need a running broker
-        return _fail(STARTS_AGAIN, reason, policy, "Remove this line, and create the StatefulSet again.")
+        return _fail(STARTS_AGAIN, reason, policy, REMOVE_ORDER)
     probes = [workload.container[key] for key in ("readinessProbe", "startupProbe") if workload.container[key]]
     needs = {probe: _needs_running_broker(probe, workload.container) for probe in probes}
     hook = workload.container["lifecycle"]["postStart"]

@@ -84,12 +84,13 @@ class References:
             options.append(f"--namespace={self.owner.namespace}")
 
         advice = []
-        if sources := self._find_loose_files(keys):
+        sources = self._find_loose_files(keys)
+        if sources and not name.text.startswith("-"):  # 'kubectl create' accepts no name after '--'
             create = ["create", "configmap"] if kind == CONFIG_MAP else ["create", "secret", "generic"]
             from_files = " ".join(f"--from-file={quote_path(path)}" for path in sources)
-            command = shlex.join(["kubectl", *create, "--dry-run=client", *options])
+            command = shlex.join(["kubectl", *create, name.text, "--dry-run=client", *options])
             when = f"if it is made from {format_list([path.name for path in sources])}"
-            advice.append(advise(Command(f"{command} {from_files} -- {shlex.quote(name.text)} > {file}"), when=when))
+            advice.append(advise(Command(f"{command} {from_files} > {file}"), when=when))
         command = shlex.join(["kubectl", "get", kind.lower(), *options, "--", name.text])
         advice.append(advise(Command(f"{command} > {file}"), when="to save it from your cluster"))
         expected = f"a {kind} in {self.manifests.folder}, because it holds settings of the brokers"

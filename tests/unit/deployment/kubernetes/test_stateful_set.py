@@ -200,6 +200,7 @@ def test_missing_config_map_is_refused_with_the_command_that_makes_it(tmp_path):
     from_files, from_cluster = refuse(folder).advice
 
     assert f"--from-file={folder}/rabbitmq.conf" in from_files.steps[0].line
+    assert " -- " not in from_files.steps[0].line, "kubectl create takes what follows for a command"
     assert from_cluster.steps[0].line.startswith("kubectl get configmap")
 
 

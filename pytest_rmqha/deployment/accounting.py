@@ -61,6 +61,8 @@ _COMPOSE_SERVICES = re.compile(r"^\W?services\W?:", re.MULTILINE)
 """Matches ``services:`` at the top level of a YAML file."""
 _PROXY_MENTION = re.compile(r"^[^#\n]*(?:haproxy|keepalived)", re.MULTILINE)
 """Matches ``image: haproxy`` or the mount of a ``keepalived.conf``."""
+_BROKER_IMAGE = re.compile(r"^[^#\n]*\bimage\W?:[ \t]*\S*(?:rabbit|rmq)", re.MULTILINE)
+"""Matches ``image: our-rabbit``."""
 
 
 def account_for_files(deployment: Deployment) -> Deployment:
@@ -94,7 +96,12 @@ def _describe_unused_files(deployment: Deployment) -> Iterator[str]:
         reason = "No service of the copy mounts or reads" if deployment.project_files else "No host of the copy reads"
         yield f"{reason} these files, so their settings are NOT TESTED: {format_list(names, MAX_NAMED)}."
 
-    if proxy_projects := _list_proxy_projects(paths, deployment):
+    if broker_projects := _list_unread_projects(paths, deployment):
+        yield (
+            f"No broker was recognised in {format_list(broker_projects, MAX_NAMED)}, whose services are NOT TESTED. "
+            "If they are your brokers, state their roles in rmqha.yaml."
+        )
+    elif proxy_projects := _list_proxy_projects(paths, deployment):
         yield (
             f"The proxies in {format_list(proxy_projects, MAX_NAMED)} are NOT TESTED. If one serves these brokers, "
             "list both projects under 'include' in a new Compose file, and name that file."
@@ -161,11 +168,22 @@ def _list_proxy_projects(paths: Sequence[Path], deployment: Deployment) -> list[
     """Return the Compose files that have a proxy, if the copy has none. Otherwise they are only its alternatives."""
     if deployment.topology.balancers:
         return []
+    return _list_other_projects(paths, deployment, mention=_PROXY_MENTION)
+
+
+def _list_unread_projects(paths: Sequence[Path], deployment: Deployment) -> list[str]:
+    """Return the Compose files with an image that is named after RabbitMQ, if the copy is made from server files."""
+    if deployment.project_files or deployment.orchestration:
+        return []
+    return _list_other_projects(paths, deployment, mention=_BROKER_IMAGE)
+
+
+def _list_other_projects(paths: Sequence[Path], deployment: Deployment, *, mention: re.Pattern[str]) -> list[str]:
     names = []
     for path in paths:
         if path.suffix not in (".yaml", ".yml") or path in deployment.project_files:
             continue
         head = read_head(path)
-        if _COMPOSE_SERVICES.search(head) and _PROXY_MENTION.search(head):
+        if _COMPOSE_SERVICES.search(head) and mention.search(head):
             names.append(os.path.relpath(path, deployment.folder))
     return names

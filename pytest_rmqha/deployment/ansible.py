@@ -154,7 +154,7 @@ class _Project:
     """The playbooks and roles in a folder."""
 
     def __init__(self, folder: Path, files: Mapping[str, Path]) -> None:
-        self._paths = list(files.values())
+        self._paths = [path for path in files.values() if not _is_part_of_draft(path.relative_to(folder))]
         self._documents = {path: _read_list(path) for path in self._paths if path.suffix in (".yml", ".yaml")}
         self._playbooks = [path for path, items in self._documents.items() if any("hosts" in item for item in items)]
         self._playbooks = [path for path in self._playbooks if not _is_test_of_role(path.relative_to(folder))]
@@ -334,8 +334,16 @@ class _Project:
             return {module: {"content": arguments.get("content", ""), "dest": target}, **repeated_keys}
         usual_folder = owner / ("templates" if module == "template" else "files")
         is_beside_owner = owner / source in self._paths or not usual_folder.is_dir()
-        source_folder = owner if is_beside_owner else usual_folder
-        return {module: {"src": os.path.relpath(source_folder / source, self.base), "dest": target}, **repeated_keys}
+        source_path = (owner if is_beside_owner else usual_folder) / source
+        if "{{" not in source and not source_path.exists():  # Ansible finds it elsewhere, or another task creates it
+            raise _NotRenderable
+        return {module: {"src": os.path.relpath(source_path, self.base), "dest": target}, **repeated_keys}
+
+
+def _is_part_of_draft(path: Path) -> bool:
+    """Return whether the user has created this file by following an earlier draft."""
+    is_copied_playbook = path.parent.name == RENDERED_FOLDER and path.match("setup-*.yml")
+    return path.name == PLAYBOOK or is_copied_playbook or _ROLES_FOLDER in path.as_posix()
 
 
 def _is_standard_template(path: Path) -> bool:

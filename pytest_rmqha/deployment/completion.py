@@ -23,10 +23,12 @@ from pytest_rmqha.base.advice import (
     Untestable,
     VerifyCommand,
     advise,
+    end_sentence,
     merge_advice,
     merge_settings,
     verify_command,
 )
+from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.listing import search_folder
 from pytest_rmqha.deployment.problems import SeveralProblems
@@ -48,6 +50,8 @@ class _Trial:
 
     advice: Advice
     plans_cluster: bool = False
+    remaining_problem: str = ""
+    """The refusal that follows the last step, if only the user knows its correction."""
 
 
 def complete_advice(error: UserInputError, folder: Path, named_path: Path, load: Loader) -> UserInputError:
@@ -70,13 +74,18 @@ def complete_advice(error: UserInputError, folder: Path, named_path: Path, load:
         trials.sort(key=lambda trial: not trial.plans_cluster)
 
     alternatives = [trial.advice for trial in trials]
-    if alternatives == list(error.advice):
+    remaining_problem = trials[0].remaining_problem
+    if alternatives == list(error.advice) and not remaining_problem:
         return error
     if isinstance(error, SeveralProblems):
         return SeveralProblems(error.errors, alternatives[0])
-    return UserInputError(
-        error.what, error.got, error.allowed, alternatives, note=error.note, overridable=error.overridable
-    )
+
+    note = error.note
+    if remaining_problem:
+        steps = "the first alternative" if len(alternatives) > 1 else "these steps"
+        warning = f"One more problem remains after {steps}: {remaining_problem}"
+        note = f"{end_sentence(note)}\n{warning}" if note else warning
+    return UserInputError(error.what, error.got, error.allowed, alternatives, note=note, overridable=error.overridable)
 
 
 def _can_try(advice: Advice) -> bool:
@@ -119,8 +128,11 @@ class _FolderCopy:
             self._follow(taken[-1])
             try:
                 deployment = load(self._target)
+                _check_node_names(deployment)
             except UserInputError as error:
-                if not error.advice or not _can_try(error.advice[0]):
+                if not error.advice:
+                    return _Trial(merge_advice(taken), remaining_problem=self._describe(error, files))
+                if not _can_try(error.advice[0]):
                     break
                 following = self._translate(error.advice[0])
                 if following in taken:
@@ -132,6 +144,13 @@ class _FolderCopy:
             is_complete = bool(deployment.version) and (version_advice is not None or _has_series(deployment))
             return _Trial(merge_advice(taken), plans_cluster=is_complete and len(deployment.topology.brokers) > 1)
         return _Trial(merge_advice(taken))
+
+    def _describe(self, error: UserInputError, files: Sequence[Path]) -> str:
+        """Return a refusal of the copy as one of the user's folder, or nothing if the copy may be its cause."""
+        paths, _ = search_folder(self._original)
+        if len(paths) > len(files):  # a large file or a link was left out
+            return ""
+        return str(error).replace(str(self._folder), str(self._original)).removesuffix(".")
 
     def _find_in_copy(self, path: Path) -> Path:
         normal_path = Path(os.path.normpath(path))
@@ -170,6 +189,11 @@ class _FolderCopy:
                 case Draft() | NewFile():
                     steps.append(replace(step, file=rebase(step.file)))
         return Advice(tuple(steps), advice.when)
+
+
+def _check_node_names(deployment: Deployment) -> None:
+    """Raise UserInputError for a node name that a run would refuse after the import."""
+    resolve_node_names(deployment.topology, {name: service.files for name, service in deployment.services.items()})
 
 
 def _add_settings(path: Path, draft: Draft) -> None:

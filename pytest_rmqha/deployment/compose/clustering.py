@@ -70,7 +70,7 @@ def find_join_method(context: ImportContext, brokers: Sequence[Candidate], servi
             if _asks_for_ram_node(broker):  # with RAM nodes, the power cuts would not be tested
                 notes.substitute("it is a disc node, although its variables ask for a RAM node.", broker.name)
         return BY_OPERATOR
-    notes.assume("No broker joins the others by itself, so the run joins them as disc nodes, with join_cluster.")
+    notes.assume("No file of the copy joins the brokers, so the run joins them as disc nodes, with join_cluster.")
     return BY_OPERATOR
 
 

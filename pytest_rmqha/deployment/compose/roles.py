@@ -79,7 +79,8 @@ def _contains_rabbitmq(service: Candidate) -> bool:
     # An application's image may also be named after RabbitMQ, so it takes a second sign.
     has_broker_variable = any(variable in service.environment for variable in _BROKER_VARIABLES)
     has_broker_port = AMQP.port in service.ports or MANAGEMENT.port in service.ports
-    return has_broker_variable or has_broker_port or "management" in service.image
+    has_broker_check = mentions(str(service.body.get("healthcheck")), ["rabbitmq-diagnostics", "rabbitmqctl"])
+    return has_broker_variable or has_broker_port or has_broker_check or "management" in service.image
 
 
 def _is_job(service: Candidate) -> bool:

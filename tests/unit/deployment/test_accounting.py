@@ -86,6 +86,20 @@ def test_unused_variant_of_a_server_file_is_named(tmp_path):
     assert find_notes(tmp_path, files).endswith(": haproxy-test.cfg.")
 
 
+def test_compose_file_whose_brokers_are_not_recognised_is_named(tmp_path):
+    files = {"compose.yaml": compose(image="our-rabbit"), "haproxy.cfg": make_haproxy(SERVERS)}
+    assert "No broker was recognised in compose.yaml" in find_notes(tmp_path, files)
+
+    roles = yaml.dump({"roles": dict.fromkeys(BROKERS, "broker")})
+    assert write_and_load(tmp_path, {"rmqha.yaml": roles}).project_files
+
+
+def test_health_check_shows_that_an_own_image_is_a_broker(tmp_path):
+    services = compose(image="our-rabbit", healthcheck={"test": "rabbitmq-diagnostics -q ping"})
+
+    assert len(write_and_load(tmp_path, {"compose.yaml": services}).topology.brokers) == len(BROKERS)
+
+
 def test_proxy_in_another_project_is_named_and_can_be_included(tmp_path):
     edge = {"edge/compose.yaml": yaml.dump({"services": {"lb": HAPROXY}}), "edge/lb.cfg": make_haproxy(SERVERS)}
     notes = find_notes(tmp_path, {"bus/compose.yaml": compose(), **edge})

@@ -1,5 +1,7 @@
 """A draft that replaces a script or a playbook leads to the same settings, and shows no secret."""
 
+import textwrap
+
 import pytest
 
 from pytest_rmqha.deployment.loader import load_deployment
@@ -39,6 +41,30 @@ def test_no_playbook_is_drafted_if_a_task_overrides_a_default(tmp_path, tasks, h
     message = refuse(tmp_path, {**PLAYBOOK, "roles/rabbitmq/tasks/main.yml": tasks})
 
     assert ("rmqha-render.yml" in message) is has_draft
+
+
+def test_no_playbook_is_drafted_if_a_template_is_not_found(tmp_path):
+    tasks = WRITE_SETTINGS.replace("src: rabbitmq.conf.j2", "src: rabbitmq-site.conf.j2")
+
+    assert "rmqha-render.yml" not in refuse(tmp_path, {**PLAYBOOK, "roles/rabbitmq/tasks/main.yml": tasks})
+
+
+def test_earlier_draft_is_not_taken_for_a_playbook_of_the_user(tmp_path):
+    first_message = refuse(tmp_path, PLAYBOOK)
+    draft = textwrap.dedent(first_message.partition("rmqha-render.yml with:\n")[2].partition("Then run:")[0])
+    assert "template:" in draft
+
+    assert refuse(tmp_path, {"rmqha-render.yml": draft}) == first_message
+
+
+@pytest.mark.parametrize(("variables", "is_announced"), [("{RABBITMQ_USE_LONGNAME: 'true'}", True), ("{}", False)])
+def test_problem_that_remains_after_the_advice_is_announced(tmp_path, variables, is_announced):
+    service = f"{{image: 'rabbitmq:4.1-management', deploy: {{replicas: 3}}, environment: {variables}}}"
+
+    message = refuse(tmp_path, {"compose.yaml": f"services: {{bus: {service}}}"})
+
+    assert ("One more problem remains after these steps: node name" in message) is is_announced
+    assert "rmqha-advice-" not in message
 
 
 def test_drafted_playbook_has_substitutes_for_secrets_only(tmp_path):

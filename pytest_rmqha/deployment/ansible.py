@@ -24,6 +24,7 @@ from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.manual_setup import has_setup_command
 from pytest_rmqha.deployment.servers.main_files import BROKER_KINDS, MAIN_FILES
 from pytest_rmqha.deployment.versions import UNKNOWN_SERIES, choose_testable_series, find_named_version
+from pytest_rmqha.model.notes import format_list
 
 RENDERED_FOLDER = "rendered"
 PLAYBOOK = "rmqha-render.yml"
@@ -81,10 +82,12 @@ _TOP_LEVEL_KEY = re.compile(r"^(\w+):", re.MULTILINE)
 _KEY_AND_VALUE = re.compile(r"""(\w+)=((?:\{\{.*?\}\}|"[^"]*"|'[^']*'|\S)+)""")
 """Matches ``dest={{ folder }}/haproxy.cfg`` in the short form of a task."""
 _INVENTORY_NAME = re.compile(r"(?:hosts|inventory)(?:\.(?:ini|ya?ml|txt|cfg))?")
+_HOSTS_FILE_LINE = re.compile(r"^[\d.]+[ \t]+[\w.-]+(?:\s|$)", re.MULTILINE)
+"""Matches ``127.0.0.1 localhost`` in a copy of /etc/hosts. In an inventory, only variables follow an address."""
 
 
-class _NotRenderable(Exception):
-    """A task writes the settings in a way that the draft would miss."""
+class NotRenderable(Exception):
+    """A task writes the settings in a way that the draft would miss. The message is the reason."""
 
 
 @dataclass
@@ -100,12 +103,12 @@ class _Play:
 
 
 def advise_rendering(folder: Path, files: Mapping[str, Path]) -> Advice | None:
-    """Return how to render the files of every broker and proxy, or None if the draft might miss one."""
-    try:
-        project = _Project(folder, files)
-        plays = project.list_plays()
-    except _NotRenderable:
-        return None
+    """Return how to render the files of every broker and proxy, or None if Ansible writes none.
+
+    Raise NotRenderable if the draft might miss one.
+    """
+    project = _Project(folder, files)
+    plays = project.list_plays()
     if not any(re.search("rabbit|haproxy", str(play.tasks)) for play in plays):  # keepalived alone serves other things
         return None
 
@@ -129,7 +132,7 @@ def advise_rendering(folder: Path, files: Mapping[str, Path]) -> Advice | None:
     lines.append(f"rmqha verify {quote_path(rendered)} --version={series}")
     text = _FIRST_PLAY + "".join(_format_play(play) for play in plays)
     if clean(text) != text:  # the user would copy a draft that masking has damaged
-        return None
+        raise NotRenderable("it would contain a secret")
     return advise(NewFile(os.path.relpath(base / PLAYBOOK, folder), text), Command("\n".join(lines)), when=when)
 
 
@@ -154,6 +157,7 @@ class _Project:
     """The playbooks and roles in a folder."""
 
     def __init__(self, folder: Path, files: Mapping[str, Path]) -> None:
+        self._folder = folder
         self._paths = [path for path in files.values() if not _is_part_of_draft(path.relative_to(folder))]
         self._documents = {path: _read_list(path) for path in self._paths if path.suffix in (".yml", ".yaml")}
         self._playbooks = [path for path, items in self._documents.items() if any("hosts" in item for item in items)]
@@ -186,17 +190,20 @@ class _Project:
         for path, tasks in self._documents.items():
             is_unreached = path not in self._visited and "tasks" in path.parent.parts[-2:]
             if is_unreached and any(self._list_tasks(path, tasks, path.parent.parent, [], depth=0)):
-                raise _NotRenderable
+                raise NotRenderable(f"no playbook of the folder reaches the tasks in {self._name(path)}")
         self._require_all_templates(plays)
         self._refuse_task_variables()
         return [play for play in plays if play.tasks]
+
+    def _name(self, path: Path) -> str:
+        return os.path.relpath(path, self._folder)
 
     def _list_plays_of_loose_templates(self) -> list[_Play]:
         brokers = _Play("BROKER_GROUP")
         proxies = _Play("PROXY_GROUP")
         templates = [path for path in self._paths if _is_standard_template(path)]
         if len({path.name for path in templates}) < len(templates):  # they are for several environments
-            raise _NotRenderable
+            raise NotRenderable("it is unknown which of the templates with the same name apply")
         for path in templates:
             play = brokers if path.stem in BROKER_KINDS else proxies
             play.tasks.append(self._build_standard_task(path))
@@ -207,20 +214,22 @@ class _Project:
         return {"template": {"src": source, "dest": _HOST_FOLDER + MAIN_FILES[template.stem]}}
 
     def _require_all_templates(self, plays: Sequence[_Play]) -> None:
-        """Raise _NotRenderable if RabbitMQ or HAProxy has templates, but the draft writes none of its files."""
+        """Raise NotRenderable if RabbitMQ or HAProxy has templates, but the draft writes none of its files."""
         tasks = [task for play in plays for task in play.tasks]
         for program in ("rabbitmq", "haproxy"):
             names = [path.name for path in self._paths if path.suffix == ".j2" and program in path.name]
             if any(_SETTINGS_NAME.search(name) for name in names) and program not in str(tasks):
-                raise _NotRenderable
+                raise NotRenderable(f"no task that writes the files of {program} was understood")
 
     def _refuse_task_variables(self) -> None:
-        """Raise _NotRenderable if a task sets a variable that has a default, which the draft would silently use."""
+        """Raise NotRenderable if a task sets a variable that has a default, which the draft would silently use."""
         for path in self._paths:
             if path.suffix == ".j2" or not _VARIABLE_FOLDERS.isdisjoint(path.parts):
                 words = set(re.findall(r"\w+", read_head(path)))
-                if not words.isdisjoint(self._task_variables):
-                    raise _NotRenderable
+                if set_variables := sorted(words & self._task_variables):
+                    raise NotRenderable(
+                        f"a task sets {format_list(set_variables)}, which {self._name(path)} also mentions"
+                    )
 
     def _list_task_variables(self, task: Mapping[str, Any]) -> Iterator[str]:
         if "set_fact" in task:
@@ -243,6 +252,7 @@ class _Project:
             is_other_file = self._documents.get(path) or _is_part_of_role(path.parent)
             if _INVENTORY_NAME.fullmatch(path.name) and not is_other_file and path.parent.name != "tests":
                 candidates.append(path)
+        candidates = [path for path in candidates if not _HOSTS_FILE_LINE.search(read_head(path))]
         return quote_path(candidates[0]) if len(candidates) == 1 else "INVENTORY"
 
     def _read_play(self, playbook: Path, source: Mapping[str, Any]) -> _Play:
@@ -256,11 +266,11 @@ class _Project:
             if role is not None:
                 self._add_role(play, role, parameters)
             elif re.search("rabbit|haproxy", name):  # from Ansible Galaxy
-                raise _NotRenderable
+                raise NotRenderable(f"the role {name} is not in the folder")
         for key in ("tasks", "post_tasks"):
             play.tasks += self._list_tasks(playbook, source.get(key), playbook.parent, [], depth=0)
         if play.tasks and playbook.parent != self.base:  # it has other group_vars
-            raise _NotRenderable
+            raise NotRenderable("the playbooks are in several folders")
         return play
 
     def _add_role(self, play: _Play, role: Path, parameters: Mapping[str, Any]) -> None:
@@ -297,7 +307,7 @@ class _Project:
     ) -> Iterator[dict[str, Any]]:
         """Yield the draft's task for each one that writes settings. ``owner`` is the folder of the role or playbook."""
         if depth > MAX_DEPTH:
-            raise _NotRenderable
+            raise NotRenderable(f"the tasks in {self._name(path)} are nested too deeply")
         for entry in _as_list(tasks):
             task = {key.removeprefix("ansible.builtin."): value for key, value in _as_mapping(entry).items()}
             self._task_variables.update(self._list_task_variables(task))
@@ -312,7 +322,7 @@ class _Project:
                         included, self._documents[included], owner, all_conditions, depth=depth + 1
                     )
             if any(_edits_settings(task, module) for module in task.keys() & _EDITING_MODULES):
-                raise _NotRenderable
+                raise NotRenderable(f"a task in {self._name(path)} edits the settings in place")
             for module in task.keys() & _WRITING_MODULES:
                 if repeated := self._repeat_task(task, module, owner):
                     yield {**repeated, "when": all_conditions} if all_conditions else repeated
@@ -327,7 +337,7 @@ class _Project:
         if not (_PROGRAM_FOLDER.search(names) or may_be_settings) or _UNNEEDED_FILE.search(f"{source} {destination}"):
             return None
         if ".." in destination or arguments.get("remote_src") or "delegate_to" in task:
-            raise _NotRenderable
+            raise NotRenderable(f"the task for {source or destination} depends on the servers")
 
         target = f"{_HOST_FOLDER}/{destination.lstrip('/')}"
         if not source:
@@ -336,7 +346,7 @@ class _Project:
         is_beside_owner = owner / source in self._paths or not usual_folder.is_dir()
         source_path = (owner if is_beside_owner else usual_folder) / source
         if "{{" not in source and not source_path.exists():  # Ansible finds it elsewhere, or another task creates it
-            raise _NotRenderable
+            raise NotRenderable(f"{self._name(source_path)} does not exist")
         return {module: {"src": os.path.relpath(source_path, self.base), "dest": target}, **repeated_keys}
 
 
@@ -402,7 +412,7 @@ def _read_list(path: Path) -> list[dict[str, Any]]:
         nonlocal remaining
         remaining -= 1
         if remaining < 0 or depth > 4 * MAX_DEPTH:  # aliases can make a small file endless
-            raise _NotRenderable
+            raise NotRenderable(f"{path.name} is too large")
         if isinstance(node, yaml.MappingNode):
             entries = {}
             for name, value in node.value:

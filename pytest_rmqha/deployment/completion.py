@@ -32,7 +32,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.listing import search_folder
 from pytest_rmqha.deployment.problems import SeveralProblems
-from pytest_rmqha.deployment.versions import STATE_VERSION, choose_step_to_series, choose_testable_series
+from pytest_rmqha.deployment.versions import advise_unknown_version, choose_step_to_series, choose_testable_series
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import find_series
 
@@ -128,7 +128,6 @@ class _FolderCopy:
             self._follow(taken[-1])
             try:
                 deployment = load(self._target)
-                _check_node_names(deployment)
             except UserInputError as error:
                 if not error.advice:
                     return _Trial(merge_advice(taken), remaining_problem=self._describe(error, files))
@@ -141,6 +140,10 @@ class _FolderCopy:
                 continue
             if version_advice := _advise_version(deployment, self._target):
                 taken.append(self._translate(version_advice))
+            try:
+                _check_node_names(deployment)
+            except UserInputError as error:
+                return _Trial(merge_advice(taken), remaining_problem=self._describe(error, files))
             is_complete = bool(deployment.version) and (version_advice is not None or _has_series(deployment))
             return _Trial(merge_advice(taken), plans_cluster=is_complete and len(deployment.topology.brokers) > 1)
         return _Trial(merge_advice(taken))
@@ -223,7 +226,7 @@ def _advise_version(deployment: Deployment, target: Path) -> Advice | None:
     if _has_series(deployment):
         return None
     if not deployment.version:
-        return STATE_VERSION
+        return advise_unknown_version(deployment, target)
 
     series = choose_testable_series(deployment.version)
     step = choose_step_to_series(deployment, series, target)

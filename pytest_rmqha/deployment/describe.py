@@ -91,9 +91,10 @@ def _describe_entry_point(topology: Topology) -> str:
 
 def format_description(description: Description) -> list[str]:
     """Return the lines for the terminal."""
+    broker_count = sum(services.count("RabbitMQ") for *_, services in description.rows)
     facts = [
         ("entry point", description.entry_point),
-        ("cluster formed by", description.joined_by),
+        ("cluster formed by", description.joined_by if broker_count > 1 else ""),
         ("RabbitMQ version", description.version),
         ("imported once the cluster has formed", description.definitions),
     ]

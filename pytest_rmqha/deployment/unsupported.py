@@ -11,7 +11,7 @@ from pytest_rmqha.base.advice import (
     Untestable,
     advise,
 )
-from pytest_rmqha.deployment.ansible import RENDERING_NOTE, advise_rendering
+from pytest_rmqha.deployment.ansible import RENDERING_NOTE, NotRenderable, advise_rendering
 from pytest_rmqha.deployment.collecting import advise_collecting
 from pytest_rmqha.deployment.docker_run import advise_compose_files
 from pytest_rmqha.deployment.kubernetes.resources import RENDERED_FOLDER
@@ -73,7 +73,11 @@ def explain_setup(folder: Path, files: Mapping[str, Path]) -> UserInputError | N
     drafts = advise_compose_files(folder, files)
     if drafts and any(_describes_cluster(path) for path in files.values()):  # otherwise they may be separate brokers
         return UserInputError(what, "brokers that 'docker run' starts", "a Compose file, as no script is run", drafts)
-    if rendering := advise_rendering(folder, files):
+    try:
+        rendering = advise_rendering(folder, files)
+    except NotRenderable:
+        return None
+    if rendering:
         alternatives = [rendering, advise_collecting(when="to copy the rendered files from the servers")]
         got = "files that Ansible puts on the servers"
         return UserInputError(what, got, "a folder of files for each host", alternatives, note=RENDERING_NOTE)
@@ -121,8 +125,8 @@ def _explain_terraform(folder: Path, files: Mapping[str, Path]) -> UserInputErro
         advice = advise(Command(EXPORT_CLUSTER), when="to read it from your Kubernetes cluster")
         return UserInputError(f"deployment {folder}", got, expected, [advice])
 
-    expected = "the brokers' files, which exist only on the servers that Terraform has created"
-    advice = advise_collecting(when="to copy them from those servers")
+    expected = "the brokers' files, which exist only where Terraform has installed them"
+    advice = advise_collecting(when="to copy them from servers")
     note = "If the brokers run in containers there, copy their Compose file instead. A managed service cannot be tested"
     return UserInputError(f"deployment {folder}", got, expected, [advice], note=note)
 

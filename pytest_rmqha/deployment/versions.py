@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.base.advice import Draft, Step, Untestable, advise, verify_command
+from pytest_rmqha.base.advice import Advice, Draft, Step, Untestable, advise, verify_command
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.compose.broker_image import is_official
-from pytest_rmqha.deployment.listing import read_head
+from pytest_rmqha.deployment.listing import read_head, search_folder
 from pytest_rmqha.model.expectations.series import SERIES, find_series, parse_version
 from pytest_rmqha.model.topology import BY_SCRIPT
 
@@ -50,6 +51,23 @@ def find_named_version(files: Mapping[str, Path]) -> NamedVersion | None:
             ]
     series = {parse_version(mention.version)[:2] for mention in mentions}
     return mentions[0] if len(series) == 1 else None
+
+
+def advise_unknown_version(deployment: Deployment, path: Path) -> Advice:
+    """Return how to state the version of the deployment at ``path``, with the one that its folder names, if any."""
+    paths, _ = search_folder(deployment.folder)
+    named = find_named_version({os.path.relpath(file, deployment.folder): file for file in paths})
+    if named is None:
+        return STATE_VERSION
+
+    when = f"if the brokers run {named.version}, which {named.place} names"
+    series = choose_testable_series(named.version)
+    if find_series(named.version):
+        return advise(Draft({"version": series}), when=when)
+    step = choose_step_to_series(deployment, series, path)
+    if isinstance(step, Untestable):
+        return STATE_VERSION
+    return advise(step, when=f"{when}, to test the same files on RabbitMQ {series}")
 
 
 def is_too_old(version: str) -> bool:

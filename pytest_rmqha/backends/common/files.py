@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import chain
+from pathlib import Path
 
 from pytest_rmqha.base.advice import (
     Draft,
@@ -24,7 +25,7 @@ from pytest_rmqha.deployment.importer import ImportRefused
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.deployment.problems import Problems
-from pytest_rmqha.deployment.versions import STATE_VERSION, choose_step_to_series, choose_testable_series
+from pytest_rmqha.deployment.versions import advise_unknown_version, choose_step_to_series, choose_testable_series
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, Series, find_series, format_series, parse_version
 from pytest_rmqha.model.notes import format_list
@@ -147,9 +148,9 @@ def _check_version(deployment: Deployment, problems: Problems) -> None:
     if overrides.version:
         what += f" in {overrides.locate('version')}"
     if not deployment.version:
-        advice = STATE_VERSION
+        advice = advise_unknown_version(deployment, _find_named_path(deployment))
         note = "You can also add --rmq-version=SERIES, or add a definitions export to the folder"
-        got = "no version in any of its files"
+        got = "no version in the files that the brokers use"
         alternatives = [advice]
         # A stated version would select the other files, although the resources are more likely to be deployed.
         other = None if deployment.orchestration else explain_other_cluster(deployment.folder)
@@ -173,15 +174,19 @@ def refuse_old_image(deployment: Deployment) -> None:
 def _explain_unsupported_version(deployment: Deployment, what: str, version: str) -> UserInputError:
     """Return the error with the way to test the same files on the nearest supported series."""
     series = choose_testable_series(version)
-    lists_files = bool(read_overrides(deployment.folder).compose)
-    path = deployment.folder if lists_files else deployment.main_file or deployment.folder
-    step = choose_step_to_series(deployment, series, path)
+    step = choose_step_to_series(deployment, series, _find_named_path(deployment))
 
     when = "" if isinstance(step, Untestable) else f"to test the same files on RabbitMQ {series}"
     is_own_image = not isinstance(step, Draft)
     note = "If the tag is not RabbitMQ's version, pull the image, so that the run can ask it" if is_own_image else ""
     got = f"{version}, which is not supported"
     return UserInputError(what, got, SUPPORTED_SERIES, [advise(step, when=when)], note=note)
+
+
+def _find_named_path(deployment: Deployment) -> Path:
+    """Return the folder or the file that a command must name to select this deployment."""
+    lists_files = bool(read_overrides(deployment.folder).compose)
+    return deployment.folder if lists_files else deployment.main_file or deployment.folder
 
 
 def _raise_with_later_problems(deployment: Deployment, problems: Problems, validate: FileValidator) -> None:

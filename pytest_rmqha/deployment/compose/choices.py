@@ -35,6 +35,11 @@ def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInp
         alternatives.append(_advise_combining(servers, folder))
 
     notes = list(_format_errors(choices, folder))
+    if not servers and all(project.is_readable and project.min_broker_count == 1 for project in choices):
+        notes.append(
+            "A single broker is never SAFE. If these projects are the servers of one cluster, write a Compose file "
+            "with a service for each server, and name that file."
+        )
     if choices:
         draft = Draft({"compose": [os.path.relpath(file, folder) for file in choices[0].files]})
         notes.append(f"To keep a choice, or to merge other files, list them: {draft}")

@@ -70,7 +70,10 @@ def find_join_method(context: ImportContext, brokers: Sequence[Candidate], servi
             if _asks_for_ram_node(broker):  # with RAM nodes, the power cuts would not be tested
                 notes.substitute("it is a disc node, although its variables ask for a RAM node.", broker.name)
         return BY_OPERATOR
-    notes.assume("No file of the copy joins the brokers, so the run joins them as disc nodes, with join_cluster.")
+    notes.assume(
+        "No file of the copy joins the brokers, so the run joins them as disc nodes, with join_cluster. "
+        "If they are not meant to be one cluster, the result does not apply to them."
+    )
     return BY_OPERATOR
 
 

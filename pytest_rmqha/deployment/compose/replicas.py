@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 
 from pytest_rmqha.base.advice import advise
+from pytest_rmqha.config.rabbitmq.broker_environment import YES
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.overlay import RESET, Overlay
@@ -15,6 +16,8 @@ from pytest_rmqha.errors import UserInputError
 
 ASSUMED_NODES = 3
 MAX_DRAFTED = 15
+DRAFTED_DOMAIN = "cluster.test"
+"""Completes the host names for long node names."""
 _PINNING_CONSTRAINT = re.compile(r"\s*node\.(?:hostname|id|labels\.[^=!\s]+)\s*==")
 """Matches ``node.hostname == vm1`` or ``node.labels.mq1 == true``, but not ``node.role == worker``."""
 _UNIQUE_NODE = re.compile(r"\s*node\.(?:hostname|id)\s*==")
@@ -94,7 +97,10 @@ def _list_hostnames(member: Candidate, *, is_alone: bool) -> list[str]:
     else:
         count = 1
     first = member.name if "{{" in member.hostname else member.hostname
-    return [first, *(f"{member.name}-{number}" for number in range(2, count + 1))]
+    hostnames = [first, *(f"{member.name}-{number}" for number in range(2, count + 1))]
+    if member.environment.get("RABBITMQ_USE_LONGNAME", "").lower() not in YES:
+        return hostnames
+    return [name if "." in name else f"{name}.{DRAFTED_DOMAIN}" for name in hostnames]
 
 
 def _split(overlay: Overlay, member: Candidate, hostnames: Sequence[str], proxies: Sequence[Candidate]) -> None:

@@ -110,7 +110,7 @@ class PodFiles:
             self._check_missing_secrets([bitnami.MOUNTED_SETTINGS / "rabbitmq.conf"])
             raise UserInputError(
                 f"image in {workload.container['image'].position}",
-                "Bitnami's image, whose scripts generate the settings from variables",
+                "Bitnami's image, whose settings are only put together when the pod starts",
                 f"all settings in a rabbitmq.conf at {bitnami.MOUNTED_SETTINGS}, as in Bitnami's chart",
                 [advise_copying_from_pods([workload], when=COPY_FROM_PODS)],
             )

@@ -799,3 +799,29 @@ cases:
 
   unrelated-files:
     files: {README.md: "A shop.", shop.py: "print('open')"}
+
+  version-only-in-unused-dockerfile:
+    brokers: [oak, elm]
+    files:
+      Dockerfile: FROM rabbitmq:3.10.7-management
+      compose.yaml: &published-image |
+        services:
+          oak: {image: acme/rabbitmq-swarm, hostname: oak, ports: [5672]}
+          elm: {image: acme/rabbitmq-swarm, hostname: elm, ports: [5672]}
+
+  old-version-only-in-unused-dockerfile:
+    brokers: [oak, elm]
+    files:
+      Dockerfile: FROM rabbitmq:3.6.11-management
+      compose.yaml: *published-image
+
+  replicas-with-long-node-names:
+    brokers: [bus.cluster.test, bus-2.cluster.test]
+    files:
+      compose.yaml: |
+        services:
+          bus:
+            image: rabbitmq:4.1-management
+            hostname: "{{.Service.Name}}.{{.Task.Slot}}"
+            deploy: {replicas: 2}
+            environment: [RABBITMQ_USE_LONGNAME=true]

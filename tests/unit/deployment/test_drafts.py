@@ -46,7 +46,26 @@ def test_no_playbook_is_drafted_if_a_task_overrides_a_default(tmp_path, tasks, h
 def test_no_playbook_is_drafted_if_a_template_is_not_found(tmp_path):
     tasks = WRITE_SETTINGS.replace("src: rabbitmq.conf.j2", "src: rabbitmq-site.conf.j2")
 
-    assert "rmqha-render.yml" not in refuse(tmp_path, {**PLAYBOOK, "roles/rabbitmq/tasks/main.yml": tasks})
+    message = refuse(tmp_path, {**PLAYBOOK, "roles/rabbitmq/tasks/main.yml": tasks})
+
+    assert "rmqha-render.yml" not in message
+    assert "because roles/rabbitmq/templates/rabbitmq-site.conf.j2 does not exist" in message
+
+
+@pytest.mark.parametrize(
+    ("text", "is_inventory"),
+    [("[mq]\n198.18.0.1 ansible_user=ops\n198.18.0.2\nmq3\n", True), ("127.0.0.1 localhost\n198.18.0.1 mq1\n", False)],
+)
+def test_list_of_host_names_is_not_taken_for_an_inventory(tmp_path, text, is_inventory):
+    assert ("-i INVENTORY" not in refuse(tmp_path, {**PLAYBOOK, "hosts": text})) is is_inventory
+
+
+def test_choice_among_single_brokers_says_how_to_test_their_cluster(tmp_path):
+    broker = "services: {bus: {image: 'rabbitmq:4.1-management'}}"
+
+    message = refuse(tmp_path, {"compose-first.yml": broker, "compose-other.yml": broker})
+
+    assert "write a Compose file with a service for each server" in message
 
 
 def test_earlier_draft_is_not_taken_for_a_playbook_of_the_user(tmp_path):
@@ -57,7 +76,7 @@ def test_earlier_draft_is_not_taken_for_a_playbook_of_the_user(tmp_path):
     assert refuse(tmp_path, {"rmqha-render.yml": draft}) == first_message
 
 
-@pytest.mark.parametrize(("variables", "is_announced"), [("{RABBITMQ_USE_LONGNAME: 'true'}", True), ("{}", False)])
+@pytest.mark.parametrize(("variables", "is_announced"), [("{RABBITMQ_NODENAME: $$NODE}", True), ("{}", False)])
 def test_problem_that_remains_after_the_advice_is_announced(tmp_path, variables, is_announced):
     service = f"{{image: 'rabbitmq:4.1-management', deploy: {{replicas: 3}}, environment: {variables}}}"
 

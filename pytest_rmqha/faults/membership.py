@@ -132,7 +132,11 @@ def running_by_itself(node: Node) -> frozenset[str]:
     """
     output = node.run("rabbitmqctl", "-q", "cluster_status", "--formatter", "json")
     try:
-        return frozenset(str(name) for name in json.loads(output)["running_nodes"])
+        status = json.loads(output)
+        running = status["running_nodes"]
+        if isinstance(running, str):  # 4.1.2 and 4.1.3 run the names together; only running nodes report a version
+            running = status["versions"]
+        return frozenset(str(name) for name in running)
     except (ValueError, KeyError) as error:
         excerpt = truncate(output.strip(), 100)
         raise ToolFailed(f"rabbitmqctl cluster_status on {node} did not list the running nodes: {excerpt}") from error

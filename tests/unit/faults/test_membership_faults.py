@@ -132,6 +132,14 @@ def test_broker_with_peers_has_not_left(world: World, fault: Fault, grow: list[A
     assert not fault.in_effect()
 
 
+@pytest.mark.parametrize("running", [["rabbit@host3"], ["rabbit@host1", "rabbit@host3"]])
+def test_running_nodes_are_read_if_the_broker_runs_their_names_together(world, leaver, running):
+    status = {"running_nodes": "".join(running), "versions": {name: {"rabbitmq_version": "4.1.3"} for name in running}}
+    world.containers.says = lambda _service, _command: Answer(out=json.dumps(status))
+
+    assert running_by_itself(leaver) == set(running)
+
+
 @pytest.mark.parametrize("out", ["", "Error: no", "{}"])
 def test_unreadable_list_of_running_nodes_is_a_tool_failure(world: World, leaver: Node, out: str) -> None:
     world.containers.says = lambda _service, _command: Answer(out=out)

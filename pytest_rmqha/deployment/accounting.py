@@ -61,7 +61,7 @@ _COMPOSE_SERVICES = re.compile(r"^\W?services\W?:", re.MULTILINE)
 """Matches ``services:`` at the top level of a YAML file."""
 _PROXY_MENTION = re.compile(r"^[^#\n]*(?:haproxy|keepalived)", re.MULTILINE)
 """Matches ``image: haproxy`` or the mount of a ``keepalived.conf``."""
-_BROKER_IMAGE = re.compile(r"^[^#\n]*\bimage\W?:[ \t]*\S*(?:rabbit|rmq)", re.MULTILINE)
+_BROKER_IMAGE = re.compile(r"^[^#\n]*\bimage\W?:[ \t]*\S{0,255}(?:rabbit|rmq)", re.MULTILINE)
 """Matches ``image: our-rabbit``."""
 
 

@@ -158,7 +158,7 @@ class _Project:
 
     def __init__(self, folder: Path, files: Mapping[str, Path]) -> None:
         self._folder = folder
-        self._paths = [path for path in files.values() if not _is_part_of_draft(path.relative_to(folder))]
+        self._paths = [path for name, path in files.items() if not _is_part_of_draft(Path(name))]
         self._documents = {path: _read_list(path) for path in self._paths if path.suffix in (".yml", ".yaml")}
         self._playbooks = [path for path, items in self._documents.items() if any("hosts" in item for item in items)]
         self._playbooks = [path for path in self._playbooks if not _is_test_of_role(path.relative_to(folder))]

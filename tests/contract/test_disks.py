@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -71,6 +72,25 @@ def test_cut_loses_a_write_that_is_older_than_a_round_of_writeback_and_a_commit(
 
     assert disks.has_lost_unsynced("writer")
     assert engine.read("writer", "/data/cut") == b""
+
+
+@pytest.mark.parametrize("has_sync_command", [True, False])
+def test_cut_keeps_what_was_cached_before_the_disks_were_synced(disk, monkeypatch, has_sync_command):
+    engine, disks = disk
+    start_helper = Mock(wraps=disks._start_helper)
+    monkeypatch.setattr(disks, "_start_helper", start_helper)
+    if not has_sync_command:
+        engine.must("writer", "sh", "-c", 'rm "$(command -v sync)"')
+    engine.must("writer", "sh", "-c", "echo kept >/data/before")
+
+    disks.sync()
+
+    assert start_helper.called != has_sync_command
+    engine.must("writer", "sh", "-c", "echo cached >/data/after")
+    cut_power(engine, disks)
+    assert disks.has_lost_unsynced("writer")
+    engine.start("writer")
+    assert engine.exec("writer", "cat", "/data/before", "/data/after").out == "kept\n"
 
 
 def test_cut_after_the_load_was_written_back_is_not_confirmed(disk):

@@ -152,9 +152,10 @@ def _await_healthy(stage: Stage, limit: Budget) -> Sequence[Problem]:
     what = "a healthy stack after its boot"
     within = extend_for_queues(with_grace(limit), steady.queue_count)
     early_end = EarlyEnd(steady.explain_lasting_problems)
-    remaining = poll_until(
-        steady.problems, lambda problems: not problems, what=what, within=within, early_end=early_end
-    )
+    with stage.timeline.waiting(what):
+        remaining = poll_until(
+            steady.problems, lambda problems: not problems, what=what, within=within, early_end=early_end
+        )
     if remaining and early_end.reason:
         first, *others = remaining  # a message may show only the first few
         explained = Problem(f"{first} ({early_end.describe()})", first.symptom, first.hosts, queue=first.queue)

@@ -35,8 +35,13 @@ def await_exposure(stage: Stage, targets: Sequence[Target]) -> None:
     """
     points = [find_agreed_point(stage, target) for target in targets]
     longest_agreed = max((point.seconds for point in points if point), default=0)
-    watch_for(MIN_LOAD_TIME, "the load before the power cut")
+    _let_load_run(stage, MIN_LOAD_TIME, "the load before the power cut")
     if longest_agreed >= WRITEBACK:
         stage.cluster.nodes[0].get_disks().sync()
     if longest_agreed:
-        watch_for(min(longest_agreed, WRITEBACK), "the load within the agreed recovery point")
+        _let_load_run(stage, min(longest_agreed, WRITEBACK), "the load within the agreed recovery point")
+
+
+def _let_load_run(stage: Stage, duration: float, what: str) -> None:
+    with stage.timeline.waiting(what):
+        watch_for(duration, what)

@@ -48,6 +48,15 @@ WRITE_MARKERS = (
 
 ``1<>`` does not truncate. ext4 would write a truncated file back as soon as it is closed.
 """
+SYNC_AND_MARK = f"""
+set -e; umask 0; token=$1; cd "$2"
+test -e {SYNCED}
+for marker in {UNSYNCED} {LOAD}; do printf %s {BLANK} 1<>"$marker"; done
+sync -f .
+printf %s "$token" 1<>{LOAD}
+cat /proc/sys/vm/dirty_expire_centisecs
+"""
+"""Does in one command what ``_sync_with_helper`` does. It fails on a disk that no helper has given a SYNCED marker."""
 DEFAULT_EXPIRY = 30.0
 """Seconds after which Linux may write cached data back by default. No marker has to stay cached for longer."""
 OPTIONS = "discard,noinit_itable,nobarrier"
@@ -132,11 +141,24 @@ class LoopDisks:
 
     def sync(self, leave: int | None = None) -> None:
         """Write every disk's cache back and renew the markers. With ``leave``, only so many bytes stay free."""
-        self._load_markers.clear()
-        self._marker_errors.clear()
+        if leave is not None or not self._try_to_sync_in_brokers():
+            self._sync_with_helper(leave)
+
+    def _try_to_sync_in_brokers(self) -> bool:
+        """Avoid starting a helper, which takes seconds. Return False unless every broker runs and has ``sync -f``."""
+        self._forget_markers()
+        self._mark_running(lambda service: self._mark_load(service, SYNC_AND_MARK, self.folders[service]))
+        return self._load_markers.keys() == self.folders.keys()
+
+    def _sync_with_helper(self, leave: int | None) -> None:
+        self._forget_markers()
         self._mark_running(lambda service: self._write_markers(service, BLANK, UNSYNCED, LOAD))
         self._run("sync", list(self.folders), NO_ARGUMENT if leave is None else leave)
-        self._mark_running(self._mark_load)
+        self._mark_running(lambda service: self._mark_load(service, WRITE_MARKERS, f"{self.folders[service]}/{LOAD}"))
+
+    def _forget_markers(self) -> None:
+        self._load_markers.clear()
+        self._marker_errors.clear()
 
     def _mark_running(self, mark: Callable[[str], object]) -> None:
         """Call ``mark`` for each running service. Only a cut needs markers, so a failure is kept until then."""
@@ -151,20 +173,25 @@ class LoopDisks:
         with ThreadPoolExecutor() as pool:
             list(pool.map(try_to_mark, self.folders))
 
-    def _mark_load(self, service: str) -> None:
+    def _mark_load(self, service: str, script: str, path: str) -> None:
+        """Let the script write a new token into the LOAD marker, and remember it."""
         token = secrets.token_hex(16)
         started_at = self._read_start_time(service)
         written_at = now()
-        cache_seconds = self._write_markers(service, token, LOAD)
+        cache_seconds = self._run_marker_script(service, script, token, path)
         expiry = min(cache_seconds, DEFAULT_EXPIRY)
         self._load_markers[service] = LoadMarker(
             token=token, expires_at=written_at + expiry, container_started_at=started_at
         )
 
-    def _write_markers(self, service: str, token: str, *names: str) -> float:
-        """Write the token to these markers without syncing. Return for how many seconds the kernel may cache it."""
+    def _write_markers(self, service: str, token: str, *names: str) -> None:
+        """Write the token to these markers without syncing."""
         paths = [f"{self.folders[service]}/{name}" for name in names]
-        command = ("sh", "-c", WRITE_MARKERS, "sh", token, *paths)
+        self._run_marker_script(service, WRITE_MARKERS, token, *paths)
+
+    def _run_marker_script(self, service: str, script: str, token: str, *paths: str) -> float:
+        """Run the script in the service's container. Return for how many seconds the kernel may cache the token."""
+        command = ("sh", "-c", script, "sh", token, *paths)
         result = self._engine.exec(service, *command)
         if result.code:  # the container's user may own only a folder further down
             result = self._engine.exec(service, *command, user="0")

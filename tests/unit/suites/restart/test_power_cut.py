@@ -131,7 +131,7 @@ def test_queue_that_was_not_read_to_its_end_is_undecided():
 )
 def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(monkeypatch, agreed, expected):
     steps, node = [], Mock()
-    stage = Mock(recovery_points=[point(agreed)] if agreed else [], cluster=Mock(nodes=[node]))
+    stage = Mock(recovery_points=[point(agreed)] if agreed else [], cluster=Mock(nodes=[node]), timeline=Timeline())
     node.get_disks().sync = lambda: steps.append("sync")
     monkeypatch.setattr(module("recovery_points"), "watch_for", lambda duration, _: steps.append(duration))
 

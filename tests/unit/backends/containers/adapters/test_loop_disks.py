@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.backends.adapters import run_owner
 from pytest_rmqha.backends.adapters.commands import ExecResult
 from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.disks import LOAD, RESERVE, SYNCED, UNSYNCED, LoopDisks
+from pytest_rmqha.backends.containers.adapters.disks import LOAD, RESERVE, SYNC_AND_MARK, SYNCED, UNSYNCED, LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import ROLE_LABEL
 from pytest_rmqha.client import disk as helper_program
 from pytest_rmqha.errors import ToolFailed
@@ -23,6 +23,7 @@ def engine(monkeypatch):
     """A fake engine. ``cached`` and ``stored`` are the markers in the cache and on the disk of rmq1."""
     engine = Mock(run="r", helper_labels={run_owner.RUN_LABEL: "r"}, free=2 * ROOM + RESERVE, code=0, helpers=[])
     engine.configure_mock(needs_share=False, cached={}, stored={}, time=0, expiry="3000", writers=("", "0"))
+    engine.brokers_with_sync = ()
     engine.state.return_value = "running"
     engine.container.return_value.attrs = {"State": {"StartedAt": "first"}}
     engine.read = lambda _service, path: engine.stored[path].encode()
@@ -33,6 +34,13 @@ def engine(monkeypatch):
         if user not in engine.writers:
             return ExecResult(2, "", "Permission denied")
         token, *paths = command[4:]
+        if command[2] == SYNC_AND_MARK:
+            if service not in engine.brokers_with_sync:
+                return ExecResult(1, "", "sync: invalid option -- 'f'")
+            paths = [f"/data/{LOAD}"]
+            if service == "rmq1":
+                engine.cached.update({f"/data/{UNSYNCED}": "blank", f"/data/{LOAD}": "blank"})
+                engine.write_back()
         if service == "rmq1":
             engine.cached.update(dict.fromkeys(paths, token))
         return ExecResult(0, engine.expiry, "")
@@ -171,6 +179,54 @@ def test_earlier_fault_may_write_the_load_back(engine, disks, fault):
     engine.write_back()
 
     assert is_cut_confirmed(disks)
+
+
+def list_helper_actions(engine):
+    return [helper.command[0] for helper in engine.helpers]
+
+
+def test_brokers_sync_their_own_disks_without_a_helper(engine, disks):
+    engine.brokers_with_sync = ("rmq1", "rmq2")
+
+    disks.sync()
+
+    assert list_helper_actions(engine) == []
+    assert is_cut_confirmed(disks)
+
+
+def test_load_marker_from_the_brokers_own_sync_must_be_lost(engine, disks):
+    engine.brokers_with_sync = ("rmq1", "rmq2")
+    disks.sync()
+
+    engine.write_back()
+
+    assert not is_cut_confirmed(disks)
+
+
+def test_helper_syncs_if_one_broker_cannot(engine, disks):
+    engine.brokers_with_sync = ("rmq2",)
+
+    disks.sync()
+
+    assert list_helper_actions(engine) == ["sync"]
+    assert is_cut_confirmed(disks)
+
+
+def test_helper_syncs_if_one_broker_is_frozen(engine, disks):
+    engine.brokers_with_sync = ("rmq1", "rmq2")
+    engine.state.side_effect = {"rmq1": "running", "rmq2": "paused"}.get
+
+    disks.sync()
+
+    assert list_helper_actions(engine) == ["sync"]
+
+
+def test_helper_adds_the_ballast_even_if_the_brokers_can_sync(engine, disks):
+    engine.brokers_with_sync = ("rmq1", "rmq2")
+
+    disks.sync(ROOM)
+
+    assert [helper.command for helper in engine.helpers] == [["sync", str(ROOM), *NAMES]]
 
 
 def test_root_writes_the_markers_if_the_containers_user_cannot(engine, disks):

@@ -36,7 +36,8 @@ CAUSES: Mapping[str, str] = {"incompatible_feature_flags": "{incompatible_featur
 # "Crash dump is being written to: erl_crash.dump...2026-01-31 12:00:00", and does not count.
 _DUMP_AFTER_CRASH = re.compile(_CRASH_DUMP.pattern + r"(?! to: \S+?\.\.\.\d{4}-)")
 _OUT_OF_MEMORY = re.compile(r"eheap_alloc: Cannot allocate")
-_BROKER_SEGFAULT = re.compile(r"Segmentation fault|core dumped")
+# "core dumped to file" is Mnesia's report of its own state, which a broker that is stopping anyway may write.
+_BROKER_SEGFAULT = re.compile(r"Segmentation fault|core dumped(?! to file)")
 _BALANCER_SEGFAULT = re.compile(r"[Ss]egmentation fault|core dumped")
 # "VRRP child process(9) died: Respawning" (report_child_status and log_child_died in keepalived's lib/)
 _KEEPALIVED_CHILD_DIED = re.compile(r"Keepalived\w* exited (with|due to)|child process\(\d+\) died: Respawning")

@@ -29,6 +29,7 @@ ENDED = (
         ("broker", ENDED),
         ("broker", "Crash dump is being written to: erl_crash.dump...done"),
         ("broker", "eheap_alloc: Cannot allocate 1234 bytes of memory"),
+        ("broker", "Aborted (core dumped)"),
         ("balancer", "Keepalived_vrrp exited due to signal 9"),
         ("balancer", "Keepalived_vrrp exited due to segmentation fault (SIGSEGV)."),
         ("balancer", "pid 12 exited: VRRP child process(12) died: Respawning"),
@@ -45,6 +46,7 @@ def test_crash_of_a_program_is_found(role: str, line: str) -> None:
     ("role", "line"),
     [
         ("broker", "[error] <0.1.0> closing AMQP connection <0.2.0> (198.18.40.43:5000 -> 198.18.40.40:5672)"),
+        ("broker", 'Mnesia(rabbit@mq3): ** ERROR ** (core dumped to file: "/var/lib/rabbitmq/MnesiaCore.rabbit@mq3")'),
         ("balancer", "[WARNING]  (14) : Server amqp_brokers/rmq1 is DOWN"),
         ("balancer", "(rabbitmq) Entering BACKUP STATE"),
         ("balancer", "[ALERT]    (12) : Current worker (14) exited with code 143 (Terminated)"),

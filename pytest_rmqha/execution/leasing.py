@@ -183,9 +183,12 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
 
 def _audit(stack: ManagedStack, stage: Stage) -> None:
     """Run every audit, even after one has failed, and decide whether the stack needs a rebuild."""
-    failures = _collect_failures(lambda: _reset_load_client(stage), lambda: _await_steady(stack, stage))
-    stack.needs_rebuild = bool(failures) or stage.is_rebuild_requested
+    failures = _collect_failures(lambda: _reset_load_client(stage))
     if guard := stack.guard:
+        failures += _collect_failures(guard.after_heal)
+    failures += _collect_failures(lambda: _await_steady(stack, stage))
+    stack.needs_rebuild = bool(failures) or stage.is_rebuild_requested
+    if guard:
         failures += _collect_failures(guard.after_scenario)
         if failures or stage.chaos.stayed_down:
             stack.needs_rebuild = True

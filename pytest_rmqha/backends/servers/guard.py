@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Sequence
 
 from pytest_rmqha.backends.common.accounts import ADMIN
@@ -94,16 +95,24 @@ class ServerGuard:
             self._stop_faults()
             raise NoVerdict(f"no fault was injected, because other clients use the cluster: {format_list(signs)}")
 
+    def after_heal(self) -> None:
+        """Start crashed management agents, without whose statistics steady state cannot be seen."""
+        if self._has_cut_links:
+            with contextlib.suppress(ToolFailed):  # after_scenario tries again, and reports the failure
+                self._restart_crashed_agents()
+
     def after_scenario(self) -> None:
         """Undo what the scenario has left behind. Raise ToolFailed if that fails, or if it did not heal a fault."""
         self._undo_unhealed_faults()
         if self._has_cut_links:
             self._has_cut_links = False
-            evaluate = self._cluster.any_answering().evaluate
-            for node in restart_stopped_brokers(evaluate):
+            for node in restart_stopped_brokers(self._cluster.any_answering().evaluate):
                 self._timeline.add(EventKind.NOTE, node, "it had not resumed after its pause, and was started again")
-            for node in restart_crashed_agents(evaluate):
-                self._timeline.add(EventKind.NOTE, node, "its management agent had crashed, and was started again")
+            self._restart_crashed_agents()
+
+    def _restart_crashed_agents(self) -> None:
+        for node in restart_crashed_agents(self._cluster.any_answering().evaluate):
+            self._timeline.add(EventKind.NOTE, node, "its management agent had crashed, and was started again")
 
     def _undo_unhealed_faults(self) -> None:
         """Raise ToolFailed if a fault has ended without a heal: its timer or an operator ended it early."""

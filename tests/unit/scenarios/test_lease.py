@@ -6,6 +6,7 @@ import contextlib
 import re
 from collections.abc import Callable
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -569,3 +570,16 @@ def test_skipped_scenario_leaves_no_evidence(stack: FakeStack) -> None:
         pytest.skip("requires a TLS port")
 
     assert stack.dumps == [""]
+
+
+def test_guard_acts_before_and_after_the_wait_for_steady_state(stack: FakeStack) -> None:
+    guard = Mock()
+    guard.after_heal.side_effect = lambda: stack.timeline.add("guard", "after the heal")
+    guard.after_scenario.side_effect = lambda: stack.timeline.add("guard", "after the scenario")
+
+    with open_lease(stack):
+        stack.guard = guard
+
+    subjects = [event.subject for event in stack.timeline.events]
+    assert subjects.index("after the heal") < subjects.index("steady state afterwards")
+    assert subjects.index("steady state afterwards") < subjects.index("after the scenario")

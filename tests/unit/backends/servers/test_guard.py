@@ -228,6 +228,20 @@ def test_management_agent_that_a_partition_has_crashed_is_started_again(site, mo
     assert bool(site.crashed_agents) != bool(subjects)
 
 
+def test_heal_starts_a_crashed_agent_but_leaves_a_stopped_broker_to_fail_the_scenario(site, monkeypatch):
+    monkeypatch.setattr(management_agent, "RETRY_INTERVAL", 0)
+    timeline = Timeline()
+    guard = make_guard(site, timeline=timeline)
+    guard.before_fault(make_fault("links", "mq2"), ())
+    site.crashed_agents = [["rabbit@mq3"]]
+    site.stopped_brokers = [["rabbit@mq2"]]
+
+    guard.after_heal()
+
+    assert [event.subject for event in timeline.events] == ["rabbit@mq3"]
+    assert site.stopped_brokers == [["rabbit@mq2"]]
+
+
 def test_broker_that_has_not_resumed_after_a_partition_is_started(site):
     timeline = Timeline()
     guard = make_guard(site, timeline=timeline)

@@ -100,6 +100,12 @@ _TWO_SOCKETS_TO_PEER = re.compile(
     r"\{failed_to_start_child,\s*rabbit_mgmt_external_stats,(?s:.{0,600}?)\{rabbit_net,\s*dist_info"
 )
 
+NOT_RESUMED = (
+    "a paused broker did not resume, because its management agent crashed on a socket from before the partition "
+    "(seen on 3.10.8; fixed by 3.13.7)"
+)
+"""This bug occurs with a tick time of 10 s as well as the default, so no setting is a suspect for it."""
+
 DEFECTS: Mapping[re.Pattern[str], str] = {
     _GLOBAL_HANG: "the boot hangs in Erlang's global module (rabbitmq-server issue 6034, fixed in 3.10.9)",
     _PEER_WITHOUT_FLAGS: (
@@ -120,10 +126,7 @@ DEFECTS: Mapping[re.Pattern[str], str] = {
     _ZEROED_SEGMENT: (
         "a stream cannot start, because a power cut has left zeros at the end of its segment (seen on 3.10.8)"
     ),
-    _TWO_SOCKETS_TO_PEER: (
-        "a paused broker did not resume, because its management agent crashed on a socket from before the partition "
-        "(seen on 3.10.8)"
-    ),
+    _TWO_SOCKETS_TO_PEER: NOT_RESUMED,
     _VOTE_DECLINED_REPEATEDLY: (
         "a quorum queue elects no leader: a member declined the same candidate at least five times "
         "(Ra issue 439, fixed in 3.13)"

@@ -6,7 +6,7 @@ import contextlib
 
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers.logs import blamed_on_the_version
+from pytest_rmqha.checkers.logs import NOT_RESUMED, blamed_on_the_version
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.scenarios.stage import LeasedStack, Stage
@@ -53,6 +53,11 @@ def explain_by_known_bugs(
     stack: LeasedStack, error: InvariantNotUpheld, defects: tuple[str, ...]
 ) -> InvariantNotUpheld:
     """Attribute a failure to the RabbitMQ bugs in the logs, unless a suspect setting may have led to them."""
+    has_failed_checks = bool(error.verdicts)  # their suspects stand, whether or not the broker resumed
+    if not has_failed_checks and any(NOT_RESUMED in defect for defect in defects):
+        error.locations = ()
+        return blame_version(error, defects)
+
     suspects = _find_suspects(stack, error)
     if not suspects:
         return blame_version(error, defects)

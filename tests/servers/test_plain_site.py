@@ -5,11 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_rmqha.backends.servers.management_agent import restart_stopped_brokers
 from pytest_rmqha.base.waiting import await_match, seconds
-from tests.servers.imitation import BROKERS
-from tests.servers.observations import await_statistics, count_commands, read_state
+from tests.servers.observations import count_commands, read_state
 
 SITE = "plain"
-ADVISED_TICK_TIME = 10
+SILENT_PARTITION = "silently_isolated or isolated_mnesia_node"
 CRASH_AGENT = "rabbitmqctl eval 'catch exit(whereis(rabbit_mgmt_agent_sup), kill).'"
 FIND_AGENT = "rabbitmqctl eval 'whereis(rabbit_mgmt_agent_sup).'"
 
@@ -18,15 +17,27 @@ def test_version_is_that_of_the_running_binary(folder):
     assert "haproxy: 2.6." in (folder / "servers.yaml").read_text()
 
 
-def test_broker_that_stays_stopped_after_the_default_tick_time_fails_and_runs_again(servers, accept):
-    """During so long a partition, RabbitMQ 3.10.8 keeps a socket on which its management agent then crashes."""
+def test_plain_servers_keep_every_other_promise_and_are_unchanged(servers, accept):
     before = read_state(servers)
 
-    run = accept("--scenario=P2", "-k", "silently_isolated")
+    run = accept("-k", f"not ({SILENT_PARTITION})")
 
-    assert run.returncode == 1
-    assert "a paused broker did not resume, because its management agent crashed" in run.stdout
-    assert f"1. Set net_ticktime to about {ADVISED_TICK_TIME} on every broker." in run.stdout
+    assert "\nINCOMPLETE: nothing failed, but 2 promises were deselected on the command line (P2 P3)." in run.stdout
+    assert "known risk: edge1: a balancer that returns takes the VIP back" in run.stdout
+    assert read_state(servers) == before
+
+
+def test_silent_partition_fails_only_by_a_bug_of_the_version_and_leaves_the_servers_unchanged(servers, accept):
+    """Whether RabbitMQ 3.10.8 resumes depends on a socket from before the partition (docs/known-behaviour.md)."""
+    before = read_state(servers)
+
+    run = accept("-k", SILENT_PARTITION)
+
+    if "did not resume" in run.stdout:
+        assert "because of a bug in this RabbitMQ version, not the configuration" in run.stdout
+        assert "Set net_ticktime" not in run.stdout
+    else:
+        assert "2 promise tests; 2 passed" in run.stdout
     assert read_state(servers) == before
 
 
@@ -78,20 +89,6 @@ def test_unnamed_cluster_is_cleaned_through_another_broker_than_the_first(server
         servers.run("mq1", "systemctl start rabbitmq-server")
 
     assert cleaning.result().returncode == 0
-
-
-def test_plain_servers_with_the_advised_tick_time_are_safe_and_unchanged(servers, collect, accept):
-    for host in BROKERS:
-        servers.run(host, f"echo 'net_ticktime = {ADVISED_TICK_TIME}' >>/etc/rabbitmq/rabbitmq.conf")
-        servers.run(host, "systemctl restart rabbitmq-server")
-    await_statistics()
-    before = read_state(servers)
-
-    run = accept(at=collect("advised"))
-
-    assert run.returncode == 0 and "\nSAFE" in run.stdout
-    assert "known risk: edge1: a balancer that returns takes the VIP back" in run.stdout
-    assert read_state(servers) == before
 
 
 def test_password_that_the_boot_file_would_restore_stops_the_run_before_any_change(servers, collect, accept):

@@ -9,6 +9,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.delivery import LOSS, PHANTOM
+from pytest_rmqha.checkers.logs import NOT_RESUMED
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import ONE_HOLDER, TRANSITION, one_holder_outside_transitions, vip_is_not_held_twice
 from pytest_rmqha.client import sabotage
@@ -185,6 +186,27 @@ def test_a_known_bug_is_blamed_only_while_no_setting_is_suspect(stack):
     error = explain()
     assert (error.locations, error.known_defects) == ((unset,), ())
     assert "not of the files" not in str(error) and "a mirrored queue was stopped" in str(error)
+
+
+def test_tick_time_is_no_suspect_for_a_broker_that_a_bug_kept_from_resuming(stack):
+    stack.files[Symptom.PARTITION] = unset = Location("rabbitmq.conf", 0, "net_ticktime is not set")
+    error = InvariantNotUpheld("the stack did not recover")
+    error.locations = (unset,)
+    defects = (f"rmq2: {NOT_RESUMED}",)
+
+    explained = explain_by_known_bugs(stack, error, defects)
+
+    assert (explained.locations, explained.known_defects) == ((), defects)
+
+
+def test_failed_check_keeps_its_suspect_although_a_broker_did_not_resume(stack):
+    stack.files[Symptom.PARTITION] = unset = Location("rabbitmq.conf", 0, "net_ticktime is not set")
+    error = InvariantNotUpheld("clients waited for 70 s")
+    error.verdicts = (Verdict(BROKEN, "outage", "clients waited for 70 s"),)
+
+    explained = explain_by_known_bugs(stack, error, (f"rmq2: {NOT_RESUMED}",))
+
+    assert (explained.locations, explained.known_defects) == ((unset,), ())
 
 
 def test_a_stack_without_mirroring_policies_gets_no_mirrored_queue(stack, monkeypatch):

@@ -36,8 +36,13 @@ CAUSES: Mapping[str, str] = {"incompatible_feature_flags": "{incompatible_featur
 # "Crash dump is being written to: erl_crash.dump...2026-01-31 12:00:00", and does not count.
 _DUMP_AFTER_CRASH = re.compile(_CRASH_DUMP.pattern + r"(?! to: \S+?\.\.\.\d{4}-)")
 _OUT_OF_MEMORY = re.compile(r"eheap_alloc: Cannot allocate")
-# "core dumped to file" is Mnesia's report of its own state, which a broker that is stopping anyway may write.
-_BROKER_SEGFAULT = re.compile(r"Segmentation fault|core dumped(?! to file)")
+_BROKER_SEGFAULT = re.compile(r"Segmentation fault|core dumped")
+# Mnesia(rabbit@mq3): ** ERROR ** (core dumped to file: "MnesiaCore.rabbit@mq3_1798")
+#  ** FATAL ** mnesia_monitor crashed: {badarg, ... [mnesia_decision,rabbit@mq2],
+# A peer has connected to a broker whose Mnesia was stopping anyway, and had already deleted that table.
+_DUMP_OF_STOPPING_MNESIA = re.compile(
+    r"core dumped(?= to file.*\n.*\*\* FATAL \*\* mnesia_monitor crashed: \{badarg,(?s:.{0,600}?)\[mnesia_decision,)"
+)
 _BALANCER_SEGFAULT = re.compile(r"[Ss]egmentation fault|core dumped")
 # "VRRP child process(9) died: Respawning" (report_child_status and log_child_died in keepalived's lib/)
 _KEEPALIVED_CHILD_DIED = re.compile(r"Keepalived\w* exited (with|due to)|child process\(\d+\) died: Respawning")
@@ -101,10 +106,10 @@ _TWO_SOCKETS_TO_PEER = re.compile(
 )
 
 NOT_RESUMED = (
-    "a paused broker did not resume, because its management agent crashed on a socket from before the partition "
+    "a paused broker did not resume, because its management agent crashed on a stale socket "
     "(seen on 3.10.8; fixed by 3.13.7)"
 )
-"""This bug occurs with a tick time of 10 s as well as the default, so no setting is a suspect for it."""
+"""This bug occurs with a tick time of 10 s as well as the default, so that setting is no suspect for it."""
 
 DEFECTS: Mapping[re.Pattern[str], str] = {
     _GLOBAL_HANG: "the boot hangs in Erlang's global module (rabbitmq-server issue 6034, fixed in 3.10.9)",
@@ -176,7 +181,7 @@ def find_unexpected_lines(role: str, text: str, allowed: Iterable[AllowedLog] = 
     """Return the log lines that indicate a crash and are not allowed. ``role`` is "broker" or "balancer"."""
     allowed_patterns = [allowance.pattern for allowance in allowed]
     unexpected = []
-    for line in _annotate_exits(text.splitlines()):
+    for line in _annotate_exits(_DUMP_OF_STOPPING_MNESIA.sub("state saved", text).splitlines()):
         is_crash = any(pattern.search(line.text) for pattern in UNEXPECTED.get(role, ()))
         if is_crash and not any(pattern.search(line.text) for pattern in allowed_patterns):
             unexpected.append(line.text.strip()[:MAX_LINE_LENGTH])

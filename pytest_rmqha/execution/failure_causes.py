@@ -13,6 +13,7 @@ from pytest_rmqha.scenarios.stage import LeasedStack, Stage
 
 LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.FORMED, Symptom.SYNCHRONISED, Symptom.LOSS)
 """The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""
+TICK_TIME_RULES = ("rabbitmq.default-ticktime", "rabbitmq.long-ticktime")
 
 
 def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
@@ -53,15 +54,14 @@ def explain_by_known_bugs(
     stack: LeasedStack, error: InvariantNotUpheld, defects: tuple[str, ...]
 ) -> InvariantNotUpheld:
     """Attribute a failure to the RabbitMQ bugs in the logs, unless a suspect setting may have led to them."""
-    has_failed_checks = bool(error.verdicts)  # their suspects stand, whether or not the broker resumed
-    if not has_failed_checks and any(NOT_RESUMED in defect for defect in defects):
-        error.locations = ()
-        return blame_version(error, defects)
-
     suspects = _find_suspects(stack, error)
+    has_failed_checks = bool(error.verdicts)  # such as a long outage, which the tick time does explain
+    if not has_failed_checks and any(NOT_RESUMED in defect for defect in defects):
+        suspects = tuple(suspect for suspect in suspects if suspect.rule not in TICK_TIME_RULES)
+
+    error.locations = suspects
     if not suspects:
         return blame_version(error, defects)
-    error.locations = suspects
     error.findings += tuple(f"known RabbitMQ behaviour in the log of {defect}" for defect in defects)
     return error
 

@@ -16,6 +16,7 @@ from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.protocol import ManagedStack
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import STEADY_STATE, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog
@@ -37,6 +38,8 @@ __all__ = ["ENDS_THE_SESSION", "LOGS", "Withdrawn", "add_diagnosis", "blame_vers
 
 STEADY_BEFORE = seconds(60)
 STEADY_AFTER = seconds(60)
+STATISTICS_WITHIN = seconds(15)
+"""The least time for steady state after a guard's repairs, which count against ``STEADY_AFTER``."""
 SINGLE_POLL = seconds(0)
 DELETE_ATTEMPTS = 3
 MAX_NAME_IN_VHOST = 60
@@ -184,9 +187,12 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
 def _audit(stack: ManagedStack, stage: Stage) -> None:
     """Run every audit, even after one has failed, and decide whether the stack needs a rebuild."""
     failures = _collect_failures(lambda: _reset_load_client(stage))
+    limit = STEADY_AFTER
     if guard := stack.guard:
+        began = now()
         failures += _collect_failures(guard.after_heal)
-    failures += _collect_failures(lambda: _await_steady(stack, stage))
+        limit = max(STEADY_AFTER.minus(round(now() - began)), STATISTICS_WITHIN)
+    failures += _collect_failures(lambda: _await_steady(stack, stage, limit))
     stack.needs_rebuild = bool(failures) or stage.is_rebuild_requested
     if guard:
         failures += _collect_failures(guard.after_scenario)
@@ -273,7 +279,7 @@ def _delete_vhost_once(stack: ManagedStack, vhost: str) -> None:
     stack.cluster.any_answering().api.delete_vhost(vhost)
 
 
-def _await_steady(stack: ManagedStack, stage: Stage) -> None:
+def _await_steady(stack: ManagedStack, stage: Stage, limit: Budget) -> None:
     """Wait for steady state. A known RabbitMQ bug in a log is named in the failure, but does not excuse it."""
     steady = replace(stack.steady, aborted_vhost=stage.cluster.vhost) if stage.is_broken_off else stack.steady
     if not stage.judges_classic_queues:
@@ -281,7 +287,7 @@ def _await_steady(stack: ManagedStack, stage: Stage) -> None:
     if stage.is_companion:
         steady = replace(steady, covers_vhost=lambda vhost: vhost == stage.cluster.vhost)
     has_already_waited_in_vain = stage.is_broken_off and stage.chaos.stayed_down
-    within = SINGLE_POLL if has_already_waited_in_vain else STEADY_AFTER
+    within = SINGLE_POLL if has_already_waited_in_vain else limit
 
     try:
         with stack.timeline.waiting(f"{STEADY_STATE} afterwards"):

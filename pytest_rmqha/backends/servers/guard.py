@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Sequence
 
 from pytest_rmqha.backends.common.accounts import ADMIN
@@ -98,8 +97,7 @@ class ServerGuard:
     def after_heal(self) -> None:
         """Start crashed management agents, without whose statistics steady state cannot be seen."""
         if self._has_cut_links:
-            with contextlib.suppress(ToolFailed):  # after_scenario tries again, and reports the failure
-                self._restart_crashed_agents()
+            self._restart_crashed_agents()
 
     def after_scenario(self) -> None:
         """Undo what the scenario has left behind. Raise ToolFailed if that fails, or if it did not heal a fault."""

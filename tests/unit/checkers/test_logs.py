@@ -46,7 +46,6 @@ def test_crash_of_a_program_is_found(role: str, line: str) -> None:
     ("role", "line"),
     [
         ("broker", "[error] <0.1.0> closing AMQP connection <0.2.0> (198.18.40.43:5000 -> 198.18.40.40:5672)"),
-        ("broker", 'Mnesia(rabbit@mq3): ** ERROR ** (core dumped to file: "/var/lib/rabbitmq/MnesiaCore.rabbit@mq3")'),
         ("balancer", "[WARNING]  (14) : Server amqp_brokers/rmq1 is DOWN"),
         ("balancer", "(rabbitmq) Entering BACKUP STATE"),
         ("balancer", "[ALERT]    (12) : Current worker (14) exited with code 143 (Terminated)"),
@@ -58,6 +57,22 @@ def test_crash_of_a_program_is_found(role: str, line: str) -> None:
 )
 def test_log_lines_caused_by_faults_are_not_crashes(role: str, line: str) -> None:
     assert find_unexpected_lines(role, line) == ()
+
+
+@pytest.mark.parametrize(
+    ("reason", "is_crash"),
+    [
+        ("mnesia_monitor crashed: {badarg,\n[error] [{ets,lookup,\n[error] [mnesia_decision,rabbit@mq2],", False),
+        ("mnesia_monitor crashed: {badarg,\n[error] [{ets,lookup,\n[error] [mnesia_gvar,schema],", True),
+        ("Failed to merge schema: Bad cookie in table definition", True),
+    ],
+)
+def test_mnesia_dump_is_a_crash_unless_mnesia_was_stopping(reason: str, is_crash: bool) -> None:
+    dump = '[error] Mnesia(rabbit@mq3): ** ERROR ** (core dumped to file: "MnesiaCore.rabbit@mq3_1798")'
+
+    found = find_unexpected_lines("broker", f"{dump}\n[error]  ** FATAL ** {reason}\n")
+
+    assert found == ((dump,) if is_crash else ())
 
 
 def test_only_the_lines_that_a_scenario_causes_are_excused() -> None:

@@ -188,8 +188,21 @@ def test_a_known_bug_is_blamed_only_while_no_setting_is_suspect(stack):
     assert "not of the files" not in str(error) and "a mirrored queue was stopped" in str(error)
 
 
+UNSET_TICK_TIME = Location("rabbitmq.conf", 0, "net_ticktime is not set", rule="rabbitmq.default-ticktime")
+
+
+def test_other_suspects_stand_although_a_broker_did_not_resume(stack):
+    no_check = Location("haproxy.cfg", 12, "server rmq1 rmq1:5672", rule="haproxy.no-check")
+    error = InvariantNotUpheld("clients are not served")
+    error.locations = (UNSET_TICK_TIME, no_check)
+
+    explained = explain_by_known_bugs(stack, error, (f"rmq2: {NOT_RESUMED}",))
+
+    assert (explained.locations, explained.known_defects) == ((no_check,), ())
+
+
 def test_tick_time_is_no_suspect_for_a_broker_that_a_bug_kept_from_resuming(stack):
-    stack.files[Symptom.PARTITION] = unset = Location("rabbitmq.conf", 0, "net_ticktime is not set")
+    stack.files[Symptom.PARTITION] = unset = UNSET_TICK_TIME
     error = InvariantNotUpheld("the stack did not recover")
     error.locations = (unset,)
     defects = (f"rmq2: {NOT_RESUMED}",)
@@ -200,7 +213,7 @@ def test_tick_time_is_no_suspect_for_a_broker_that_a_bug_kept_from_resuming(stac
 
 
 def test_failed_check_keeps_its_suspect_although_a_broker_did_not_resume(stack):
-    stack.files[Symptom.PARTITION] = unset = Location("rabbitmq.conf", 0, "net_ticktime is not set")
+    stack.files[Symptom.PARTITION] = unset = UNSET_TICK_TIME
     error = InvariantNotUpheld("clients waited for 70 s")
     error.verdicts = (Verdict(BROKEN, "outage", "clients waited for 70 s"),)
 

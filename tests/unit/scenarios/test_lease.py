@@ -583,3 +583,15 @@ def test_guard_acts_before_and_after_the_wait_for_steady_state(stack: FakeStack)
     subjects = [event.subject for event in stack.timeline.events]
     assert subjects.index("after the heal") < subjects.index("steady state afterwards")
     assert subjects.index("steady state afterwards") < subjects.index("after the scenario")
+
+
+@pytest.mark.parametrize(("repair_time", "time_left"), [(20, 40), (150, 15)])
+def test_repairs_of_a_guard_count_against_the_time_for_steady_state(
+    world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch, repair_time: int, time_left: int
+) -> None:
+    clock = FakeClock()
+    monkeypatch.setattr("pytest_rmqha.execution.leasing.now", clock.now)
+
+    with pytest.raises(InvariantNotUpheld, match=f"within {time_left} s after test_x"), open_lease(stack):
+        stack.guard = Mock(after_heal=lambda: clock.sleep(repair_time))
+        world.holders.clear()

@@ -75,11 +75,11 @@ def test_second_vip_on_a_second_interface_needs_only_the_advised_line(servers, c
 
         refused = accept(at=folder)
         assert refused.returncode == 4 and count_commands(servers) == before
-        assert "vip: 198.19.200.101  # vrrp_instance database" in refused.stdout
+        assert "(vrrp_instance database), state 'vip: 198.19.200.101' in rmqha.yaml" in refused.stdout
 
-        [advised_line] = re.findall(rf"(?m)^vip: {servers.vip} .*\n", refused.stdout)
+        [advised_line] = re.findall(r"\(vrrp_instance VI_1\), state '(.*)' in rmqha.yaml", refused.stdout)
         with (folder / "rmqha.yaml").open("a") as overrides:
-            overrides.write(advised_line)
+            overrides.write(f"{advised_line}\n")
         dry_run = rmqha("accept", folder, "--client-host", JUMP)
 
     assert f"The stack's VIP is {servers.vip}, of the VRRP instance VI_1." in dry_run.stdout

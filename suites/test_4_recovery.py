@@ -23,7 +23,13 @@ from experiments.restart.start_alone import (
     watch_solo_start,
     watch_waiting,
 )
-from experiments.restart.whole_cluster import check_healthy, check_messages_kept, restart_under_load, seconds_since_heal
+from experiments.restart.whole_cluster import (
+    check_healthy,
+    check_messages_kept,
+    plan_reverse_start,
+    restart_under_load,
+    seconds_since_heal,
+)
 from experiments.waits import read_counter
 
 from pytest_rmqha.testing import (
@@ -94,6 +100,7 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
     """All nodes get SIGTERM in turn. Only the last has the latest state, so the first, started alone, waits for it.
     Its boot must fail after 2 tries of 5 s (by default, ten of 30 s). No persistent message may be lost."""
     first, second, third = rmq_stage.cluster.nodes
+    start_others = plan_reverse_start(rmq_stage, (second, third))
     boots = []
     stop_all = stopped_whole(rmq_stage.cluster, stop=(first, second, third), start=(first, third, second))
 
@@ -102,7 +109,7 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
         try:
             boots.append(watch_failing_boot(first, started))
         finally:
-            start_in_order((third, second))
+            start_others()
             start_stopped_nodes((first,), third)
 
     title = "cluster stopped in the order 1, 2, 3; node 1 started alone until its boot fails, then 3 and 2"

@@ -12,6 +12,7 @@ from experiments.restart.whole_cluster import (
     check_messages_kept,
     kill_all_nodes,
     kill_all_nodes_and_start_one,
+    plan_reverse_start,
     restart_cluster_in_reverse_order,
     restart_under_load,
 )
@@ -28,7 +29,6 @@ from pytest_rmqha.testing import (
     judge,
     observes,
     require,
-    start_in_order,
     stopped_whole,
     verify,
 )
@@ -73,6 +73,7 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_o
 def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, rmq_budget, rmq_diagnose):
     """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start."""
     first, *others = rmq_stage.cluster.nodes
+    start_others = plan_reverse_start(rmq_stage, others)
     waits = []
     stop_all = stopped_whole(rmq_stage.cluster, stop=rmq_stage.cluster.nodes, start=rmq_stage.cluster.nodes)
 
@@ -81,7 +82,8 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
         try:
             waits.append(watch_waiting(first, started, rmq_stage.series))
         finally:
-            start_in_order(others[::-1])
+            if last_start := start_others():
+                waits.append(last_start)
 
     node_count = len(rmq_stage.cluster.nodes)
     stop_order = ", ".join(str(number) for number in range(1, node_count + 1))
@@ -95,7 +97,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(restart, rmq_diagnose))
 
-    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), wait)
+    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), *waits)
     verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
 

@@ -39,6 +39,11 @@ MIRRORED_RACE = (
     "3.10.8). The gate runs P7 on quorum queues only; the nightly profile runs this race. "
     "Quorum queues are not affected"
 )
+COLD_START_RACE = (
+    "mirrored queues can lose confirmed messages if brokers that were stopped in turn are started together, through a "
+    "race in Mnesia (observed on 3.10.8). The gate avoids it: start the broker that was stopped last, and wait until "
+    "it runs before you start the others. Quorum queues are not affected"
+)
 
 
 def add_notes(item: pytest.Item, *notes: Note) -> None:
@@ -113,18 +118,18 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
 
 
 def known_risks(configuration: Configuration, series: Series) -> list[Note]:
-    """Return the risks that no scenario of the gate covers: skipped set-up steps, and the race of mirrored queues."""
+    """Return the risks that no scenario of the gate covers: skipped set-up steps, and the races of mirrored queues."""
     risks = []
     if configuration.deployment.skipped_setup:
         risks.append(Note(KNOWN_RISK, NOT_APPLIED, configuration.deployment.skipped_setup))
     if configuration.deployment.orchestration:
         risks += configuration.deployment.orchestration.risks
-    if not series.has_mirrors or len(configuration.brokers) < 3:  # a partial partition takes three brokers
+    if not series.has_mirrors or len(configuration.brokers) < 3:  # both races take three brokers
         return risks
 
     for file in configuration.definitions:
         for _, _, policy in iter_policies(file):
             if is_mirroring_policy(policy):
                 name = describe("policy", str(policy.get("vhost")), str(policy.get("name")))
-                risks.append(Note(KNOWN_RISK, MIRRORED_RACE, (name,)))
+                risks += [Note(KNOWN_RISK, race, (name,)) for race in (MIRRORED_RACE, COLD_START_RACE)]
     return risks

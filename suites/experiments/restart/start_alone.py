@@ -105,7 +105,7 @@ class PeerWait:
         return ", ".join(parts)
 
 
-def extend_by_watch_time(budget: Budget, *waits: PeerWait) -> Budget:
+def extend_by_watch_time(budget: Budget, *waits: PeerWait | SoloStart) -> Budget:
     """Return ``budget`` plus the watch time beyond 45 s, during which the experiment itself kept the peers down."""
     watched = sum(wait.lasted for wait in waits)
     excess = max(0.0, watched - USUAL_WATCH)
@@ -227,6 +227,7 @@ class SoloStart:
 
     after: float | None = None  # seconds from its start until it ran; None if it did not
     in_doubt_with: tuple[str, ...] = ()  # stopped peers that it needed to resolve a transaction
+    lasted: float = 0.0  # seconds for which it was watched, if it did not run
 
     @property
     def as_documented(self) -> bool:
@@ -250,7 +251,7 @@ def watch_solo_start(node: Node, since: float) -> SoloStart:
                 return SoloStart(after=clock.now() - since)
         if clock.now() - since < NORMAL_BOOT:
             return SoloStart()
-        return SoloStart(in_doubt_with=find_awaited_peers(node.evaluate))
+        return SoloStart(in_doubt_with=find_awaited_peers(node.evaluate), lasted=clock.now() - since)
 
     try:
         return await_match(
@@ -261,7 +262,7 @@ def watch_solo_start(node: Node, since: float) -> SoloStart:
             ignore=(ToolFailed,),
         )
     except BudgetSpent:
-        return SoloStart()
+        return SoloStart(lasted=clock.now() - since)
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
@@ -185,21 +185,11 @@ class OrderedRestart:
 def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     """Restart in the documented order. If metadata needs a majority, do not wait for the first broker to run."""
     cluster = stage.cluster
-    backwards = cluster.nodes[::-1]
-    stopped_last = _count_stopped_last(cluster)
-    solo_starts: list[SoloStart] = []
+    start_backwards = plan_reverse_start(stage, cluster.nodes)
+    solo_starts: list[SoloStart | None] = []
 
-    def start_the_last_then_the_others() -> None:
-        started = clock.now()
-        start_in_order(backwards[:stopped_last])
-        try:
-            if not stage.series.metadata_needs_majority:
-                solo_starts.append(watch_solo_start(backwards[0], started))
-        finally:
-            start_in_order(backwards[stopped_last:])
-
-    stop_all = stopped_whole(cluster, stop=cluster.nodes, start=backwards)
-    fault = replace(stop_all, heal=start_the_last_then_the_others)
+    stop_all = stopped_whole(cluster, stop=cluster.nodes, start=cluster.nodes[::-1])
+    fault = replace(stop_all, heal=lambda: solo_starts.append(start_backwards()))
     with ThreadPoolExecutor(max_workers=len(cluster.nodes)) as pool:
         configured = frozenset(name for name in pool.map(configured_name, cluster.nodes) if name)
 
@@ -222,6 +212,28 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
         management_at_the_vip=asks_entry_point,
     )
     return OrderedRestart(restart=restart, alone=solo_starts[0] if solo_starts else None, name=cluster_name)
+
+
+def plan_reverse_start(stage: Stage, stop_order: Sequence[Node]) -> Callable[[], SoloStart | None]:
+    """Return a function that starts these brokers, the last one first. Call this while the brokers still run.
+
+    On Mnesia the function waits for that broker, and returns how it started. If the others joined at the same moment,
+    the cluster could load the outdated tables of a broker that stopped earlier, whatever the configuration.
+    """
+    backwards = stop_order[::-1]
+    stopped_last = _count_stopped_last(stage.cluster)
+
+    def start() -> SoloStart | None:
+        started = clock.now()
+        start_in_order(backwards[:stopped_last])
+        try:
+            if stage.series.metadata_needs_majority:
+                return None
+            return watch_solo_start(backwards[0], started)
+        finally:
+            start_in_order(backwards[stopped_last:])
+
+    return start
 
 
 def _count_stopped_last(cluster: Cluster) -> int:

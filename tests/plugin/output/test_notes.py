@@ -30,10 +30,12 @@ def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pyteste
 
 
 @pytest.mark.parametrize(("version", "is_listed"), [("3.10", True), ("4.3", False)])
-def test_the_mirrored_race_is_listed_whatever_ran_and_excuses_no_loss(session, pytester, version, is_listed):
+def test_races_of_mirrored_queues_are_listed_and_excuse_no_loss(session, pytester, version, is_listed):
     result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it():\n    broken()', f"--rmq-version={version}")
 
     (document,) = (pytester.path / "reports").glob("*/verdict.html")
     result.stdout.fnmatch_lines(["NOT SAFE: *"])
     assert ("known risk: policy ha in vhost orders" in result.stdout.str()) == is_listed
+    for race in ("in a partial partition", "stopped in turn are started together"):
+        assert (race in " ".join(result.stdout.str().split())) == is_listed
     assert ("Known risks" in document.read_text()) == is_listed

@@ -139,7 +139,7 @@ def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytes
                 "SAFE: every promise passed. No confirmed message was lost. "
                 "Longest outage from a single failure: 4.2 s (queue leader killed). "
                 "Tested: the reference stack (3node). "
-                "The report lists what was assumed or not tested: 1 known risk. Report: reports/*/verdict.html"
+                "The report lists what was assumed or not tested: 2 known risks. Report: reports/*/verdict.html"
             ),
         ]
     )

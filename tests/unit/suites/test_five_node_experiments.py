@@ -85,6 +85,7 @@ def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[lis
             done.append(f"watch {node}")
             return MagicMock()
 
+        monkeypatch.setattr(suite("experiments.restart.whole_cluster"), "watch_solo_start", watch)
         if is_test:
             monkeypatch.setattr(experiments, "watch_waiting", watch)
             for checking in (
@@ -100,7 +101,6 @@ def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[lis
             getattr(experiments, name)(stage_of(world, line), MagicMock(), MagicMock())
         else:
             monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
-            monkeypatch.setattr(experiments, "watch_solo_start", watch)
             getattr(experiments, name)(stage_of(world, line))
         return [what.replace(" rmq", " ") for what in done], titles[0]
 
@@ -142,11 +142,21 @@ def test_last_stopped_broker_is_up_before_the_others_start(
     assert bool(asked) == (size > 3), "three brokers are asked nothing more"
 
 
-@pytest.mark.parametrize(("size", "then"), [(3, "3 and 2"), (5, "5, 4, 3 and 2")])
-def test_the_first_stopped_waits_alone_and_the_last_one_comes_next(cold: Any, size: int, then: str) -> None:
-    done, title = cold("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", World(size=size), "3.10")
+@pytest.mark.parametrize(
+    ("size", "line", "then", "started"),
+    [
+        (3, "3.10", "3 and 2", "start 3, watch 3, start 2"),
+        (3, "4.3", "3 and 2", "start 3, start 2"),
+        (5, "3.10", "5, 4, 3 and 2", "start 5, start 4, watch 5, start 3, start 2"),
+    ],
+)
+def test_first_stopped_broker_waits_alone_and_the_last_one_is_up_before_the_rest_start(cold, size, line, then, started):
+    world = World(size=size)
+    world.containers.says = strategy("pause_minority", [])
 
-    assert done == [*STOPPED[:size], "start 1", "watch 1", *(f"start {n}" for n in range(size, 1, -1))]
+    done, title = cold("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", world, line)
+
+    assert done == [*STOPPED[:size], "start 1", "watch 1", *started.split(", ")]
     assert title == f"cluster stopped in the order {', '.join('12345'[:size])}; node 1 started alone, then {then}"
 
 

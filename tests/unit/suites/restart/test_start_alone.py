@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import importlib
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -167,3 +168,14 @@ def test_default_wait_does_not_extend_the_budget(experiment: Any) -> None:
     wait = experiment.PeerWait(reported=True, served=frozenset(), silent_for=37.0, lasted=41.0)
 
     assert experiment.extend_by_watch_time(seconds(120), wait).seconds == 120
+
+
+@pytest.mark.parametrize(("runs_after", "limit"), [(80, 120), (1000, 165)])
+def test_only_a_futile_watch_of_the_last_broker_extends_the_limit(experiment, fake_clock, runs_after, limit):
+    started = fake_clock.now()
+    node = SimpleNamespace(name="rabbit@rmq3", evaluate=lambda _expression: "[]")
+    node.running_peers = lambda: {node.name} if fake_clock.now() - started >= runs_after else set()
+
+    start = experiment.watch_solo_start(node, started)
+
+    assert experiment.extend_by_watch_time(seconds(120), start).seconds == pytest.approx(limit, abs=1)

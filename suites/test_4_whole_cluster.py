@@ -10,6 +10,7 @@ from experiments.restart.whole_cluster import (
     TRANSIENT,
     check_healthy,
     check_messages_kept,
+    check_solo_start,
     kill_all_nodes,
     kill_all_nodes_and_start_one,
     plan_reverse_start,
@@ -53,10 +54,8 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_o
     A replicated and an unreplicated durable queue must each keep their 100 persistent messages."""
     cold_start = rmq_observe(restart_cluster_in_reverse_order)
 
-    alone = cold_start.alone
-    if alone is not None:
-        is_up = alone.as_documented
-        judge(check("the_last_stopped_starts_alone", is_up, str(alone), rmq_diagnose(Symptom.FORMED), timed=True))
+    if cold_start.alone is not None:
+        judge(check_solo_start(cold_start.alone, rmq_diagnose))
     judge(check_healthy(cold_start.restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(cold_start.restart, rmq_diagnose))
     verify(cold_start.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
@@ -75,6 +74,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     first, *others = rmq_stage.cluster.nodes
     start_others = plan_reverse_start(rmq_stage, others)
     waits = []
+    solo_starts = []  # none if the metadata needs a majority
     stop_all = stopped_whole(rmq_stage.cluster, stop=rmq_stage.cluster.nodes, start=rmq_stage.cluster.nodes)
 
     def start_the_first_alone() -> None:
@@ -82,8 +82,8 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
         try:
             waits.append(watch_waiting(first, started, rmq_stage.series))
         finally:
-            if last_start := start_others():
-                waits.append(last_start)
+            if solo_start := start_others():
+                solo_starts.append(solo_start)
 
     node_count = len(rmq_stage.cluster.nodes)
     stop_order = ", ".join(str(number) for number in range(1, node_count + 1))
@@ -94,10 +94,12 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     wait = waits[0]
     reason = f"the broker that was stopped first must wait for its peers; it was {wait}"
     judge(check("the_first_stopped_waits", wait.waited, reason, rmq_diagnose(Symptom.FORMED), timed=not wait.served))
+    if solo_starts:
+        judge(check_solo_start(solo_starts[0], rmq_diagnose))
     judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(restart, rmq_diagnose))
 
-    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), *waits)
+    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), wait, *solo_starts)
     verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
 

@@ -41,8 +41,8 @@ MIRRORED_RACE = (
 )
 COLD_START_RACE = (
     "mirrored queues can lose confirmed messages if brokers that were stopped in turn are started together, through a "
-    "race in Mnesia (observed on 3.10.8). The gate avoids it: start the broker that was stopped last, and wait until "
-    "it runs before you start the others. Quorum queues are not affected"
+    "race in Mnesia (observed on 3.10.8). Start the broker that was stopped last, and the others once it runs, as the "
+    "gate does (the manual's known behaviour has two exceptions). Quorum queues are not affected"
 )
 
 

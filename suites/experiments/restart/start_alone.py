@@ -227,7 +227,7 @@ class SoloStart:
 
     after: float | None = None  # seconds from its start until it ran; None if it did not
     in_doubt_with: tuple[str, ...] = ()  # stopped peers that it needed to resolve a transaction
-    lasted: float = 0.0  # seconds for which it was watched, if it did not run
+    lasted: float = 0.0  # seconds until it was seen to need those peers
 
     @property
     def as_documented(self) -> bool:
@@ -262,7 +262,7 @@ def watch_solo_start(node: Node, since: float) -> SoloStart:
             ignore=(ToolFailed,),
         )
     except BudgetSpent:
-        return SoloStart(lasted=clock.now() - since)
+        return SoloStart()
 
 
 @dataclass(frozen=True)

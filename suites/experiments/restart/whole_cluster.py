@@ -153,6 +153,11 @@ def check_healthy(healthy_after: float, budget: Budgets, diagnose: Diagnoser) ->
     return check_time("whole_again", healthy_after, limit, "the cluster", "become healthy", diagnose(Symptom.FORMED))
 
 
+def check_solo_start(start: SoloStart, diagnose: Diagnoser) -> Verdict:
+    """Check that the broker that was stopped last did not need the brokers that were still down."""
+    return check("the_last_stopped_starts_alone", start.as_documented, str(start), diagnose(Symptom.FORMED), timed=True)
+
+
 def check_messages_kept(
     restart: ClusterRestart, diagnose: Diagnoser = skip_diagnosis, name: str = "persistent_messages_are_left"
 ) -> Verdict:

@@ -94,6 +94,7 @@ def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[lis
                 "check",
                 "check_healthy",
                 "check_messages_kept",
+                "check_solo_start",
                 "extend_by_watch_time",
                 "build_checkers",
             ):

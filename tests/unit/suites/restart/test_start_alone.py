@@ -170,12 +170,18 @@ def test_default_wait_does_not_extend_the_budget(experiment: Any) -> None:
     assert experiment.extend_by_watch_time(seconds(120), wait).seconds == 120
 
 
-@pytest.mark.parametrize(("runs_after", "limit"), [(80, 120), (1000, 165)])
-def test_only_a_futile_watch_of_the_last_broker_extends_the_limit(experiment, fake_clock, runs_after, limit):
+@pytest.mark.parametrize(
+    ("runs_after", "in_doubt_with", "limit"), [(80, (), 120), (1000, (), 120), (1000, ("rabbit@rmq2",), 135)]
+)
+def test_only_a_transaction_in_doubt_extends_the_limit_for_the_last_broker(
+    experiment, fake_clock, monkeypatch, runs_after, in_doubt_with, limit
+):
+    monkeypatch.setattr(experiment, "find_awaited_peers", lambda _evaluate: in_doubt_with)
+    first_wait = experiment.PeerWait(reported=True, served=frozenset(), silent_for=0, lasted=40)
     started = fake_clock.now()
-    node = SimpleNamespace(name="rabbit@rmq3", evaluate=lambda _expression: "[]")
+    node = SimpleNamespace(name="rabbit@rmq3", evaluate=None)
     node.running_peers = lambda: {node.name} if fake_clock.now() - started >= runs_after else set()
 
     start = experiment.watch_solo_start(node, started)
 
-    assert experiment.extend_by_watch_time(seconds(120), start).seconds == pytest.approx(limit, abs=1)
+    assert experiment.extend_by_watch_time(seconds(120), first_wait, start).seconds == pytest.approx(limit, abs=1)

@@ -18,10 +18,10 @@ from pathlib import Path
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.results.runs import manifest as runs_manifest
 from pytest_rmqha.settings.settings import Settings, resolve
-from scripts.bench import bring_up, ledger, perftest, profile, rates, share
+from scripts.bench import bring_up, disks, ledger, perftest, profile, rates, share
 from scripts.bench.row import AT_LEAST, AT_MOST, Row, table, write
 
-PARTS = ("bring-up", "rates", "perftest", "ledger", "profile", "share")
+PARTS = ("bring-up", "rates", "perftest", "disks", "ledger", "profile", "share")
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -115,6 +115,8 @@ def run_benchmarks(parts: list[str], settings: Settings, run: Path | None, round
                 rows += rates.measure(stack, plan, settings.version)
         if "perftest" in parts:
             rows += compare_with_perftest(settings, Path(scratch), replace(plan, rounds=rounds))
+        if "disks" in parts:
+            rows += disks.measure(settings, Path(scratch), rounds, plan, report)
     if "ledger" in parts:
         report("ledger: ten million messages (about two minutes)")
         rows += ledger.measure()
@@ -132,7 +134,7 @@ def parse_arguments() -> argparse.Namespace:
         "--rounds",
         type=int,
         default=3,
-        help="number of bring-ups and PerfTest rounds; rates use three times as many (default: 3)",
+        help="rounds of bring-up, PerfTest and disks; rates use three times as many (default: 3)",
     )
     parser.add_argument("--seconds", type=float, default=rates.Plan.length, help="duration of each load (default: 6)")
     parser.add_argument("--window", type=int, default=1000, help="maximum unconfirmed messages (default: 1000)")

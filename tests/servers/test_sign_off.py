@@ -3,6 +3,7 @@
 import contextlib
 import signal
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +12,7 @@ from tests.servers.dying_controller import FAULTS
 from tests.servers.imitation import BALANCERS, BROKERS, CLUSTER, DEFECTS, HOSTS
 from tests.servers.observations import ADMIN, await_statistics, count_commands, list_modes, read_state
 
+SIGN_OFF_TARGET = 15 * 60  # seconds
 CLIENT = """\
 {ok, _} = amqp_connection:start({amqp_params_direct, <<"orders-app">>, none, <<"orders">>, node(), none, []}), ok."""
 
@@ -33,18 +35,31 @@ def is_healthy(servers):
     return all(view.out.strip() == "{3,true,[]}" for view in views)
 
 
-def test_sound_servers_are_safe_and_unchanged(servers, accept):
+@pytest.fixture(scope="module")
+def sign_off(servers, accept):
+    """Run every scenario on the sound servers, which hold a foreign message. Two tests judge this one run."""
     servers.run("mq1", f"{ADMIN} publish routing_key=work.a payload=foreign properties='{{\"delivery_mode\": 2}}'")
     await_statistics()
-    before, started_at = read_state(servers), time.monotonic()
+    state_before = read_state(servers)
 
+    started_at = time.monotonic()
     run = accept()
+    duration = time.monotonic() - started_at
 
-    assert run.returncode == 0
-    assert "\nSAFE" in run.stdout
-    assert time.monotonic() - started_at < 15 * 60
-    assert read_state(servers) == before
+    return SimpleNamespace(run=run, duration=duration, state_before=state_before, state_after=read_state(servers))
+
+
+def test_sound_servers_are_safe_and_unchanged(servers, sign_off):
+    assert sign_off.run.returncode == 0
+    assert "\nSAFE" in sign_off.run.stdout
+    assert sign_off.state_after == sign_off.state_before
     assert list_modes(servers.folder / "reports") == {0o600, 0o700}
+
+
+def test_sign_off_meets_its_time_target(sign_off):
+    """The time depends on the machine, so a miss must not hide what the test above shows."""
+    assert sign_off.run.returncode == 0
+    assert sign_off.duration < SIGN_OFF_TARGET
 
 
 def test_wrong_name_unknown_key_or_foreign_client_stops_the_run_early(servers, folder, rmqha, accept):

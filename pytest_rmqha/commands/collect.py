@@ -6,6 +6,7 @@ It changes nothing on them.
 from __future__ import annotations
 
 import argparse
+import shlex
 import traceback
 from collections.abc import Iterable
 from pathlib import Path
@@ -67,7 +68,11 @@ def _collect(arguments: argparse.Namespace) -> int:
         print(f"deprecated features in use: {', '.join(reading.record.deprecated_features)}")
     for note in reading.record.substitutes:
         print(f"substituted: {note}")
-    print(f"wrote {arguments.into}, which holds password hashes. To test a copy: rmqha verify {arguments.into}")
+    if reading.is_testable:
+        next_step = f"To test a copy: rmqha verify {shlex.quote(str(arguments.into))}"
+    else:
+        next_step = "It cannot be tested as it is; see the warnings above"
+    print(f"wrote {arguments.into}, which holds password hashes. {next_step}")
     return 0
 
 

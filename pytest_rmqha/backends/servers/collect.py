@@ -60,6 +60,8 @@ class CollectedFolder:
     unloaded: list[str] = field(default_factory=list)
     """The warnings about files that are newer than the start or reload of their program."""
     unread: set[str] = field(default_factory=set)  # mentioned by the stack's files, but left on their hosts
+    is_testable: bool = True
+    """False if one of the warnings says that the folder cannot be tested."""
 
 
 def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
@@ -141,7 +143,9 @@ def _add_warnings(
     for host in hosts:
         reading.unloaded += describe_unloaded_files(host, reading.files)
     reading.warnings += reading.unloaded
-    reading.warnings += _list_second_networks(brokers, addresses, reading.files)
+    if second_networks := list(_list_second_networks(brokers, addresses, reading.files)):
+        reading.warnings += second_networks
+        reading.is_testable = False
     for host in hosts:
         reading.warnings += [f"{program} is configured on {host.name}, but not running" for program in host.stopped]
 
@@ -235,6 +239,7 @@ def _keep_used_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> None:
         except UserInputError as error:
             problem = str(error).replace(f"{folder}/", "")
             reading.warnings.append(f"a copy of the folder cannot be tested as it is: {problem}")
+            reading.is_testable = False
             used.update(reading.files)
     reading.files = {name: file for name, file in reading.files.items() if name in used and file.content is not None}
 

@@ -9,6 +9,7 @@ from pytest_rmqha import cli
 from pytest_rmqha.backends.servers import cleaning
 from pytest_rmqha.commands import collect, verify
 from pytest_rmqha.settings.options import OPTIONS
+from tests.support.collected_servers import CONF, read_fake_servers
 from tests.support.fake_servers import RECORD, install_program
 from tests.support.run_folders import old_manifest, write_run
 
@@ -76,6 +77,22 @@ def test_missing_ssh_config_is_refused(capsys, words):
     assert cli.main([*words.split(), "--ssh-config", "missing"]) == 2
     assert "--ssh-config: got missing; expected an existing file" in capsys.readouterr().err
     assert not Path("bin/calls").exists()
+
+
+def test_collect_suggests_a_command_that_the_shell_reads_as_meant(monkeypatch, capsys):
+    monkeypatch.setattr(collect, "_read", lambda *_, **__: read_fake_servers())
+
+    assert cli.main(["collect", "mq1", "--into", "my stack"]) == 0
+    assert capsys.readouterr().out.endswith("To test a copy: rmqha verify 'my stack'\n")
+
+
+def test_collect_suggests_no_run_of_a_folder_that_cannot_be_tested(monkeypatch, capsys):
+    reading = read_fake_servers({CONF: "cluster_formation.peer_discovery_backend = consul\n"})
+    monkeypatch.setattr(collect, "_read", lambda *_, **__: reading)
+
+    assert cli.main(["collect", "mq1", "--into", "new"]) == 0
+    assert "cannot be tested" in str(reading.warnings)
+    assert capsys.readouterr().out.endswith("It cannot be tested as it is; see the warnings above\n")
 
 
 @pytest.mark.parametrize("error", [ValueError("month must be in 1..12"), PermissionError(13, "Permission denied")])

@@ -130,8 +130,12 @@ def test_proxy_on_another_network_than_the_peers_gets_a_warning(address, count):
     broker = make_broker("mq1").survey
     broker.addresses["198.18.71.11"] = "eth1"
     files = {"edge1/etc/haproxy/haproxy.cfg": collect.RemoteFile(f"  server a {address}:5672 check".encode())}
+    reading = collect.CollectedFolder(read_fake_servers().record, files)
 
-    assert len([*collect._list_second_networks([broker], BROKERS, files)]) == count
+    collect._add_warnings(reading, [], [broker], BROKERS)
+
+    assert len(reading.warnings) == count
+    assert reading.is_testable == (count == 0)
 
 
 def test_only_small_folders_are_followed(tmp_path):

@@ -8,11 +8,14 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_rmqha.testing import (
+    KNOWN_RISK,
     Cluster,
     EventKind,
     HarnessError,
     Node,
+    Note,
     Stage,
+    Workload,
     experiment,
     isolated,
     matches_in_time,
@@ -38,6 +41,10 @@ RETRY = "dead_letter_worker_publisher_confirm_timeout"
 """The setting for how long an unconfirmed dead letter waits until it is sent again (rabbit_fifo_dlx_worker.erl)."""
 DEFAULT_RETRY_MS = 180_000
 SHORT_RETRY_MS = 5000
+DELAYED = (
+    "dead letters stopped arriving while the broker that had led both queues was isolated. "
+    "The manual's known behaviour has one cause of this"
+)
 
 
 @pytest.mark.rmq_profile("weekly")
@@ -48,7 +55,7 @@ SHORT_RETRY_MS = 5000
 )
 @pytest.mark.rmq_requires("majority", "links", "quorum", "safe_dead_lettering")
 @experiment(seconds=22)
-def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage):
+def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage, rmq_note):
     """Messages expire from one quorum queue into another, while the broker that leads both is isolated.
 
     The source has no consumer, so a message reaches the consumer only by expiring. The clients connect directly to a
@@ -74,7 +81,11 @@ def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage):
     with rmq_stage.chaos.inject(isolated(cluster, rmq_stage.links, victim)):
         for queue in (SOURCE, TARGET):
             cluster.await_leader(queue, other_than=victim, within=seconds(15))
-        workload.await_progress(within=seconds(30))
+        workload.await_progress(within=seconds(30), deliveries=False)
+        # The promise allows dead letters to wait in the source, as long as they arrive in the end.
+        if not _receives_dead_letters(workload):
+            workload.await_progress(within=seconds(30), deliveries=False)  # the publisher is not the cause
+            rmq_note(Note(KNOWN_RISK, DELAYED, (SOURCE,)))
     workload.await_progress(within=seconds(30))
     streams = workload.collect().streams
 
@@ -98,6 +109,16 @@ def _shorten_retry(stage: Stage, node: Node) -> None:
 
     stage.clean_up.callback(restore)
     node.evaluate(f"application:set_env(rabbit, {RETRY}, {SHORT_RETRY_MS}).")
+
+
+def _receives_dead_letters(workload: Workload) -> bool:
+    """Wait for a new delivery, and return whether it came."""
+
+    def count_deliveries() -> int:
+        return sum(delivered for _confirmed, delivered in workload.progress().values())
+
+    before = count_deliveries()
+    return matches_in_time(count_deliveries, lambda count: count > before, what="a dead letter", within=seconds(30))
 
 
 def _becomes_empty(cluster: Cluster) -> bool:

@@ -32,7 +32,7 @@ STAGES = {
     "1node": ["suites", WEEKLY, "--rmq-topology=1node"],
     "3node-ram": ["suites", WEEKLY, "--rmq-topology=3node-ram"],
     "2disc1ram": ["suites", WEEKLY, "--rmq-topology=2disc1ram"],
-    "quick": ["suites/test_7_balancers.py", "-k", "killing_haproxy_on_the_holder"],
+    "quick": ["suites", "-k", "killing_haproxy_on_the_holder or full_queue_behaves_as_defined"],
 }
 DEFAULT_STAGES = ("shared", "3.10", "4.3", "rollout", "replay")
 EXPECTED_EXIT_CODES = (ExitCode.OK, ExitCode.TESTS_FAILED, ExitCode.NO_TESTS_COLLECTED)

@@ -62,7 +62,10 @@ class Audit:
         stash = session.config.stash
         for item in stash[CHOSEN]:
             self.result.findings[item.nodeid] = Finding(ids=item.stash[MARKS].ids, state=UNPROVEN, detail="not reached")
-        promises = [test for test in stash[DESELECTED] if test.kind == PROMISE]
+        self._record_deselected(session.config)
+
+    def _record_deselected(self, config: pytest.Config) -> None:
+        promises = [test for test in config.stash[DESELECTED] if test.kind == PROMISE]
         self.result.deselected = {test.nodeid: (test.ids, test.reason) for test in promises}
         self.result.write(self.file)
 
@@ -73,7 +76,13 @@ class Audit:
             self._watch_faults(patch)
             if self.drops:
                 _drop_in_applications(patch)
-            return (yield)
+            result = yield
+
+        # A promise may find only on the running stack that it does not apply. A later stage can then still run it.
+        if any(test.nodeid == item.nodeid for test in item.config.stash[DESELECTED]):
+            del self.result.findings[item.nodeid]
+            self._record_deselected(item.config)
+        return result
 
     def pytest_rmqha_scenario_ended(self, record: ScenarioRecord) -> None:
         stages = self.stages.get(record.nodeid) or self.stages.get(record.measured.experiment, [])

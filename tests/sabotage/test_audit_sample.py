@@ -1,4 +1,4 @@
-"""One promise goes through both passes of the audit."""
+"""One promise goes through both passes of the audit, and another finds on the running stack that it does not apply."""
 
 import sys
 
@@ -13,3 +13,4 @@ def test_promise_notices_a_lost_message_and_a_skipped_fault(kept_stack, pytestco
     assert audit.code == 0, audit.output
     assert "drop: 1 tests proven" in audit.output
     assert "skip: 1 tests proven" in audit.output
+    assert "G18: not run: requires a queue that has a length limit" in audit.output

@@ -21,6 +21,7 @@ from pytest_rmqha.testing import (
     matches_in_time,
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
+    require,
     seconds,
     verify,
 )
@@ -84,7 +85,7 @@ def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage, rm
         workload.await_progress(within=seconds(30), deliveries=False)
         # The promise allows dead letters to wait in the source, as long as they arrive in the end.
         if not _receives_dead_letters(workload):
-            workload.await_progress(within=seconds(30), deliveries=False)  # the publisher is not the cause
+            require(_retains_most(cluster, workload), f"deliveries stopped, but the messages do not wait in {SOURCE}")
             rmq_note(Note(KNOWN_RISK, DELAYED, (SOURCE,)))
     workload.await_progress(within=seconds(30))
     streams = workload.collect().streams
@@ -112,13 +113,27 @@ def _shorten_retry(stage: Stage, node: Node) -> None:
 
 
 def _receives_dead_letters(workload: Workload) -> bool:
-    """Wait for a new delivery, and return whether it came."""
+    """Return whether more messages arrive than were confirmed until now, which earlier dead letters cannot explain."""
+    confirmed, _delivered = _count_messages(workload)
 
     def count_deliveries() -> int:
-        return sum(delivered for _confirmed, delivered in workload.progress().values())
+        _confirmed, delivered = _count_messages(workload)
+        return delivered
 
-    before = count_deliveries()
-    return matches_in_time(count_deliveries, lambda count: count > before, what="a dead letter", within=seconds(30))
+    what = "new dead letters"
+    return matches_in_time(count_deliveries, lambda delivered: delivered > confirmed, what=what, within=seconds(30))
+
+
+def _retains_most(cluster: Cluster, workload: Workload) -> bool:
+    """Return whether most undelivered messages are in the source. Its statistics lag, so they do not show all."""
+    confirmed, delivered = _count_messages(workload)
+    retained = cluster.replicas(SOURCE).messages or 0
+    return confirmed > delivered and retained > (confirmed - delivered) / 2
+
+
+def _count_messages(workload: Workload) -> tuple[int, int]:
+    """Return the numbers of confirmed and of delivered messages."""
+    return workload.progress()[workload.stream_of(TARGET)]
 
 
 def _becomes_empty(cluster: Cluster) -> bool:

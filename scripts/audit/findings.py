@@ -122,7 +122,8 @@ def format_report(results: dict[str, list[PassResult]]) -> Iterator[str]:
     for reason, ids in gaps:
         ids_by_reason[reason] += ids
 
-    yield "Not covered:" if gaps else "Every promise was covered."
+    if gaps:
+        yield "Not covered:"
     for reason, ids in sorted(ids_by_reason.items()):
         unique_ids = " ".join(dict.fromkeys(ids))
         yield f"  {unique_ids}: {reason}"

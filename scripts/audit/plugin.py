@@ -54,8 +54,11 @@ class Audit:
         for file in config.getoption("audit_after"):
             self.settled.update(PassResult.read(file).findings)
 
-    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        items[:] = [item for item in items if read(item)[0].kind == PROMISE and item.nodeid not in self.settled]
+    def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> None:
+        promises = [item for item in items if read(item)[0].kind == PROMISE]
+        # Unless they are reported as deselected, --rmq-scenario refuses their ids as unknown.
+        config.hook.pytest_deselected(items=[item for item in promises if item.nodeid in self.settled])
+        items[:] = [item for item in promises if item.nodeid not in self.settled]
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_finish(self, session: pytest.Session) -> None:

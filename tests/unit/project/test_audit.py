@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.results.model import Check, Error, Measured, ScenarioRecord
+from scripts.audit.__main__ import get_result_file, main
 from scripts.audit.findings import (
     DROP,
     NOT_APPLICABLE,
@@ -81,3 +82,14 @@ def test_the_report_lists_what_was_not_covered(tmp_path):
 @pytest.mark.parametrize("states", [[], [NOT_APPLICABLE], [PROVEN, UNPROVEN]])
 def test_an_audit_without_proof_fails(states):
     assert not is_passed({DROP: [PassResult({str(n): Finding(["N1"], state, "") for n, state in enumerate(states)})]})
+
+
+def test_resumed_stage_whose_selected_promises_are_proven_runs_nothing_and_passes(tmp_path):
+    command = ["shared", "--pass=drop", f"--folder={tmp_path}", "--collect-only"]
+    file = get_result_file(tmp_path, "shared", DROP)
+    assert main(command) == 1
+    proven = {nodeid: replace(finding, state=PROVEN) for nodeid, finding in PassResult.read(file).findings.items()}
+    PassResult(proven).write(file)
+
+    assert main([*command, "--resume"]) == 0, file.with_suffix(".txt").read_text()
+    assert {finding.state for finding in PassResult.read(file).findings.values()} == {PROVEN}

@@ -152,7 +152,10 @@ def test_defect_passes_on_the_copy_and_fails_on_the_servers(servers, folder, col
         if rmqha("collect", "--check", folder).returncode:
             folder = collect(defect)
             assert rmqha("verify", folder).returncode == 0
-        run = accept("--scenario", {"no-restart": "H1", "firewall-drops-vrrp": "H2,H3"}.get(defect, "H2"), at=folder)
+        scenarios = {"no-restart": "H1", "firewall-drops-vrrp": "H2,H3"}.get(defect, "H2")
+        # The firewall's unit is stopped and starts at boot, so its host is rebooted only with consent.
+        consent = ["--also-affect=service:nftables"] if defect.startswith("firewall") else []
+        run = accept("--scenario", scenarios, *consent, at=folder)
 
     assert run.returncode == 1
     assert host in run.stdout.rpartition("\nNOT SAFE")[2].partition("Tested")[0]

@@ -25,17 +25,10 @@ class ExecResult:
         """Return the output, or raise ToolFailed if the command failed."""
         if self.code != 0:
             output = (self.err or self.out).strip()
-            raise ToolFailed(f"{what} exited with code {self.code}: {_quote_end(output)}")
+            if len(output) > QUOTED_CHARACTERS:
+                output = f"[...]{output[-QUOTED_CHARACTERS:]}"
+            raise ToolFailed(f"{what} exited with code {self.code}: {output}")
         return self.out
-
-
-def _quote_end(output: str) -> str:
-    """Return the end of a command's output. A cut is marked, and drops the rest of its line if others follow."""
-    if len(output) <= QUOTED_CHARACTERS:
-        return output
-    end = output[-QUOTED_CHARACTERS:]
-    _partial_line, _newline, whole_lines = end.partition("\n")
-    return f"[...] {whole_lines or end}"
 
 
 def default_timeout(command: Sequence[str]) -> float:

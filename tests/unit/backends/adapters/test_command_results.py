@@ -13,12 +13,11 @@ FULL_LINE = "x" * QUOTED_CHARACTERS
     [
         ("first\nsecond\n", "first\nsecond"),
         (FULL_LINE, FULL_LINE),
-        (f"{FULL_LINE}\nrabbit@mq3:\n  * timed out\n", "[...] rabbit@mq3:\n  * timed out"),
-        (f"start {FULL_LINE}", f"[...] {FULL_LINE}"),
+        (f"start {FULL_LINE}", f"[...]{FULL_LINE}"),
     ],
-    ids=["short", "at the limit", "several lines", "one long line"],
+    ids=["short", "at the limit", "too long"],
 )
-def test_long_output_is_cut_at_a_line_and_marked(output, quoted):
+def test_output_that_was_cut_is_marked(output, quoted):
     with pytest.raises(ToolFailed) as raised:
         ExecResult(69, "", output).require("rabbitmqctl")
 

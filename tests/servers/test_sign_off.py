@@ -11,8 +11,10 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from tests.servers.dying_controller import FAULTS
 from tests.servers.imitation import BALANCERS, BROKERS, CLUSTER, DEFECTS, HOSTS
 from tests.servers.observations import ADMIN, await_statistics, count_commands, list_modes, read_state
+from tests.servers.sites.shared import NONLOCAL_BIND, SYSCTL_UNIT
 
 SIGN_OFF_TARGET = 15 * 60  # seconds
+NONLOCAL_BIND_SETTING = "net.ipv4.ip_nonlocal_bind = 1"
 CLIENT = """\
 {ok, _} = amqp_connection:start({amqp_params_direct, <<"orders-app">>, none, <<"orders">>, node(), none, []}), ok."""
 
@@ -159,3 +161,35 @@ def test_defect_passes_on_the_copy_and_fails_on_the_servers(servers, folder, col
 
     assert run.returncode == 1
     assert host in run.stdout.rpartition("\nNOT SAFE")[2].partition("Tested")[0]
+
+
+@contextlib.contextmanager
+def nonlocal_bind_allowed(servers, host):
+    """Put the setting into /etc/sysctl.d, with a unit that reads it at boot. ``planted`` removes that unit."""
+    servers.engine.write_file(host, NONLOCAL_BIND, f"{NONLOCAL_BIND_SETTING}\n".encode(), 0o644)
+    servers.engine.write_file(host, "/etc/systemd/system/network-sysctl.service", SYSCTL_UNIT.encode(), 0o644)
+    try:
+        servers.run(host, "systemctl enable --now network-sysctl")
+        yield
+    finally:
+        servers.run(host, f"systemctl stop network-sysctl; rm {NONLOCAL_BIND}; sysctl net.ipv4.ip_nonlocal_bind=0")
+
+
+def test_advice_repairs_a_balancer_that_failed_after_its_reboot(servers, collect, rmqha, accept):
+    with planted(servers, "haproxy-before-its-address") as host:
+        folder = collect("before-the-repair")
+        failed_run = accept("--scenario=H2", at=folder)
+        clean_before_repair = rmqha("clean", "--servers", folder)
+        with nonlocal_bind_allowed(servers, host):
+            servers.run(host, "systemctl reset-failed haproxy; systemctl start haproxy")
+            clean_after_repair = rmqha("clean", "--servers", folder)
+            repeated_run = accept("--scenario=H2", at=collect("after-the-repair"))
+
+    assert failed_run.returncode == 1
+    assert f"{NONLOCAL_BIND_SETTING} in /etc/sysctl.d" in failed_run.stdout
+    assert f"(the stopped haproxy on {host}). Repair any host or program" in failed_run.stdout
+    assert clean_before_repair.returncode == 1
+    assert f"{host} does not run haproxy. Repair and start haproxy" in clean_before_repair.stdout
+    assert clean_after_repair.returncode == 0
+    assert "H2 passed" in repeated_run.stdout
+    assert "\nINCOMPLETE" in repeated_run.stdout  # only because the other scenarios were not selected

@@ -203,7 +203,9 @@ def _await_programs(record: Collected, connections: Sequence[SshConnection]) -> 
         for live, collected in zip(surveys, record.hosts.values(), strict=True):
             stopped = sorted(collected.versions.keys() - live.versions.keys() - {"erlang"})
             if stopped:
-                raise ToolFailed(f"{' and '.join(stopped)} is not running on {live.name}")
+                programs = " and ".join(stopped)
+                remedy = f"Repair and start {programs}, and then repeat this command"
+                raise ToolFailed(f"{live.name} does not run {programs}. {remedy}")
         return surveys
 
     errors = (ToolFailed, UserInputError)

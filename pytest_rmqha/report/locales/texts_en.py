@@ -223,7 +223,10 @@ TEXTS: Mapping[str, str] = {
     "system": "System",
     "audit": "Final audit",
     "audit_clean": "The final audit found no trace of the run.",
-    "audit_traces": "The final audit found traces of the run ({traces}); remove them with “{command}”.",
+    "audit_traces": (
+        "The final audit found traces of the run ({traces}). "
+        "Repair any host or program that is down or does not answer, and then run “{command}”."
+    ),
     "audit_missing": "The final audit is missing; remove what may be left with “{command}”.",
     "audit_changed": "The final audit found no trace of the run, but unexpected changes ({n}).",
     "audit_same": (

@@ -108,7 +108,7 @@ audit: images  ## prove that every promise notices a lost message and a skipped 
 live: images sshd  ## measure each fault at the affected peer (not part of `make test`)
 	$(PYTEST) tests/live -v
 
-servers: images  ## prove `rmqha accept` on containers that imitate servers (about two hours; not part of `make test`)
+servers: images  ## prove `rmqha accept` on containers that imitate servers (takes hours; not part of `make test`)
 	@.venv/bin/rmqha images build --version=4.0
 	$(PYTEST) tests/servers -v
 

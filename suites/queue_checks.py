@@ -21,6 +21,7 @@ from pytest_rmqha.testing import (
     Location,
     Note,
     Outcome,
+    Severity,
     Stream,
     Symptom,
     Verdict,
@@ -82,7 +83,15 @@ class QueueChecks:
 
         is_lagging = all(len(queue.replicas.members) >= queue.replicas_required(brokers) for queue in lacking)
         diagnosis = self.diagnose_replication(lacking)
-        verdict = check("each_queue_has_its_replicas", not lacking, reason, diagnosis, timed=is_lagging)
+        verdict = check(
+            "each_queue_has_its_replicas",
+            not lacking,
+            reason,
+            diagnosis,
+            timed=is_lagging,
+            severity=Severity.RISK,
+            risks_loss=True,
+        )
         if lacking and not verdict.locations:  # a script has declared the queue
             return replace(verdict, fix=self._loss.advise(lacking[0]))
         return verdict
@@ -97,14 +106,27 @@ class QueueChecks:
             queues = format_count(len(kill.led_after), "queue")
             reason = f"{queues} had a new leader after {slowest:.1f} s (limit {limit})"
         diagnosis = self.diagnose_replication(kill.leaderless)
-        return mark_time_limit(check("each_queue_gets_a_new_leader", not kill.leaderless, reason, diagnosis), limit)
+        return mark_time_limit(
+            check(
+                "each_queue_gets_a_new_leader",
+                not kill.leaderless,
+                reason,
+                diagnosis,
+                severity=Severity.OUTAGE,
+                risks_loss=True,
+            ),
+            limit,
+        )
 
     def check_synchronised(self, kill: Round, diagnosis: Diagnosis | None) -> Verdict:
         """Check that every replica caught up in time after the killed broker had returned."""
         late = format_list([f"{queue} {state}" for queue, state in kill.behind.items()], SHOWN, "; ")
         when = f"{SYNCED_WITHIN} after {kill.victim} returned"
         reason = f"not synchronised {when}: {late}" if late else f"every replica was synchronised at most {when}"
-        return mark_time_limit(check("in_sync_after_the_return", not late, reason, diagnosis), SYNCED_WITHIN)
+        return mark_time_limit(
+            check("in_sync_after_the_return", not late, reason, diagnosis, severity=Severity.RISK, risks_loss=True),
+            SYNCED_WITHIN,
+        )
 
     def check_live_messages(self, kill: Round) -> Verdict:
         """Check that the traffic during the kill lost no confirmed message."""
@@ -149,7 +171,14 @@ class QueueChecks:
         cause = situation.replace("_", " ")
         reason = f"consumers may be away for {absence:g} s ({cause}): {finding}"
         diagnosis = Diagnosis(self._loss.locate_limits(expiring, absence))
-        return check("confirmed_messages_wait_for_the_longest_outage", not expiring, reason, diagnosis)
+        return check(
+            "confirmed_messages_wait_for_the_longest_outage",
+            not expiring,
+            reason,
+            diagnosis,
+            severity=Severity.RISK,
+            risks_loss=True,
+        )
 
     def check_full_queues(self, filled: Sequence[tuple[Target, Stream]]) -> Verdict | None:
         """Check that no filled queue lost messages unless it is defined to. Return None if there is no other queue."""
@@ -171,7 +200,14 @@ class QueueChecks:
             reason = f"a broker ignores the overflow setting of {names}, and drops messages at the length limit"
         else:
             reason = "no broker warns that it drops messages instead of rejecting them"
-        return check("overflow_settings_apply", not dropping, reason, Diagnosis(self._loss.locate_overflow(dropping)))
+        return check(
+            "overflow_settings_apply",
+            not dropping,
+            reason,
+            Diagnosis(self._loss.locate_overflow(dropping)),
+            severity=Severity.RISK,
+            risks_loss=True,
+        )
 
     def check_headroom(self, targets: Sequence[Target], load: Load | None, failover: float) -> Verdict | None:
         """Check that the agreement's load does not fill a queue that drops messages while its consumers fail over.
@@ -193,7 +229,8 @@ class QueueChecks:
         locations: list[Location] = []
         for queue in too_short[:SHOWN]:
             locations += self._loss.locate_drops(queue, LENGTH_LIMITS)
-        return check(name, not too_short, f"a failover may take {failover:g} s: {finding}", Diagnosis(tuple(locations)))
+        reason = f"a failover may take {failover:g} s: {finding}"
+        return check(name, not too_short, reason, Diagnosis(tuple(locations)), severity=Severity.RISK, risks_loss=True)
 
     def diagnose_replication(self, queues: Sequence[Queue]) -> Diagnosis | None:
         """Return the lines that decide how the queues are replicated, or None if there is no queue."""

@@ -67,6 +67,7 @@ from pytest_rmqha.testing import (
     Note,
     NoVerdict,
     PortState,
+    Severity,
     Stage,
     Stream,
     Symptom,
@@ -190,7 +191,9 @@ def check_connections_served(baseline: HealthyStack, diagnose: Diagnoser) -> Ver
     reason = f"{baseline.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
     diagnosis = None if all_served else diagnose(Symptom.CONNECTIONS_SERVED, baseline.holders)
     count = Count(baseline.served, "connections", limit=CONNECTIONS, is_minimum=True)
-    return check("connections_through_the_vip", all_served, reason, diagnosis, count, timed=True)
+    return check(
+        "connections_through_the_vip", all_served, reason, diagnosis, count, timed=True, severity=Severity.OUTAGE
+    )
 
 
 def check_backups_are_up(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
@@ -234,7 +237,16 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
     else:
         reason = f"{probed} probed; all require a valid login"
         diagnosis = None
-    judge(check("no_open_doors", not exposed, reason, diagnosis, Count(len(exposed), "endpoints")))
+    judge(
+        check(
+            "no_open_doors",
+            not exposed,
+            reason,
+            diagnosis,
+            Count(len(exposed), "endpoints"),
+            severity=Severity.EXPOSURE,
+        )
+    )
 
     unread = "; ".join(baseline.unread)
     require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
@@ -508,7 +520,7 @@ def judge_takeover(takeover: Takeover, limit: Budget, diagnose: Diagnoser) -> No
     outcome = "served" if takeover.served else "not served"
     reason = f"clients were {outcome} within {with_grace(seconds(10))} of the failover to {successor}"
     diagnosis = None if takeover.served else diagnose(Symptom.CONNECTIONS_SERVED, successor)
-    judge(check("its_clients_are_served", takeover.served, reason, diagnosis, timed=True))
+    judge(check("its_clients_are_served", takeover.served, reason, diagnosis, timed=True, severity=Severity.OUTAGE))
 
 
 @pytest.mark.rmq_scenario(
@@ -529,7 +541,17 @@ def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose
     reason = f"the return of {returned_host} caused {cost} in {failovers.watched:g} s (limit 0)"
     diagnosis = rmq_diagnose(Symptom.RETURN, returned_host) if interruptions else None
     count = Count(interruptions, "interruptions")
-    judge(check("the_return_interrupts_nobody", not interruptions, reason, diagnosis, count, timed=True))
+    judge(
+        check(
+            "the_return_interrupts_nobody",
+            not interruptions,
+            reason,
+            diagnosis,
+            count,
+            timed=True,
+            severity=Severity.OUTAGE,
+        )
+    )
 
 
 @pytest.mark.rmq_scenario(

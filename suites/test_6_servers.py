@@ -26,6 +26,7 @@ from pytest_rmqha.testing import (
     Note,
     Outcome,
     PortState,
+    Severity,
     Stage,
     Verdict,
     Workload,
@@ -368,7 +369,13 @@ def check_clients_are_served(workload: Workload, holder: str) -> Verdict:
     try:
         workload.await_progress(within=seconds(15), deliveries=False)
     except InvariantNotUpheld as error:
-        return check("its_clients_are_served", False, f"{holder} holds the VIP, but {error.args[0]}", timed=True)
+        return check(
+            "its_clients_are_served",
+            False,
+            f"{holder} holds the VIP, but {error.args[0]}",
+            timed=True,
+            severity=Severity.OUTAGE,
+        )
     return check("its_clients_are_served", True, f"clients were served through {holder}")
 
 

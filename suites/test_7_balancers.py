@@ -49,6 +49,7 @@ from pytest_rmqha.testing import (
     Node,
     Note,
     NoVerdict,
+    Severity,
     Stage,
     Symptom,
     ToolFailed,
@@ -200,7 +201,7 @@ def check_vip_moves_once(failover: VipFailover, takeover_diagnosis: Diagnosis | 
     """Check the number of moves. A second one points to the old holder's preemption, and none to the takeover."""
     diagnosis = diagnose(Symptom.RETURN, host=failover.old_holder) if failover.moves > 1 else takeover_diagnosis
     reason = f"the VIP had {format_count(failover.moves, 'interruption')}; expected exactly 1 failover"
-    return check("the_vip_moves_once", failover.moves == 1, reason, diagnosis, timed=True)
+    return check("the_vip_moves_once", failover.moves == 1, reason, diagnosis, timed=True, severity=Severity.OUTAGE)
 
 
 def check_one_holder(failover: VipFailover, limit: Budget, budget: Budgets) -> Verdict:
@@ -277,7 +278,9 @@ def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Dia
     reason = f"VIP holders: {holders}; expected exactly 1"
     verdicts = [
         blame(one_holder, diagnosis),
-        check("one_holder_is_left", len(split.after) == 1, reason, diagnosis, timed=True),
+        check(
+            "one_holder_is_left", len(split.after) == 1, reason, diagnosis, timed=True, severity=Severity.INCONSISTENCY
+        ),
         *check_arp_cache(split, diagnose),
     ]
 
@@ -425,7 +428,15 @@ def check_clients_move(victim: Node, unmoved: set[str], balancers: Sequence[str]
     """Check that no client stayed on the frozen broker. The ``balancers`` that serve clients must disconnect them."""
     reason = f"clients of the frozen {victim} must move within {MOVED_WITHIN}; not moved: {format_names(unmoved)}"
     diagnosis = diagnose(Symptom.SESSIONS, host=balancers if unmoved else None)
-    return check("its_clients_move", not unmoved, reason, diagnosis, Count(len(unmoved), "clients"), timed=True)
+    return check(
+        "its_clients_move",
+        not unmoved,
+        reason,
+        diagnosis,
+        Count(len(unmoved), "clients"),
+        timed=True,
+        severity=Severity.OUTAGE,
+    )
 
 
 def check_healthy_servers_stay_up(down: set[str], diagnose: Diagnoser) -> Verdict:
@@ -642,7 +653,7 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_bu
     reason = f"{format_count(moves, 'interruption')}; expected only the failover"
     judge(
         check("the_master_does_not_preempt", not took_vip_back, preemption_reason, timed=True),
-        check("the_vip_moves_once", moves == 1, reason, timed=True),
+        check("the_vip_moves_once", moves == 1, reason, timed=True, severity=Severity.OUTAGE),
     )
     judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
 

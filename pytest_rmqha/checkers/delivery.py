@@ -9,6 +9,7 @@ from __future__ import annotations
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.workload.history import History, Stream
 
 LOSS = "nothing_confirmed_is_lost"
@@ -52,6 +53,7 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
             budget=0,
             unit="messages",
             total=confirmed,
+            severity=Severity.LOSS,
         )
 
     unseen = sum(stream.unseen.count() for stream in history.streams)
@@ -80,7 +82,14 @@ def nothing_comes_from_nowhere(history: History) -> Verdict:
                 evidence.append(f"{stream.name} (queue {stream.queue}): {numbers} (only {stream.attempted} published)")
         evidence.extend(_list_examples(history.unexpected.count, history.unexpected.examples))
         return Verdict(
-            Outcome.BROKEN, PHANTOM, reason, evidence=tuple(evidence), measured=phantoms, budget=0, unit="messages"
+            Outcome.BROKEN,
+            PHANTOM,
+            reason,
+            evidence=tuple(evidence),
+            measured=phantoms,
+            budget=0,
+            unit="messages",
+            severity=Severity.INCONSISTENCY,
         )
 
     if not delivered:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.model.severity import Severity
 
 IDLE_CHECK = "idle_client_survives"
 SILENT_CHECK = "silent_client_is_noticed"
@@ -148,7 +149,14 @@ def _report_unnoticed(wait: Wait, now: float, budget: Budget) -> Verdict:
     # Unless the stack closed the connection, the time is only a lower bound and cannot be accepted as a deviation.
     measure = "noticed" if _was_closed_by_stack(wait) else ""
     return Verdict(
-        Outcome.BROKEN, SILENT_CHECK, reason, measured=lasted, budget=budget.seconds, measure=measure, unit="s"
+        Outcome.BROKEN,
+        SILENT_CHECK,
+        reason,
+        measured=lasted,
+        budget=budget.seconds,
+        measure=measure,
+        unit="s",
+        severity=Severity.RISK,
     )
 
 
@@ -160,7 +168,7 @@ def outlasts(heartbeat: int, duration: float) -> bool:
 def report_certain_delay(why: str, budget: Budget) -> Verdict:
     """Fail the check of a silent client that was not waited for. It has no measured value."""
     reason = f"a client that stops sending heartbeats is not disconnected in time (limit {budget}): {why}"
-    return Verdict(Outcome.BROKEN, SILENT_CHECK, reason, budget=budget.seconds, unit="s")
+    return Verdict(Outcome.BROKEN, SILENT_CHECK, reason, budget=budget.seconds, unit="s", severity=Severity.RISK)
 
 
 def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budget: Budget) -> Verdict:

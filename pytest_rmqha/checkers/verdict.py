@@ -16,6 +16,7 @@ from typing import TypeVar
 
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.workload.history import History
 
 MOST_EVIDENCE = 20
@@ -69,6 +70,10 @@ class Verdict:
     """The symptoms that were diagnosed."""
     queue: tuple[str, str] = ("", "")
     """The vhost and name of the queue whose recovery point was measured."""
+    severity: Severity | None = None
+    """How serious a failure is. By default, lost messages are a loss, and a missed time limit is an outage."""
+    risks_loss: bool = False
+    """Whether a failure means that messages can be lost, even if none was. Its fix is then listed first."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))

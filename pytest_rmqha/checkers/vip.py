@@ -19,6 +19,7 @@ from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.severity import Severity
 
 ONE_HOLDER = "one_holder_outside_transitions"
 MOVED = "holder_moved"
@@ -176,6 +177,7 @@ def _check_transitions(by_address: Mapping[str, Sequence[Stretch]], allowed: Bud
         measured=round(longest, 3),
         budget=allowed.seconds,
         unit="s",
+        severity=Severity.INCONSISTENCY,
     )
 
 
@@ -227,7 +229,14 @@ def vip_is_not_held_twice(
     outcome = Outcome.BROKEN if longest > allowed.seconds else Outcome.HELD
     reason = f"{observation} (limit {allowed})"
     return Verdict(
-        outcome, ONE_HOLDER, reason, measured=round(longest, 3), budget=allowed.seconds, unit="s", is_safety=True
+        outcome,
+        ONE_HOLDER,
+        reason,
+        measured=round(longest, 3),
+        budget=allowed.seconds,
+        unit="s",
+        is_safety=True,
+        severity=Severity.INCONSISTENCY,
     )
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.config.source.deployment import Deployment, UntestedPart
 from pytest_rmqha.deployment.generated import AmendedFile
 from pytest_rmqha.deployment.kubernetes.search import list_cluster_files
 from pytest_rmqha.deployment.listing import list_near_top, read_head, search_folder
@@ -94,22 +94,24 @@ def _describe_unused_files(deployment: Deployment) -> Iterator[str]:
             names.append(_describe_file(path, deployment, is_mounted=is_mounted))
     if names:
         reason = "No service of the copy mounts or reads" if deployment.project_files else "No host of the copy reads"
-        yield f"{reason} these files, so their settings are NOT TESTED: {format_list(names, MAX_NAMED)}."
+        yield UntestedPart(f"{reason} these files, so their settings are NOT TESTED: {format_list(names, MAX_NAMED)}.")
 
     if broker_projects := _list_unread_projects(paths, deployment):
-        yield (
+        yield UntestedPart(
             f"No broker was recognised in {format_list(broker_projects, MAX_NAMED)}, whose services are NOT TESTED. "
             "If they are your brokers, state their roles in rmqha.yaml."
         )
     elif proxy_projects := _list_proxy_projects(paths, deployment):
-        yield (
+        yield UntestedPart(
             f"The proxies in {format_list(proxy_projects, MAX_NAMED)} are NOT TESTED. If one serves these brokers, "
             "list both projects under 'include' in a new Compose file, and name that file."
         )
     cluster_files = [] if deployment.orchestration else list_cluster_files(deployment.folder)
     if cluster_files:
         listed = format_list([os.path.relpath(path, deployment.folder) for path in cluster_files], MAX_NAMED)
-        yield f"The Kubernetes resources in {listed} are NOT TESTED. To test one, name its file or folder."
+        yield UntestedPart(
+            f"The Kubernetes resources in {listed} are NOT TESTED. To test one, name its file or folder."
+        )
 
 
 def _list_files(folder: Path) -> list[Path]:

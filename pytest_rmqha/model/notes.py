@@ -1,4 +1,4 @@
-"""Notes qualify a verdict without changing it: what was assumed, was not tested, or is known to be at risk."""
+"""Notes qualify a verdict without changing it: what was assumed, not tested or repeated, or is at risk."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ class NoteKind(StrEnum):
     ASSUMPTION = "assumption"
     LOSS_BY_DESIGN = "loss_by_design"
     NOT_TESTED = "not_tested"
+    REPEATED = "repeated"
     TESTED = "tested"
 
 
@@ -21,6 +22,7 @@ KNOWN_RISK = NoteKind.KNOWN_RISK
 ASSUMPTION = NoteKind.ASSUMPTION
 LOSS_BY_DESIGN = NoteKind.LOSS_BY_DESIGN
 NOT_TESTED = NoteKind.NOT_TESTED
+REPEATED = NoteKind.REPEATED
 TESTED = NoteKind.TESTED
 KINDS = tuple(NoteKind)
 NAMES_IN_SUMMARY = 10

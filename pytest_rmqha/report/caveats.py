@@ -4,17 +4,26 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Sequence
 
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, Note, merge_notes
-from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.model.notes import (
+    ASSUMPTION,
+    KNOWN_RISK,
+    LOSS_BY_DESIGN,
+    NOT_TESTED,
+    REPEATED,
+    merge_notes,
+    summarise_notes,
+)
+from pytest_rmqha.report.locales.translator import ENGLISH, Words
+from pytest_rmqha.report.untested import list_untested_lines
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.scenarios.catalogue import Trait, find_ids
-
-SINGLE_BROKER = "1node"
+from pytest_rmqha.results.untested import collect_notes
 
 SUBSTITUTION = "substitution"
 COUNTED = (KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
+SENTENCES = {"single_broker": "single_broker", "orchestrator": "orchestrator_untested"}
+"""The untested items that limit a result so much that they stand beside it, each with the key of its sentence."""
 
 
 def count_caveats(manifest: Manifest) -> dict[str, int]:
@@ -27,22 +36,33 @@ def count_caveats(manifest: Manifest) -> dict[str, int]:
             counts[note.kind] += 1
 
     if manifest.deployment:
-        counts[ASSUMPTION] += len(manifest.deployment.assumptions)
+        counts[ASSUMPTION] += len(list_assumptions(manifest))
         counts[SUBSTITUTION] += len(list_substitutions(manifest))
     return {kind: counts[kind] for kind in COUNTED if counts[kind]}
 
 
-def collect_notes(manifest: Manifest) -> Iterator[Note]:
-    """Yield the notes of all tests."""
-    for record in manifest.scenarios:
-        yield from record.notes
+def list_note_lines(manifest: Manifest) -> list[str]:
+    """Return a line for each note that qualifies the result, and then those for what was not tested."""
+    lines = summarise_notes(note for note in collect_notes(manifest) if note.kind != NOT_TESTED)
+    return lines + [f"not tested: {line}" for line in list_untested_lines(ENGLISH, manifest.untested)]
+
+
+def list_assumptions(manifest: Manifest) -> list[str]:
+    """Return what was assumed about the deployment's files."""
+    return _omit_untested(manifest, manifest.deployment.assumptions) if manifest.deployment else []
 
 
 def list_substitutions(manifest: Manifest) -> list[str]:
     """Return what a copy has in place of the real thing. Servers have no substitutes."""
     if manifest.cluster or not manifest.deployment:
         return []
-    return list(manifest.deployment.substitutions)
+    return _omit_untested(manifest, manifest.deployment.substitutions)
+
+
+def _omit_untested(manifest: Manifest, texts: Sequence[str]) -> list[str]:
+    """Return the texts that the list of untested things does not have too."""
+    untested = {item.text for item in manifest.untested}
+    return [text for text in texts if text not in untested]
 
 
 def describe_audit(words: Words, manifest: Manifest) -> str:
@@ -59,12 +79,14 @@ def describe_audit(words: Words, manifest: Manifest) -> str:
 
 
 def describe_scope(words: Words, manifest: Manifest) -> list[str]:
-    """Return the sentences that limit what the result is about."""
+    """Return the sentences that limit what the result is about, and the one that counts repeated experiments."""
     sentences = []
-    if _tolerates_single_broker(manifest):
-        sentences.append(words("single_broker"))
-    if manifest.deployment and manifest.deployment.orchestrator:
-        sentences.append(words("orchestrator_untested", name=manifest.deployment.orchestrator))
+    for item in manifest.untested:
+        if item.code in SENTENCES:
+            sentences.append(words(SENTENCES[item.code], **item.details))
+    repeated = [note for note in merge_notes(collect_notes(manifest)) if note.kind == REPEATED]
+    if repeated:
+        sentences.append(words.count("n_repeated", sum(len(note.names) for note in repeated)))
     return sentences
 
 
@@ -75,11 +97,3 @@ def describe_caveats(words: Words, manifest: Manifest) -> list[str]:
     if counts:
         sentences.append(words("caveats", counts=words("comma").join(counts)))
     return sentences
-
-
-def _tolerates_single_broker(manifest: Manifest) -> bool:
-    """Return whether the stack has one broker, and no promise fails it for that, as in older stored runs."""
-    if manifest.subject == SINGLE_BROKER:
-        return True
-    has_one_broker = any(find_ids(Trait.SINGLE_BROKER).intersection(record.ids) for record in manifest.scenarios)
-    return has_one_broker and find_ids(Trait.REDUNDANCY).isdisjoint(manifest.promises)

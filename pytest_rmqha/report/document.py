@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.model.notes import Note, merge_notes
 from pytest_rmqha.procedures.upgrade.script.rendering import FILE_NAME as SCRIPT_NAME
-from pytest_rmqha.report.caveats import collect_notes, describe_audit
+from pytest_rmqha.report.caveats import describe_audit
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.upgrade import UpgradeView, view_upgrade
 from pytest_rmqha.results.causes import Change, list_changes
@@ -23,12 +24,15 @@ from pytest_rmqha.results.model import (
     RESULTS,
     UNDECIDED,
     Check,
+    Error,
     Manifest,
+    Problem,
     ScenarioRecord,
     name_outcome,
 )
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunState, RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
+from pytest_rmqha.results.untested import collect_notes
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios import catalogue
 
@@ -95,18 +99,26 @@ class Document:
     def sign(self) -> str:
         return SIGNS[self.verdict]
 
+    @cached_property
+    def problems(self) -> list[Problem]:
+        """The manifest's problems, without those that the section on an upgrade shows."""
+        return [problem for problem in self.manifest.problems if problem.source != "upgrade"]
+
+    @property
+    def unaccepted_problems(self) -> list[Problem]:
+        """Those of ``problems`` that no deviation of this document covers."""
+        accepted = {record.nodeid for record in self.manifest.scenarios if self.result(record) == ACCEPTED}
+        return [problem for problem in self.problems if problem.nodeid not in accepted]
+
     @property
     def has_power_cuts(self) -> bool:
-        """Whether a power cut has a result, in this run or in the one that it resumed."""
-        decided_ids: set[str] = set()
-        for record in self.promises:
-            never_started = record.exception and record.exception.stack_not_up
-            if not never_started and self.result(record) != UNDECIDED:
-                decided_ids.update(record.ids)
-        for test in self.manifest.left_out:
-            if test.is_settled:
-                decided_ids.update(test.ids)
-        return bool(decided_ids & catalogue.find_ids(catalogue.Trait.POWER_CUT))
+        return all(item.code != "power_cuts" for item in self.manifest.untested)
+
+    def list_problems(self, record: ScenarioRecord) -> Sequence[Problem | Check | Error]:
+        """Return the problems of a test or, if the agreement accepts it, its failed checks."""
+        if record.outcome == ACCEPTED:
+            return record.problems
+        return [problem for problem in self.problems if problem.nodeid == record.nodeid]
 
     def _records(self, kind: str) -> list[ScenarioRecord]:
         records = [record for record in self.manifest.scenarios if record.kind == kind]
@@ -168,7 +180,8 @@ class Document:
         groups: dict[object, list[ScenarioRecord]] = {}
         for record in omit_upgrade_findings(self.promises):
             if self.result(record) == result:
-                key = (record.outcome, record.measured.experiment, record.problems, record.locations)
+                problems = tuple((problem.summary, problem.locations) for problem in self.list_problems(record))
+                key = (record.outcome, record.measured.experiment, problems)
                 groups.setdefault(key, []).append(record)
         return list(groups.values())
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.results.model import Check, Error, Problem
 
 
 class Repetition(NamedTuple):
@@ -48,3 +49,11 @@ class ExplainedSuspects:
         for earlier_ids, positions in positions_by_ids.items():
             repetitions.append(Repetition(earlier_ids, tuple(dict.fromkeys(positions))))
         return DividedSuspects(repetitions, new_locations)
+
+
+def list_suspects(problems: Iterable[Problem | Check | Error]) -> tuple[Location, ...]:
+    """Return the suspect lines of the problems, each once."""
+    locations: list[Location] = []
+    for problem in problems:
+        locations.extend(problem.locations)
+    return tuple(dict.fromkeys(locations))

@@ -4,94 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from enum import IntEnum
 
 from pytest_rmqha.base.location import MAX_SHOWN, Location
-from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.checkers.delivery import APPLICATION_LOSS, LOSS
-from pytest_rmqha.results.model import FAILED, PASSED, SAFETY_CHECKS, SUCCESSFUL, Check, Error, ScenarioRecord
+from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Error, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
 REVIEW = "Review the suspect lines."
 """For lines without a fix, which only stored runs and the user's own scenarios have."""
 UPGRADE = "Use a RabbitMQ version without the bug that the failure names."
 READ_EVIDENCE = "No cause was identified. Read the logs in the run's evidence folder."
-
-
-class Severity(IntEnum):
-    """The kinds of problem, the most serious first."""
-
-    LOSS = 0
-    NO_START = 1
-    INCONSISTENCY = 2
-    OUTAGE = 3
-    RISK = 4
-    EXPOSURE = 5
-    OTHER = 6
-    UNDECIDED = 7
-
-
-_CHECKS_BY_SEVERITY = {
-    Severity.LOSS: (LOSS, APPLICATION_LOSS, "pods_keep_their_data"),
-    Severity.INCONSISTENCY: (*SAFETY_CHECKS, "members_are_whole", "one_holder_is_left"),
-    Severity.OUTAGE: (
-        "enough_brokers_remain",
-        "pods_start_after_a_full_stop",
-        "connections_through_the_vip",
-        "its_clients_are_served",
-        "its_clients_move",
-        "every_port_outlives_each_broker",
-        "every_broker_routes_alike",
-        "somebody_can_log_in",
-        "certificates_are_valid",
-        "the_vip_moves_once",
-        "the_return_interrupts_nobody",
-        "idle_client_survives",
-    ),
-    Severity.RISK: (
-        "each_queue_has_its_replicas",
-        "in_sync_after_the_return",
-        "overflow_settings_apply",
-        "length_limits_outlast_a_failover",
-        "confirmed_messages_wait_for_the_longest_outage",
-        "declared_things_are_there",
-        "silent_client_is_noticed",
-    ),
-    Severity.EXPOSURE: ("no_open_doors",),
-}
-"""The checks whose severity does not follow from what they measure. The first match counts."""
-
-_CHECKS_AGAINST_LOSS = (
-    "each_queue_has_its_replicas",
-    "each_queue_gets_a_new_leader",
-    "in_sync_after_the_return",
-    "overflow_settings_apply",
-    "length_limits_outlast_a_failover",
-    "confirmed_messages_wait_for_the_longest_outage",
-)
-"""The checks that fail if messages can be lost, even if none was lost in the run."""
-RULES_AGAINST_LOSS = (
-    "definitions.classic-queue",
-    "definitions.declared-before-clustering",
-    "definitions.drops-messages",
-    "definitions.manual-sync",
-    "definitions.no-automatic-sync",
-    "definitions.no-mirroring-policy",
-    "definitions.not-durable",
-    "definitions.policy-in-another-vhost",
-    "definitions.policy-misses-queue",
-    "definitions.promotes-unsynchronised",
-    "definitions.single-copy",
-    "definitions.small-quorum",
-    "rabbitmq.force-boot",
-    "rabbitmq.lossy-partition-strategy",
-    "rabbitmq.no-partition-recovery",
-    "rabbitmq.no-partition-strategy",
-    "rabbitmq.partition-strategy",
-    "rabbitmq.partitions-ignored",
-    "rabbitmq.reset-at-start",
-)
-"""The diagnosis rules whose fix prevents a loss, whichever failure has led to them."""
 
 
 @dataclass(frozen=True)
@@ -103,7 +26,7 @@ class Cause:
 
     @property
     def severity(self) -> Severity:
-        if self.record.outcome != FAILED:
+        if self.record.outcome != FAILED or self.record.kind != PROMISE:
             return Severity.UNDECIDED
         if isinstance(self.problem, Error):
             return _rate_error(self.problem)
@@ -131,9 +54,8 @@ def _rate_check(check: Check) -> Severity:
         return Severity.UNDECIDED
     if check.counts_lost:
         return Severity.LOSS
-    for severity, names in _CHECKS_BY_SEVERITY.items():
-        if check.name in names:
-            return severity
+    if check.severity:
+        return check.severity
     return Severity.OUTAGE if check.unit == "s" else Severity.OTHER
 
 
@@ -156,41 +78,44 @@ class _SuggestedFix:
 
 
 def list_problems(record: ScenarioRecord) -> list[Check | Error]:
-    """Return the checks that did not pass, and the exception unless it only repeats one of them."""
-    checks = [check for check in record.checks if check.outcome != PASSED and not check.accepted]
+    """Return the problems of a test that did not pass, without those that are accepted. There is at least one."""
+    problems = [problem for problem in record.problems if not (isinstance(problem, Check) and problem.accepted)]
     error = record.exception
-    if not checks:
+    if not problems:
         return [error or Error("", "no reason was recorded")]
-    if error is None:
-        return list(checks)
-
-    # A failed check ends its test with an exception whose message is the start of the check's own line.
-    repeats_a_check = any(clean(line).startswith(error.message) for line in record.verdicts)
-    if not repeats_a_check:
-        return [*checks, error]
 
     # A diagnosis that was made after the checks is attached to the exception only.
-    if not any(check.locations for check in checks):
-        checks[0] = replace(checks[0], locations=error.locations, findings=checks[0].findings or error.findings)
-    return list(checks)
+    if error and error.repeats_check and not any(problem.locations for problem in problems):
+        first = problems[0]
+        problems[0] = replace(first, locations=error.locations, findings=first.findings or error.findings)
+    return problems
 
 
 def rank_causes(records: Iterable[ScenarioRecord]) -> list[Cause]:
-    """Return the problems of the promises that did not pass, the most serious first.
+    """Return the problems of the promises that did not pass, the most serious first."""
+    return sort_causes(list_causes(record for record in records if record.kind == PROMISE))
+
+
+def list_causes(records: Iterable[ScenarioRecord]) -> list[Cause]:
+    causes: list[Cause] = []
+    for record in records:
+        if record.outcome not in SUCCESSFUL:
+            causes.extend(Cause(record, problem) for problem in list_problems(record))
+    return causes
+
+
+def sort_causes(causes: Iterable[Cause]) -> list[Cause]:
+    """Return the most serious first.
 
     Within one severity, those that can lead to a loss come first, then the larger ones, then the catalogue's order.
     """
-    causes: list[Cause] = []
-    for record in records:
-        if record.kind == PROMISE and record.outcome not in SUCCESSFUL:
-            causes.extend(Cause(record, problem) for problem in list_problems(record))
     return sorted(causes, key=_rank_cause)
 
 
 def _rank_cause(cause: Cause) -> tuple[object, ...]:
     catalogue_place = min(place(name) for name in cause.record.ids)
     is_urgent = any(_is_urgent(suggestion, cause) for suggestion in _list_fixes(cause))
-    return cause.severity, not is_urgent, -cause.size, catalogue_place
+    return cause.severity.rank, not is_urgent, -cause.size, catalogue_place
 
 
 def list_changes(records: Iterable[ScenarioRecord]) -> list[Change]:
@@ -222,9 +147,9 @@ def _is_urgent(suggestion: _SuggestedFix, cause: Cause) -> bool:
         return True
     if cause.severity is Severity.UNDECIDED:
         return False
-    if suggestion.rule in RULES_AGAINST_LOSS:
+    if any(rule.id == suggestion.rule and rule.severity is Severity.LOSS for rule in ALL_RULES):
         return True
-    return isinstance(cause.problem, Check) and cause.problem.name in _CHECKS_AGAINST_LOSS
+    return isinstance(cause.problem, Check) and cause.problem.risks_loss
 
 
 def _list_fixes(cause: Cause) -> list[_SuggestedFix]:

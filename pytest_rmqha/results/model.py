@@ -2,6 +2,7 @@
 
 Start at ``Manifest``, near the end. It has a ``ScenarioRecord`` for each test that ran, with that test's ``Check``
 results, and a ``Deselected`` for each that did not. Field names are the keys of stored runs, so they cannot be renamed.
+Its lists ``problems`` and ``untested`` follow from the rest. They are what every report shows under these headings.
 
 Fields that hold a sentence (``message``, ``reason``, ``verdicts``, ``error``, ``lacking``) are for display. No code
 parses them. The parts are plain dataclasses; pydantic validates them as fields of ``Manifest``.
@@ -10,14 +11,15 @@ parses them. The parts are plain dataclasses; pydantic validates them as fields 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
+from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, computed_field, model_validator
 
 from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.deployment.describe import Description
 from pytest_rmqha.model.notes import Note
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.scenarios.catalogue import PROMISE
@@ -48,6 +50,8 @@ STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_
 """The client records no stall below 0.25 s, so a value of 0 means "less than that"."""
 IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False, "upgrade_first": False}
 """How the runs behaved that were stored before these settings existed."""
+DERIVED_LISTS = ("problems", "untested")
+"""The keys of a manifest that follow from its other keys. Older manifests lack them."""
 
 Number = Annotated[float, WithJsonSchema({"anyOf": [{"type": "number"}, {"enum": ["Infinity", "-Infinity", "NaN"]}]})]
 """JSON has no literals for non-finite numbers, so they are stored as strings."""
@@ -97,6 +101,10 @@ class Check:
     """What the hosts reported."""
     fix: str = ""
     """The change to make, if the check itself knows it."""
+    severity: Severity | None = None
+    """How serious a failure is, or None if that follows from what is measured."""
+    risks_loss: bool = False
+    """Whether a failure means that messages can be lost, even if none was."""
 
     @property
     def name(self) -> str:
@@ -141,10 +149,12 @@ class Error:
     """Whether the stack failed to become healthy before any fault."""
     known_defects: tuple[str, ...] = ()
     """The RabbitMQ bugs that the broker logs prove."""
+    repeats_check: bool = False
+    """Whether it was raised only to end the test after one of its checks, and says nothing else."""
 
     @property
     def summary(self) -> str:
-        message = f"{self.type}: {self.message}" if self.type else self.message
+        message = ": ".join(part for part in (self.type, self.message) if part)
         return "; ".join((message, *self.findings))
 
     def __str__(self) -> str:
@@ -276,13 +286,9 @@ class ScenarioRecord:
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:
-        """The checks that did not pass.
-
-        If none of them explains the outcome, also the exception that ended the test.
-        """
+        """The checks that did not pass, and the exception that ended the test unless it only repeats one of them."""
         checks = tuple(check for check in self.checks if check.outcome != PASSED)
-        is_explained = any(not check.accepted for check in checks)
-        if is_explained or self.exception is None:
+        if self.exception is None or self.exception.repeats_check:
             return checks
         return (*checks, self.exception)
 
@@ -362,6 +368,52 @@ class Deselected:
     @property
     def has_failed(self) -> bool:
         return self.code == "failed_earlier"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Problem:
+    """One reason why a test did not pass, or why the stack was not started. Accepted failures are not among them."""
+
+    source: Literal["check", "exception", "upgrade", "earlier_run", "refusal"]
+    """With "upgrade", it is a check that sums up the findings of a step, which reports list with that step."""
+    result: str
+    """The result of its test, which is "failed" or "undecided". A refusal counts as failed."""
+    severity: Severity
+    message: str
+    """It is never empty."""
+    name: str = ""
+    """The name of the check, or the type of the exception."""
+    ids: tuple[str, ...] = ()
+    nodeid: str = ""
+    kind: Kind = PROMISE
+    locations: tuple[Location, ...] = ()
+    """The suspect lines of the configuration."""
+    findings: tuple[str, ...] = ()
+    """What the hosts reported."""
+    fix: str = ""
+    """The change to make, if the check itself knows it."""
+
+    @property
+    def summary(self) -> str:
+        message = f"{self.message}. {self.fix.rstrip('.')}" if self.fix else self.message
+        return "; ".join((message, *self.findings))
+
+
+@dataclass(frozen=True, kw_only=True)
+class Untested:
+    """Something that the result says nothing about."""
+
+    code: str
+    """The kind of item: a key of ``TEXTS`` in ``results.untested``, or "note" or "withheld" for free text."""
+    text: str
+    names: tuple[str, ...] = ()
+    """The queues, ports, files or tests that it concerns."""
+    ids: tuple[str, ...] = ()
+    """The scenarios that it concerns."""
+    is_general: bool = False
+    """Whether it follows from the kind of run, and says nothing about this stack in particular."""
+    details: dict[str, str] = field(default_factory=dict)
+    """The values within ``text``, from which it can be worded in another language."""
 
 
 @dataclass(frozen=True)
@@ -589,6 +641,7 @@ class Manifest(StackIdentity):
     shard: Shard | None = None
     judges_every_loss: bool = Field(False, description="An undeclared loss failed its test, however the test ended")
     outages_under_load: bool = Field(False, description="No outage includes a wait that began after the load had ended")
+    rates_problems: bool = Field(False, description="Checks have their severity, and exceptions their repeats_check")
 
     # What was tested
     layout: StackLayout | None = Field(None, description="The hosts, what runs on them, and the VIP")
@@ -618,6 +671,28 @@ class Manifest(StackIdentity):
     of_shards: bool = Field(False, description="At least one of the merged runs was a shard")
     gaps: list[Gap] = Field([], description="Results or evidence that a merge or a parallel run is missing")
     lacking: list[str] = Field([], description="The same gaps as plain sentences, as older formats stored them")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _drop_derived_lists(cls, data: Any) -> Any:
+        """Derive these lists again, so that they cannot contradict the records after a merge or a migration."""
+        if not isinstance(data, dict):
+            return data
+        return {key: value for key, value in data.items() if key not in DERIVED_LISTS}
+
+    @computed_field(description="Why tests did not pass, or the stack was not started; the most serious first")  # type: ignore[prop-decorator]
+    @property
+    def problems(self) -> list[Problem]:
+        from pytest_rmqha.results.problems import collect_problems  # it imports this module
+
+        return collect_problems(self)
+
+    @computed_field(description="What the result says nothing about; what is particular to this stack first")  # type: ignore[prop-decorator]
+    @property
+    def untested(self) -> list[Untested]:
+        from pytest_rmqha.results.untested import collect_untested  # it imports this module
+
+        return collect_untested(self)
 
     def setting(self, name: str) -> Any:
         """Return the value of a setting. If the run did not have it, return the value that it behaved like, or None."""

@@ -6,10 +6,12 @@ from datetime import UTC, date, datetime
 
 import pytest
 
-from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.origin import list_untested_files
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
+from pytest_rmqha.config.source.deployment import UntestedPart
 from pytest_rmqha.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.expectations.support import (
@@ -88,7 +90,32 @@ def _list_run_notes(settings: Settings, configuration: Configuration) -> list[No
         *list_series_notes(settings, datetime.now(UTC).date()),
         *list_image_notes(settings, configuration),
         *list_rollout_notes(settings, configuration),
+        *list_untested_parts(configuration),
+        *_list_parts_not_copied(settings, configuration),
     ]
+
+
+def list_untested_parts(configuration: Configuration) -> list[Note]:
+    """Return the ports and files of the user's stack that no scenario uses. The header of a run names them too."""
+    topology = configuration.topology
+    if configuration.own is None:
+        return []
+
+    notes = []
+    if topology.balancers and configuration.services.others:
+        entry = "the VIP" if topology.vip else "the proxy"
+        notes.append(Note(NOT_TESTED, f"behind {entry}, but no scenario connects to it", configuration.services.others))
+    if configuration.deployment.uses_reference_files and (files := list_untested_files(configuration.own, topology)):
+        notes.append(Note(NOT_TESTED, f"the topology {topology.name} has no balancer", tuple(files)))
+    return notes
+
+
+def _list_parts_not_copied(settings: Settings, configuration: Configuration) -> list[Note]:
+    if not is_disposable(settings) or not configuration.deployment.is_inferred:
+        return []
+    description = get_backend(settings).describe_deployment(configuration.deployment, settings)
+    texts = (*description.assumptions, *description.substitutions)
+    return [Note(NOT_TESTED, str(text)) for text in texts if isinstance(text, UntestedPart)]
 
 
 def list_series_notes(settings: Settings, today: date) -> list[Note]:

@@ -64,11 +64,23 @@ class Phases:
     """Whether the test function ran within ``require_verdict``."""
     symptoms: tuple[str, ...] = ()
     """The symptoms of ``error``, by which suspect files are found."""
+    reported_verdict: Verdict | None = None
+    """The verdict for which ``error`` was raised, if it says nothing else."""
 
     def keep_first_error(self, error: BaseException) -> None:
+        if self.error is not None:
+            return
+        self.error = to_error(error)
+        if isinstance(error, DiagnosedError):
+            self.symptoms = error.symptoms
+            if error.verdicts and not error.known_defects:
+                self.reported_verdict = error.verdicts[0]
+
+    def describe_error(self) -> Error | None:
+        """Return the error. A shared experiment may have raised it for a verdict that this test has not recorded."""
         if self.error is None:
-            self.error = to_error(error)
-            self.symptoms = error.symptoms if isinstance(error, DiagnosedError) else ()
+            return None
+        return replace(self.error, repeats_check=self.reported_verdict in self.verdicts)
 
 
 PHASES: pytest.StashKey[Phases] = pytest.StashKey()
@@ -93,6 +105,8 @@ def to_check(verdict: Verdict) -> Check:
         locations=tuple(verdict.locations),
         findings=tuple(verdict.findings),
         fix=verdict.fix,
+        severity=verdict.severity,
+        risks_loss=verdict.risks_loss,
     )
 
 
@@ -221,6 +235,7 @@ def save_failures(item: pytest.Item, verdicts: Sequence[Verdict], error: BaseExc
     failures = tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN)
     if failures:
         error = InvariantNotUpheld(str(failures[0]))
+        error.verdicts = failures
     if error is not None and classify(error) == FAILED:
         phases = Phases([FAILED], verdicts=failures)
         phases.keep_first_error(error)
@@ -243,7 +258,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         accepted=tuple(format_verdict(verdict) for verdict in phases.verdicts if verdict.is_accepted),
         costs=tuple(dict.fromkeys(verdict.cost for verdict in phases.verdicts if verdict.cost)),
         checks=tuple(map(to_check, phases.verdicts)),
-        exception=phases.error,
+        exception=phases.describe_error(),
         notes=collect_notes(item),
         runbook=item.stash.get(RUNBOOK, ()),
         upgrade=item.stash.get(UPGRADE_STEP, None),

@@ -10,7 +10,7 @@ from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.execution.mirroring import declares_mirroring
-from pytest_rmqha.report.caveats import SINGLE_BROKER
+from pytest_rmqha.results.untested import SINGLE_BROKER
 from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files

@@ -21,10 +21,10 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.model.expectations.series import REFERENCE
 from pytest_rmqha.model.notes import format_count
-from pytest_rmqha.report.caveats import SINGLE_BROKER
 from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
+from pytest_rmqha.results.untested import SINGLE_BROKER
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import PARTITIONS, Scenario, Trait
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing, explain_unsupported

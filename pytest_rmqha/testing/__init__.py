@@ -78,6 +78,7 @@ from pytest_rmqha.model.objectives import (
 )
 from pytest_rmqha.model.protocols import BrokerApi, CommandResult, ServiceState
 from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.scenarios.experiment import experiment, observes
 from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage
@@ -174,6 +175,7 @@ __all__ = [
     "Scenario",
     "Series",
     "ServiceState",
+    "Severity",
     "Stage",
     "Stream",
     "Symptom",

@@ -19,6 +19,7 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.objectives import describe_tick_time_cost
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.scenarios.stage import LeasedStack
 from pytest_rmqha.workload.history import History
 
@@ -90,14 +91,18 @@ def check(
     count: Count | None = None,
     *,
     timed: bool = False,
+    severity: Severity | None = None,
+    risks_loss: bool = False,
 ) -> Verdict:
     """Return a verdict that passes if ``holds``. ``reason`` states what was observed and required, in either case.
 
     Set ``timed`` if slowness alone can fail the check, through a wait that ends or a timer that is missed. A starved
-    machine cannot judge such a check. Never set it for a safety check.
+    machine cannot judge such a check. Never set it for a safety check. ``Verdict`` describes ``severity`` and
+    ``risks_loss``, which only order the reports.
     """
     outcome = Outcome.HELD if holds else Outcome.BROKEN
-    verdict = blame(Verdict(outcome, name, reason, depends_on_timing=timed), diagnosis)
+    verdict = Verdict(outcome, name, reason, depends_on_timing=timed, severity=severity, risks_loss=risks_loss)
+    verdict = blame(verdict, diagnosis)
     if count is None:
         return verdict
     return replace(verdict, measured=count.value, budget=count.limit, unit=count.unit, is_minimum=count.is_minimum)

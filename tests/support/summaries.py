@@ -7,12 +7,20 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, Manifest, Measured, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE
 
 LIMIT = Location("my stack/topology.json", 21, '"x-delivery-limit": 0', "a redelivery drops the message", "remove it")
-LOSS = Check("nothing_confirmed_is_lost", "failed", "54 were lost", locations=(LIMIT,), findings=("rmq1 logged x",))
+LOSS = Check(
+    "nothing_confirmed_is_lost",
+    "failed",
+    "54 were lost",
+    locations=(LIMIT,),
+    findings=("rmq1 logged x",),
+    severity=Severity.LOSS,
+)
 
 
 def make_record(name: str, kind: str = PROMISE, **measured: Any) -> ScenarioRecord:

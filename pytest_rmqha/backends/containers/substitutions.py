@@ -9,7 +9,7 @@ from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
-from pytest_rmqha.config.source.deployment import Deployment, UsualSubstitution
+from pytest_rmqha.config.source.deployment import Deployment, UntestedPart, UsualSubstitution
 from pytest_rmqha.deployment.cluster_state import describe_disabled_flags
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.describe import Description, describe
@@ -74,7 +74,7 @@ def _describe_images(deployment: Deployment, settings: Settings) -> Iterator[str
 
     own_image = stated_images.get("broker")
     if own_image and settings.image not in (None, own_image) and not is_official(own_image):
-        yield f"The settings, plugins and scripts that are built into {own_image} are NOT TESTED."
+        yield UntestedPart(f"The settings, plugins and scripts that are built into {own_image} are NOT TESTED.")
 
     yield from describe_broker_image(settings, topology, deployment)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,10 +16,10 @@ from pytest_rmqha.commands.output.spelling import spell_options
 from pytest_rmqha.deployment.describe import COLUMNS
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
-from pytest_rmqha.results.causes import list_changes, list_problems
+from pytest_rmqha.results.causes import list_changes
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
-from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord, name_outcome
+from pytest_rmqha.results.model import Deselected, Manifest, Problem, Untested, name_outcome, worst
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import DOCUMENT
@@ -33,7 +34,7 @@ def format_document(config: pytest.Config | None, result: Manifest | None, exit_
     """Return the JSON text. ``result`` is the manifest on disk. Without a plan or a result, it has only the code."""
     document: Document = {"exit_code": exit_code}
     if config is not None and result is not None:
-        document |= _describe_result(result, config.stash[RUN].folder, get_command(config))
+        document |= describe_result(result, config.stash[RUN].folder, get_command(config))
         if exit_code != SAFE and get_exit_code(result) == SAFE:  # the session failed after it had written the manifest
             document |= {"verdict": ENGLISH(f"verdict_{RunVerdict.INCOMPLETE}"), "summary": ENDED_ABNORMALLY}
     elif config is not None and has_plan(config):
@@ -65,21 +66,18 @@ def _describe_deselected(test: Deselected) -> Document:
     return {"ids": test.ids, "reason": test.reason}
 
 
-def _describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
+def describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
     records = manifest.scenarios
     report = folder / DOCUMENT
     changes = [{"fix": change.fix, "lines": change.positions, "ids": change.ids} for change in list_changes(records)]
-    problems = [_describe_problems(record) for record in records if record.outcome not in SUCCESSFUL]
-    for test in manifest.left_out:
-        if test.has_failed:  # in the run that this one resumes
-            problems.append({"ids": test.ids, "result": FAILED, "messages": [test.reason]})
     return {
         "verdict": name_result(overall_result(manifest)),
         "summary": spell_options(command, " ".join(format_final_lines(manifest))),
         "report": str(report) if report.is_file() else None,
         "manifest": str(folder / MANIFEST),
         "experiments": [_describe_experiment(experiment) for experiment in group_experiments(records)],
-        "problems": problems,
+        "problems": _describe_problems(manifest.problems),
+        "untested": [_describe_untested(item) for item in manifest.untested],
         "changes": changes,
     }
 
@@ -95,6 +93,19 @@ def _describe_experiment(experiment: Experiment) -> Document:
     }
 
 
-def _describe_problems(record: ScenarioRecord) -> Document:
-    messages = [problem.message for problem in list_problems(record)]
-    return {"ids": record.ids, "result": name_outcome(record.outcome), "messages": messages}
+def _describe_problems(problems: Sequence[Problem]) -> list[Document]:
+    """Return an entry for each test. Refused lines have no test, and share one without ids."""
+    problems_by_test: dict[str, list[Problem]] = {}
+    for problem in problems:
+        problems_by_test.setdefault(problem.nodeid, []).append(problem)
+
+    entries = []
+    for group in problems_by_test.values():
+        messages = [problem.message for problem in group]
+        result = worst(problem.result for problem in group)
+        entries.append({"ids": group[0].ids, "result": result, "messages": messages})
+    return entries
+
+
+def _describe_untested(item: Untested) -> Document:
+    return {"code": item.code, "text": item.text, "names": item.names, "ids": item.ids}

@@ -18,6 +18,7 @@ from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, get_queue_
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.queues.queue import LossyQueues, describe
+from pytest_rmqha.model.severity import Severity
 
 CHECKER = "enough_brokers_remain"
 ADD_BROKERS = "Run at least three brokers, each on its own host."
@@ -102,7 +103,8 @@ def _choose_fix(files: Configuration, remaining: Sequence[str]) -> str:
 
 
 def _fail(reason: str, fix: str, locations: Sequence[Location] = ()) -> Verdict:
-    return Verdict(Outcome.BROKEN, CHECKER, reason, locations=tuple(dict.fromkeys(locations)), fix=fix)
+    distinct_locations = tuple(dict.fromkeys(locations))
+    return Verdict(Outcome.BROKEN, CHECKER, reason, locations=distinct_locations, fix=fix, severity=Severity.OUTAGE)
 
 
 def _find_pause(files: Configuration, broker: str, remaining: Sequence[str]) -> _StopReason | None:

@@ -29,6 +29,7 @@ from pytest_rmqha.config.rabbitmq.definitions import Entry
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.severity import Severity
 
 WHOLE_FILE = 0
 """The line number that refers to a file as a whole."""
@@ -145,6 +146,7 @@ class Rule:
     fix: str  # one imperative sentence
     edit: Edit | None = None  # how ``rmqha fix`` carries that out
     example: Example
+    severity: Severity = Severity.OTHER  # with LOSS, its fix is listed first, whichever failure has led to it
     rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
 
     # To report the defect before anything has failed.

@@ -69,12 +69,17 @@ def _format_with_members(name: str, members: Sequence[str]) -> str:
     return f"{name} (on {distinct_members})"
 
 
-def describe_untested_files(own: Path, topology: Topology) -> list[str]:
-    """Return a header line for the user's balancer files if the topology has no balancer."""
+def list_untested_files(own: Path, topology: Topology) -> list[str]:
+    """Return the names of the user's balancer files if the topology has no balancer."""
     if topology.balancers:
         return []
     balancer_files = load_member_files([own], member="", role="balancer")
-    names = sorted(name for name in balancer_files if name in TARGETS["balancer"])
+    return sorted(name for name in balancer_files if name in TARGETS["balancer"])
+
+
+def describe_untested_files(own: Path, topology: Topology) -> list[str]:
+    """Return a header line for those files."""
+    names = list_untested_files(own, topology)
     if not names:
         return []
     return [f"not tested: {', '.join(names)} (topology {topology.name} has no balancer)"]

@@ -104,6 +104,12 @@ class UsualSubstitution(str):
     __slots__ = ()
 
 
+class UntestedPart(str):
+    """An assumption or a substitution that leaves a part of the deployment untested. Reports list it as such."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True)
 class Deployment:
     """Everything needed to run a private copy of a stack, and to say how the copy differs from it."""

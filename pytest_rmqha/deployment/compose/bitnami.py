@@ -20,6 +20,7 @@ from pytest_rmqha.base.advice import Command, advise, quote_path
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS
+from pytest_rmqha.config.source.deployment import UntestedPart
 from pytest_rmqha.deployment.compose.broker_image import COPIED_FOLDER, read_version
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names, split_image
 from pytest_rmqha.deployment.compose.context import ImportContext
@@ -174,14 +175,16 @@ def _translate(context: ImportContext, broker: Candidate) -> Candidate:
     variables = {name: value for name, value in broker.environment.items() if value}
     for name in _ACTION_VARIABLES:
         if _is_set(variables, name):
-            context.notes.substitute(f"{name} has no effect in the copy, and is NOT TESTED.", broker.name)
+            context.notes.substitute(UntestedPart(f"{name} has no effect in the copy, and is NOT TESTED."), broker.name)
 
     if any(is_within(target, [_UNREAD_FOLDER]) for target in broker.targets):
         sentence = f"the files in {_UNREAD_FOLDER} have no effect, because the image reads {MOUNTED_SETTINGS}."
         context.notes.assume(sentence, broker.name)
 
     if any(is_within(target, [_INIT_SCRIPTS_FOLDER]) for target in broker.targets):
-        sentence = f"the scripts in {_INIT_SCRIPTS_FOLDER} do not run, so any settings that they write are NOT TESTED."
+        sentence = UntestedPart(
+            f"the scripts in {_INIT_SCRIPTS_FOLDER} do not run, so any settings that they write are NOT TESTED."
+        )
         context.notes.substitute(sentence, broker.name)
 
     moved = _move_mounts(context, broker)

@@ -10,7 +10,7 @@ from typing import Any
 
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import MemberFiles
-from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.config.source.deployment import Service, UntestedPart
 from pytest_rmqha.deployment.compose.candidate import Candidate, mentions
 from pytest_rmqha.deployment.compose.files import FILES_READ, FOLDER, INACTIVE, INHERITED, UNSET
 from pytest_rmqha.deployment.compose.roles import is_keepalived
@@ -48,7 +48,9 @@ def note_omissions(
             advice = f"If clients connect to it, state its role in {FILE_NAME}."
             notes.assume(f"not run, although it has port {AMQP.port}. {advice}", service.name)
         if is_keepalived(service):
-            notes.assume("not run, because it shares no proxy's network; its VIP is not tested.", service.name)
+            notes.assume(
+                UntestedPart("not run, because it shares no proxy's network; its VIP is not tested."), service.name
+            )
 
 
 def _list_unread_compose_files(files_read: Sequence[str], paths: Sequence[Path]) -> Iterator[Path]:

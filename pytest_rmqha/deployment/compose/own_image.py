@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.config.source.deployment import ImageFile
+from pytest_rmqha.config.source.deployment import ImageFile, UntestedPart
 from pytest_rmqha.deployment.compose.broker_image import is_official, read_version
 from pytest_rmqha.deployment.compose.candidate import Candidate, mentions, split_image
 from pytest_rmqha.deployment.compose.context import ImportContext
@@ -134,9 +134,13 @@ def replace_old_image(context: ImportContext, broker: Candidate) -> Candidate:
         if isinstance(file, ImageFile) and is_within(file.target, ["/etc/rabbitmq"]):
             mounts.append({"type": "bind", "source": str(file.origin), "target": file.target})
     lost_parts = "scripts, variables and plugins" if broker.stage else "settings, scripts and plugins"
-    context.notes.substitute(f"The {lost_parts} that are built into the brokers' old image are NOT TESTED.")
+    context.notes.substitute(
+        UntestedPart(f"The {lost_parts} that are built into the brokers' old image are NOT TESTED.")
+    )
     if broker.stage:
-        context.notes.substitute("Any settings that a RUN step or the base of that image writes are NOT TESTED.")
+        context.notes.substitute(
+            UntestedPart("Any settings that a RUN step or the base of that image writes are NOT TESTED.")
+        )
     if broker.body.keys() & {"command", "entrypoint"}:
         context.notes.substitute("the copy runs without the service's command and entrypoint.", broker.name)
 

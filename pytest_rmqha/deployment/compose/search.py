@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.masking.known import exempt_path
+from pytest_rmqha.config.source.deployment import UntestedPart
 from pytest_rmqha.deployment.compose.choices import explain_choices
 from pytest_rmqha.deployment.compose.files import STANDARD_NAMES, add_override_file
 from pytest_rmqha.deployment.compose.outline import ProjectOutline, read_outline
@@ -83,7 +84,7 @@ def _search_for_files(folder: Path, overrides: Overrides, notes: Notes) -> tuple
 
     untested = [project.describe(folder) for project in projects if project is not chosen]
     if untested:
-        notes.assume(f"The project is {chosen.format_name(folder)}. Not tested: {format_list(untested)}.")
+        notes.assume(UntestedPart(f"The project is {chosen.format_name(folder)}. Not tested: {format_list(untested)}."))
     elif not is_standard:
         notes.assume(f"The project is {chosen.format_name(folder)}.")
     return chosen.files

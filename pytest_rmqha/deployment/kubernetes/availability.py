@@ -16,9 +16,11 @@ from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import find_mount
 from pytest_rmqha.deployment.kubernetes.workload import STATEFUL_SET, BrokerWorkload
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.severity import Severity
 
 KEEPS_DATA = "pods_keep_their_data"
 STARTS_AGAIN = "pods_start_after_a_full_stop"
+SEVERITIES = {KEEPS_DATA: Severity.LOSS, STARTS_AGAIN: Severity.OUTAGE}
 OPERATOR_VOLUME = "persistence"
 OPERATOR_DATA = PurePosixPath("/var/lib/rabbitmq/mnesia")
 EPHEMERAL_VOLUMES = ("emptyDir", "ephemeral")
@@ -59,7 +61,8 @@ def inspect_pods(workload: BrokerWorkload, files: MemberFiles, node_names: Mappi
 
 
 def _fail(checker: str, reason: str, value: Value, fix: str, outcome: Outcome = Outcome.BROKEN) -> Verdict:
-    return Verdict(outcome, checker, reason, locations=(value.locate(fix=fix),), fix=fix)
+    locations = (value.locate(fix=fix),)
+    return Verdict(outcome, checker, reason, locations=locations, fix=fix, severity=SEVERITIES[checker])
 
 
 def _list_data_folders(files: MemberFiles, node_names: Mapping[str, str]) -> list[PurePosixPath]:

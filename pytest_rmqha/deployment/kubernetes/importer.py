@@ -14,7 +14,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable, r
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles, find_file, read_file
-from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.config.source.deployment import Deployment, Service, UntestedPart
 from pytest_rmqha.deployment.compose.broker_image import (
     BrokerImageChoice,
     choose_management_image,
@@ -278,7 +278,7 @@ def _note_omissions(workload: BrokerWorkload, resources: Sequence[Resource], ref
     for chart in rendering.find_broker_charts(references.manifests):
         notes.assume(f"The Helm chart in {_name(chart, references)} is not what deploys {workload.resource}.")
     for release in find_releases(references.manifests):
-        notes.assume(f"The Helm release in {_name(release.path, references)} is NOT TESTED.")
+        notes.assume(UntestedPart(f"The Helm release in {_name(release.path, references)} is NOT TESTED."))
 
 
 def _name(path: Path, references: References) -> str:

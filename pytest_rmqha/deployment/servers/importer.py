@@ -9,7 +9,7 @@ from pytest_rmqha.base.advice import Draft, VerifyCommand
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
-from pytest_rmqha.config.source.deployment import BrokerSoftware, Deployment, Service
+from pytest_rmqha.config.source.deployment import BrokerSoftware, Deployment, Service, UntestedPart
 from pytest_rmqha.deployment.discovery import find_peers, reject_external_discovery, strip_domain
 from pytest_rmqha.deployment.importer import ImportRefused, Source
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
@@ -288,8 +288,10 @@ def _note_defaults(members: Members, topology: Topology) -> None:
     edits = format_list(find_settings_edits(members.layout.list_loose_files()))
     if edits and members.is_copy:
         notes.assume(
-            f"The servers' files are those in the folder, although a script writes them ({edits}). "
-            "What it writes is NOT TESTED. To test the result, run rmqha collect."
+            UntestedPart(
+                f"The servers' files are those in the folder, although a script writes them ({edits}). "
+                "What it writes is NOT TESTED. To test the result, run rmqha collect."
+            )
         )
     if topology.joined_by == BY_OPERATOR and len(topology.brokers) > 1:
         notes.assume("The brokers are joined with rabbitmqctl join_cluster, as an operator would join them.")

@@ -1,4 +1,4 @@
-"""Formats failures as GitHub and GitLab annotations at the suspect lines of the user's repository."""
+"""Formats a run as GitHub and GitLab annotations: its problems at their suspect lines, and what was not tested."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.untested import list_untested_lines
 from pytest_rmqha.report.upgrade import format_finding
-from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Error, Manifest, ScenarioRecord
-from pytest_rmqha.results.upgrade import omit_upgrade_findings
+from pytest_rmqha.results.model import FAILED, Manifest, Problem, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
 
@@ -36,6 +37,7 @@ TITLES = {
     AnnotationLevel.WARNING: "undecided",
     AnnotationLevel.NOTICE: "found a change of behaviour",
 }
+NOT_TESTED = "not tested"
 REFUSAL_RANK = -1
 """A line that prevented the start comes before every suspect line."""
 
@@ -128,7 +130,7 @@ class _Entry(NamedTuple):
 
 
 def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation]:
-    """Return one annotation for each suspect or refused line.
+    """Return one annotation for each suspect or refused line, and a last one for all that was not tested.
 
     GitHub shows only ten for each step, so failed promises come first, and within a level the most suspect lines.
     """
@@ -136,27 +138,27 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
     for entry in _list_entries(manifest, checkout):
         groups.setdefault(entry.key, []).append(entry)
 
-    def importance(key: _AnnotationKey) -> tuple[int, int]:
-        return list(AnnotationLevel).index(key.level), min(entry.rank for entry in groups[key])
+    def importance(key: _AnnotationKey) -> tuple[int, int, bool]:
+        return list(AnnotationLevel).index(key.level), min(entry.rank for entry in groups[key]), not key.file
 
     annotations = []
     for key in sorted(groups, key=importance):
         title = _format_title(key.level, groups[key])
         text = _format_text(groups[key])
         annotations.append(Annotation(level=key.level, title=title, text=text, file=key.file, line=key.line))
-    return annotations
+
+    untested = "\n".join(sanitise(line) for line in list_untested_lines(ENGLISH, manifest.untested))
+    return [*annotations, Annotation(level=AnnotationLevel.NOTICE, title=NOT_TESTED, text=untested)]
 
 
 def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:
-    for location in manifest.refused_locations:
-        yield _describe_refusal(location, checkout)
     for record in manifest.scenarios:
         yield from _describe_upgrade_findings(record, checkout)
-    for record in omit_upgrade_findings(manifest.scenarios):
-        if record.outcome not in SUCCESSFUL:
-            problems = record.problems or (Error("", record.outcome),)
-            for problem in problems:
-                yield from _describe_problem(record, problem, checkout)
+    for problem in manifest.problems:
+        if problem.source == "refusal":
+            yield _describe_refusal(problem, checkout)
+        elif problem.source != "upgrade":  # each of its findings has an annotation
+            yield from _describe_problem(problem, checkout)
 
 
 def _describe_upgrade_findings(record: ScenarioRecord, checkout: Checkout) -> Iterator[_Entry]:
@@ -169,7 +171,8 @@ def _describe_upgrade_findings(record: ScenarioRecord, checkout: Checkout) -> It
         yield _Entry(key=key, rank=0, ids=record.ids, text=format_finding(record.upgrade, finding))
 
 
-def _describe_refusal(location: Location, checkout: Checkout) -> _Entry:
+def _describe_refusal(problem: Problem, checkout: Checkout) -> _Entry:
+    location = problem.locations[0] if problem.locations else Location("", text=problem.message)
     file = checkout.find(location.file)
     is_outside_checkout = location.file and not file
     text = str(location) if is_outside_checkout else _quote(location)
@@ -177,24 +180,24 @@ def _describe_refusal(location: Location, checkout: Checkout) -> _Entry:
     return _Entry(key=key, rank=REFUSAL_RANK, ids=(), text=sanitise(text))
 
 
-def _describe_problem(record: ScenarioRecord, problem: Check | Error, checkout: Checkout) -> list[_Entry]:
+def _describe_problem(problem: Problem, checkout: Checkout) -> list[_Entry]:
     """Return an entry for each suspect line in the checkout or, if there is none, one entry without a file."""
-    is_failed_promise = record.outcome == FAILED and record.kind == PROMISE
+    is_failed_promise = problem.result == FAILED and problem.kind == PROMISE
     level = AnnotationLevel.ERROR if is_failed_promise else AnnotationLevel.WARNING
 
     entries = []
     for rank, location in enumerate(problem.locations):
         if file := checkout.find(location.file):
             key = _AnnotationKey(level, file, location.line or 1)
-            entries.append(_Entry(key=key, rank=rank, ids=record.ids, text=_format_message(problem, _quote(location))))
+            entries.append(_Entry(key=key, rank=rank, ids=problem.ids, text=_format_message(problem, _quote(location))))
     if entries:
         return entries
 
     suspects = "; ".join(str(location) for location in problem.locations)
-    return [_Entry(key=_AnnotationKey(level), rank=0, ids=record.ids, text=_format_message(problem, suspects))]
+    return [_Entry(key=_AnnotationKey(level), rank=0, ids=problem.ids, text=_format_message(problem, suspects))]
 
 
-def _format_message(problem: Check | Error, suspects: str) -> str:
+def _format_message(problem: Problem, suspects: str) -> str:
     text = f"{problem.summary}. Look at: {suspects}" if suspects else problem.summary
     return sanitise(" ".join(text.split()))
 

@@ -8,16 +8,15 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.model.notes import summarise_notes
 from pytest_rmqha.procedures.upgrade.findings import ReleaseNote
-from pytest_rmqha.report.caveats import collect_notes, list_substitutions
+from pytest_rmqha.report.caveats import list_assumptions, list_note_lines, list_substitutions
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
+from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects, list_suspects
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView
-from pytest_rmqha.results.model import FAILED, PASSED, FileChange, Manifest, RunbookStep, ScenarioRecord
-from pytest_rmqha.results.upgrade import omit_upgrade_findings
+from pytest_rmqha.results.model import ACCEPTED, FAILED, Check, Error, FileChange, Manifest, Problem, RunbookStep
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 """Matches a character that Markdown, HTML or a mention would interpret, such as ``*`` or ``@``."""
@@ -42,7 +41,7 @@ def format_markdown(doc: Document) -> str:
     paragraphs += [_escape(line) for line in format_final_lines(manifest, doc.overall)]
     paragraphs.append(doc.describe_counts())
 
-    paragraphs += [f"- {_format_code(line)}" for line in manifest.refused]
+    paragraphs += [f"- {_format_code(line)}" for line in _list_refusals(doc)]
     if doc.upgrade:
         paragraphs += _format_upgrade(doc.upgrade)
         paragraphs += _format_checklist(doc.upgrade)
@@ -59,10 +58,15 @@ def format_markdown(doc: Document) -> str:
     return "\n\n".join(paragraphs) + "\n"
 
 
+def _list_refusals(doc: Document) -> list[str]:
+    return [problem.message for problem in doc.problems if problem.source == "refusal"]
+
+
 def _list_notes(manifest: Manifest) -> list[str]:
-    notes = summarise_notes(collect_notes(manifest))
+    notes = [f"preflight: {finding}" for finding in manifest.preflight]
+    notes += list_note_lines(manifest)
     if manifest.deployment:
-        notes += [f"assumption: {text}" for text in manifest.deployment.assumptions]
+        notes += [f"assumption: {text}" for text in list_assumptions(manifest)]
         notes += [f"substitution: {text}" for text in list_substitutions(manifest)]
     return notes
 
@@ -136,15 +140,12 @@ def _format_runbook_entry(words: Words, number: int, entry: RunbookStep) -> Iter
 
 
 def _format_failures(doc: Document) -> str:
-    """Return the table of the promises that did not pass, or "". Those with the same cells share a row."""
-    records = [record for record in omit_upgrade_findings(doc.promises) if record.outcome != PASSED]
-    if not records:
-        return ""
-    records.sort(key=lambda record: doc.result(record) != FAILED)  # failures first
-
+    """Return the table of the tests that did not pass, or "". Those with the same cells share a row."""
     ids_by_cells: dict[_FailureCells, list[str]] = {}
-    for record in records:
-        ids_by_cells.setdefault(_build_cells(doc, record), []).extend(record.ids)
+    for ids, cells in _list_failure_rows(doc):
+        ids_by_cells.setdefault(cells, []).extend(ids)
+    if not ids_by_cells:
+        return ""
 
     heads = [doc.words(key) for key in ("promise", "result", "what_happened", "where_to_look")]
     lines = [_format_row(heads), "|---|---|---|---|"]
@@ -155,13 +156,27 @@ def _format_failures(doc: Document) -> str:
     return "\n".join(lines)
 
 
-def _build_cells(doc: Document, record: ScenarioRecord) -> _FailureCells:
-    messages = dict.fromkeys(_escape(problem.summary) for problem in record.problems)
-    return _FailureCells(
-        result=doc.words(doc.result(record)),
-        what_happened="<br>".join(messages),
-        where_to_look=record.locations,
-    )
+def _list_failure_rows(doc: Document) -> Iterator[tuple[Sequence[str], _FailureCells]]:
+    """Yield the ids and the cells of each test with problems, the most serious first, and then of accepted ones."""
+    problems_by_test: dict[str, list[Problem]] = {}
+    for problem in doc.unaccepted_problems:
+        if problem.nodeid:
+            problems_by_test.setdefault(problem.nodeid, []).append(problem)
+    for problems in problems_by_test.values():
+        first = problems[0]
+        result = doc.words(first.result)
+        if first.kind == DEMONSTRATION:
+            result += f" ({doc.words('demonstration').lower()})"
+        yield first.ids, _build_cells(result, problems)
+
+    for record in doc.promises:
+        if doc.result(record) == ACCEPTED:
+            yield record.ids, _build_cells(doc.words(ACCEPTED), doc.list_problems(record))
+
+
+def _build_cells(result: str, problems: Sequence[Problem | Check | Error]) -> _FailureCells:
+    messages = dict.fromkeys(_escape(problem.summary) for problem in problems)
+    return _FailureCells(result=result, what_happened="<br>".join(messages), where_to_look=list_suspects(problems))
 
 
 def _format_suspects(words: Words, suspects: DividedSuspects) -> str:

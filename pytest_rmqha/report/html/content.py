@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import PurePath
 
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
+from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects, list_suspects
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import (
     PASSED,
@@ -18,13 +18,15 @@ from pytest_rmqha.results.model import (
     UNDECIDED,
     UNIVERSAL_CHECKS,
     Check,
-    Deselected,
+    Error,
     FaultOutage,
     Manifest,
+    Problem,
     ScenarioRecord,
     ServerHost,
 )
 from pytest_rmqha.results.runs.identity import PROGRAMS
+from pytest_rmqha.scenarios.catalogue import PROMISE
 
 PROGRAM_NAMES = {"rabbitmq": "RabbitMQ", "erlang": "Erlang", "haproxy": "HAProxy"}
 VERSION = re.compile(r"v?(\d+\.\d[\w.+~-]*)")
@@ -36,17 +38,6 @@ TIME_OF_DAY = slice(11, 19)
 """The part of ``2026-01-02T23:59:50.123`` from the hours to the seconds."""
 NO_BREAK_SPACE = "\u00a0"
 UNKNOWN = "–"
-TRANSLATED_REASONS = (
-    "profile",
-    "not_selected",
-    "not_upgraded",
-    "shard",
-    "campaign",
-    "demonstration",
-    "passed_earlier",
-    "failed_earlier",
-)
-"""The reason codes that have a sentence in the locales. Other reasons are shown as the run recorded them."""
 
 
 def list_facts(doc: Document) -> Iterator[tuple[str, str]]:
@@ -162,27 +153,27 @@ def group_files(manifest: Manifest) -> Mapping[tuple[str, str], list[str]]:
     return members | {file: [] for file in manifest.imported_sha256.items()}
 
 
-def group_deselected(words: Words, tests: Iterable[Deselected]) -> Mapping[str, list[str]]:
-    """Return reason -> scenario ids."""
+def group_inapplicable(manifest: Manifest) -> Mapping[str, list[str]]:
+    """Return reason -> scenario ids, for the promises that need another stack, back end or option."""
     ids: dict[str, list[str]] = {}
-    for test in tests:
-        ids.setdefault(translate_reason(words, test), []).extend(test.ids)
+    for test in manifest.left_out:
+        if test.code == "not_applicable" and test.kind == PROMISE:
+            ids.setdefault(test.reason, []).extend(test.ids)
     return ids
 
 
-def translate_reason(words: Words, test: Deselected) -> str:
-    if test.code not in TRANSLATED_REASONS:
-        return test.reason
-    return words(f"why_{test.code}", profile=test.profile, shard=test.shard, run=test.run)
-
-
 def pair_with_suspects(
-    failures: Sequence[Sequence[ScenarioRecord]],
+    doc: Document, failures: Sequence[Sequence[ScenarioRecord]]
 ) -> Iterator[tuple[Sequence[ScenarioRecord], DividedSuspects]]:
     """Yield the tests of each failure with its suspect lines, so that each line is explained once."""
     explained = ExplainedSuspects()
     for records in failures:
-        yield records, explained.add(list_ids(records), records[0].locations)
+        yield records, explained.add(list_ids(records), list_suspects(doc.list_problems(records[0])))
+
+
+def divide_suspects(problems: Sequence[Problem | Check | Error]) -> DividedSuspects:
+    """Return the suspect lines of a failure that refers to no other."""
+    return DividedSuspects(repetitions=[], new=list(list_suspects(problems)))
 
 
 def split_checks(record: ScenarioRecord) -> tuple[list[Check], list[Check]]:
@@ -201,13 +192,13 @@ def split_checks(record: ScenarioRecord) -> tuple[list[Check], list[Check]]:
     return by_message, by_value
 
 
-def list_observations(record: ScenarioRecord) -> list[str]:
+def list_observations(doc: Document, record: ScenarioRecord) -> list[str]:
     """Return what a demonstration observed, without the checks that apply to every workload."""
     observations = []
     for check in record.checks:
         if check.name not in UNIVERSAL_CHECKS and not check.name.endswith(TIME_LIMIT_SUFFIXES):
             observations.append(check.summary)
-    observations += [problem.summary for problem in record.problems]
+    observations += [problem.summary for problem in doc.list_problems(record)]
     return list(dict.fromkeys(observations))
 
 

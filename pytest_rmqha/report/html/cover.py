@@ -1,7 +1,7 @@
 """The first page of the sign-off document, which must be enough to sign.
 
 Its lists share a budget of lines, so that the signatures stay on the page. Every list appears with its length and its
-first entry, and every open item appears, whatever the budget.
+first entry, whatever the budget. So do every open item, and the first thing that is untested about this stack.
 """
 
 from __future__ import annotations
@@ -11,18 +11,16 @@ import statistics
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, Note
-from pytest_rmqha.report.caveats import count_caveats, describe_scope, list_substitutions
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, Note
+from pytest_rmqha.report.caveats import SENTENCES, count_caveats, describe_scope, list_assumptions, list_substitutions
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.html import content
-from pytest_rmqha.report.html.untested import list_untested_areas
 from pytest_rmqha.report.load import describe_load, find_lowest_load
 from pytest_rmqha.report.text_width import count_columns
-from pytest_rmqha.results.causes import rank_causes
+from pytest_rmqha.report.untested import describe_general_limits, describe_untested
 from pytest_rmqha.results.experiments import list_ids
-from pytest_rmqha.results.model import ACCEPTED, Error, ScenarioRecord
+from pytest_rmqha.results.model import ACCEPTED, Problem
 from pytest_rmqha.results.overall import OpenItem, OpenReason
-from pytest_rmqha.results.upgrade import omit_upgrade_findings
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 
 LINES = 27
@@ -58,7 +56,11 @@ class CoverList:
     count: int = 0
     """The number beside the label, or 0 for none."""
     is_alarming: bool = False
-    shows_all: bool = False
+    is_routine: bool = False
+    """Whether it gets only the room that no other list can use."""
+    least_entries: int = 1
+    """The entries that are shown whatever the budget."""
+    most_entries: int = MAX_ENTRIES
     lines: list[int] = field(default_factory=list)
 
     @property
@@ -88,9 +90,11 @@ def build_cover(doc: Document) -> Cover:
     budget = LINES - sum(_count_lines(sentence) for sentence in sentences)
 
     for cover_list in lists:
-        cover_list.lines = [1] * (len(cover_list.texts) if cover_list.shows_all else 1)
+        cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
     is_crowded = _count_used_lines(lists, is_crowded=False) > budget
-    _share_lines(lists, budget, is_crowded=is_crowded)
+    for is_routine in (False, True):
+        claimants = [cover_list for cover_list in lists if cover_list.is_routine is is_routine]
+        _share_lines(claimants, lists, budget, is_crowded=is_crowded)
     return Cover(
         sentences=sentences,
         figures=list(_list_figures(doc)),
@@ -199,20 +203,19 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
         yield CoverList(words("cover_findings"), "upgrade", findings, count=len(findings), is_alarming=is_blocked)
     causes = _list_causes(doc)
     yield CoverList(words("cover_causes"), "failures", causes, count=len(causes), is_alarming=bool(doc.overall.failed))
-    yield CoverList(words("open"), "open", _list_open_items(doc), shows_all=True)
+    open_items = _list_open_items(doc)
+    yield CoverList(words("open"), "open", open_items, least_entries=len(open_items), most_entries=len(open_items))
     accepted = _list_accepted(doc)
     yield CoverList(words("cover_accepted"), "conditions", accepted, count=len(accepted))
 
     for kind, label in ((KNOWN_RISK, "notes_known_risk"), (LOSS_BY_DESIGN, "cover_lossy")):
         yield CoverList(words(label), "conditions", _format_notes(doc, kind), count=counts.get(kind, 0))
 
-    assumptions = _format_notes(doc, ASSUMPTION)
-    if manifest.deployment:
-        assumptions = [*manifest.deployment.assumptions, *assumptions]
+    assumptions = [*list_assumptions(manifest), *_format_notes(doc, ASSUMPTION)]
     yield CoverList(words("notes_assumption"), "conditions", assumptions, count=len(assumptions))
-    yield CoverList(words("cover_not_tested"), "not_tested", _list_not_tested(doc))
+    yield CoverList(words("cover_not_tested"), "not_tested", _list_not_tested(doc), least_entries=2, most_entries=LINES)
     substitutions = list_substitutions(manifest)
-    yield CoverList(words("substituted"), "understood", substitutions, count=len(substitutions))
+    yield CoverList(words("substituted"), "understood", substitutions, count=len(substitutions), is_routine=True)
 
 
 def _list_upgrade_findings(doc: Document) -> list[str]:
@@ -226,26 +229,19 @@ def _list_upgrade_findings(doc: Document) -> list[str]:
 
 def _list_causes(doc: Document) -> list[str]:
     """Return each problem once, the most serious first, with its scenarios and its first suspect line."""
-    records = [record for record in omit_upgrade_findings(doc.promises) if doc.result(record) != ACCEPTED]
-    records_by_text: dict[str, list[ScenarioRecord]] = {}
-    for cause in rank_causes(records):
-        problem = cause.problem
+    problems_by_text: dict[str, list[Problem]] = {}
+    for problem in doc.unaccepted_problems:
         text = problem.message.partition("\n")[0]
-        if not text and isinstance(problem, Error):
-            text = problem.type
-        if problem.locations:
+        if problem.locations and problem.source != "refusal":  # a refusal begins with its line
             text = f"{problem.locations[0].position}: {text}"
-        records_by_text.setdefault(text, []).append(cause.record)
+        problems_by_text.setdefault(text, []).append(problem)
 
     causes = []
-    for text, failed in records_by_text.items():
-        ids = list_ids(failed)
+    for text, problems in problems_by_text.items():
+        ids = list_ids(problems)
         shown_ids = " ".join(ids[:MAX_IDS_OF_CAUSE]) + (" …" if len(ids) > MAX_IDS_OF_CAUSE else "")
-        causes.append(f"{shown_ids} · {text}")
-    for test in doc.manifest.left_out:
-        if test.has_failed:
-            causes.append(f"{' '.join(test.ids)} · {content.translate_reason(doc.words, test)}")
-    return [*doc.manifest.refused, *causes]
+        causes.append(f"{shown_ids} · {text}" if ids else text)
+    return causes
 
 
 def _list_open_items(doc: Document) -> list[str]:
@@ -269,16 +265,18 @@ def _list_accepted(doc: Document) -> list[str]:
             continue
         deviations = [deviation for deviation in doc.deviations if deviation.nodeid == record.nodeid]
         terms = [doc.words("accepted_until", **vars(deviation)) for deviation in deviations]
-        problems = [problem.message for problem in record.problems]
+        problems = [problem.message for problem in doc.list_problems(record)]
         texts.append(f"{' '.join(record.ids)} · " + "; ".join([*terms, *problems]))
     return list(dict.fromkeys(texts))
 
 
 def _list_not_tested(doc: Document) -> list[str]:
-    areas = doc.words("semicolon").join(list_untested_areas(doc))
-    texts = [areas, *_format_notes(doc, NOT_TESTED)]
-    if doc.upgrade and doc.upgrade.result.changes_to_check:
-        texts.insert(1, doc.words.count("n_changes_to_check", len(doc.upgrade.result.changes_to_check)))
+    """Return the general limits in one text, and then each item that has no sentence under the verdict."""
+    items = doc.manifest.untested
+    texts = [describe_general_limits(doc.words, items)]
+    for item in items:
+        if not item.is_general and item.code not in SENTENCES:
+            texts.append(describe_untested(doc.words, item, MAX_NAMES))
     return texts
 
 
@@ -297,10 +295,10 @@ def _count_lines(text: str) -> int:
     return max(1, math.ceil(count_columns(text) / COLUMNS))
 
 
-def _share_lines(lists: Sequence[CoverList], budget: int, *, is_crowded: bool) -> None:
-    """Give the rest of the budget to further entries, and then to the ends of long ones."""
+def _share_lines(claimants: Sequence[CoverList], lists: Sequence[CoverList], budget: int, *, is_crowded: bool) -> None:
+    """Give the rest of the budget to further entries of the ``claimants``, and then to the ends of long ones."""
     for most_lines in (USUAL_ENTRY_LINES, MAX_ENTRY_LINES):
-        for cover_list, index in _order_claims(lists):
+        for cover_list, index in _order_claims(claimants):
             if index > len(cover_list.lines):
                 continue
             before = list(cover_list.lines)
@@ -313,7 +311,7 @@ def _order_claims(lists: Sequence[CoverList]) -> Iterable[tuple[CoverList, int]]
     """Return the entries in the order in which they get room: alarming ones, then the first of each list, and so on."""
     claims = []
     for cover_list in lists:
-        count = len(cover_list.texts) if cover_list.shows_all else min(len(cover_list.texts), MAX_ENTRIES)
+        count = min(len(cover_list.texts), cover_list.most_entries)
         claims += [(cover_list, index) for index in range(count)]
     return sorted(claims, key=lambda claim: (not claim[0].is_alarming, claim[1]))
 

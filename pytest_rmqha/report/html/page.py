@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from pytest_rmqha.report.campaign import sum_coverage
+from pytest_rmqha.report.caveats import list_assumptions, list_substitutions
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
 from pytest_rmqha.report.document import AcceptedFailure, Document, build_document
-from pytest_rmqha.report.html import content, untested
+from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.contents import Contents
 from pytest_rmqha.report.html.cover import build_cover
 from pytest_rmqha.report.html.rendering import quote_path, render
+from pytest_rmqha.report.untested import translate_untested
 from pytest_rmqha.report.upgrade import STEP_HEADS
 from pytest_rmqha.results.layout import find_layout
 from pytest_rmqha.results.model import Manifest
@@ -39,7 +42,9 @@ def write(
         cover=build_cover(doc),
         diagram=build_stack_diagram(doc.words, find_layout(manifest)),
         contents=Contents(),
-        untested=untested,
+        assumptions=list_assumptions(manifest),
+        substitutions=list_substitutions(manifest),
+        translate_untested=partial(translate_untested, doc.words),
         chart=build_outage_chart(doc),
         coverage=sum_coverage(manifest),
         content=content,

@@ -21,6 +21,8 @@ class Words:
     titles: Mapping[str, str]
     breaking_changes: Mapping[str, str] = field(default_factory=dict)
     """Translations only: the English texts are in the manifest."""
+    untested: Mapping[str, str] = field(default_factory=dict)
+    """Translations only, by the code of the item."""
 
     def __call__(self, key: str, **values: object) -> str:
         return self.texts[key].format(**values)
@@ -65,5 +67,6 @@ CHINESE = Words(
     chapters={**ENGLISH.chapters, **texts_zh.CHAPTERS},
     titles={**ENGLISH.titles, **texts_zh.TITLES},
     breaking_changes=breaking_changes_zh.TEXTS,
+    untested=texts_zh.UNTESTED,
 )
 LANGUAGES: Mapping[str, Words] = {"en": ENGLISH, "zh": CHINESE}

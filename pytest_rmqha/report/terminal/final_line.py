@@ -15,13 +15,14 @@ from pytest_rmqha.base.location import REJECTED_DEFINITION, Location
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.caveats import describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.repeated_suspects import list_suspects
 from pytest_rmqha.report.upgrade import view_upgrade
-from pytest_rmqha.results.causes import Cause, Severity, rank_causes
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
-from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, Problem, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
@@ -135,7 +136,7 @@ def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
 
     failed = [record for record in manifest.scenarios if record.kind == PROMISE and record.outcome == FAILED]
     if failed:
-        return _describe_failure(failed, Impact.of(manifest.scenarios))
+        return _describe_failure(manifest, failed)
     if result.failed:
         earlier_runs = [test.run for test in manifest.left_out if test.has_failed]
         return [f"{_format_ids(result.failed)} already failed in {earlier_runs[0]}, and a failure is never retried."]
@@ -296,7 +297,7 @@ def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
     return text
 
 
-def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> list[str]:
+def _describe_failure(manifest: Manifest, failed: Sequence[ScenarioRecord]) -> list[str]:
     """Describe the most serious failure and its first suspect line.
 
     A known RabbitMQ bug is not blamed on the configuration.
@@ -308,22 +309,24 @@ def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> list[
         reason = _format_reason("; ".join(_get_known_defects(failed[0])))
         return [f"{summary} because of a bug in this RabbitMQ version, not the configuration{reason}."]
 
+    impact = Impact.of(manifest.scenarios)
     lossy_experiments = [
         experiment for experiment in impact.experiments if experiment.lost and _select_tests(blamed, experiment)
     ]
-    cause = _find_main_cause(blamed, lossy_experiments)
+    cause = _find_main_cause(manifest, blamed, lossy_experiments)
     if lossy_experiments:
         text = f"{summary}: {_describe_loss(blamed, lossy_experiments)}."
     elif cause.severity is Severity.NO_START:
         text = "the stack did not start with this configuration."
     else:
-        has_other_failures = len(ids) > len(cause.record.ids)
+        has_other_failures = len(ids) > len(cause.ids)
         if has_other_failures:
-            summary += "; the most serious is " + " ".join(cause.record.ids)
-        text = f"{summary}{_format_reason(cause.problem.message)}."
+            summary += "; the most serious is " + " ".join(cause.ids)
+        text = f"{summary}{_format_reason(cause.message)}."
 
     # The suspects of another failure would not explain this one.
-    suspects = cause.problem.locations or cause.record.locations
+    same_test = [problem for problem in manifest.problems if problem.nodeid == cause.nodeid]
+    suspects = cause.locations or list_suspects(same_test)
     return [text, *_refer_to(suspects)]
 
 
@@ -337,12 +340,15 @@ def _select_tests(records: Sequence[ScenarioRecord], experiment: Experiment) -> 
     return [record for record in records if record.nodeid in nodeids]
 
 
-def _find_main_cause(failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]) -> Cause:
+def _find_main_cause(
+    manifest: Manifest, failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]
+) -> Problem:
     """Return the most serious problem. If messages were lost, it is one of the experiment that lost most."""
     if lossy_experiments:
         worst = max(lossy_experiments, key=lambda experiment: experiment.lost or 0)
         failed = _select_tests(failed, worst)
-    return rank_causes(failed)[0]
+    nodeids = {record.nodeid for record in failed}
+    return next(problem for problem in manifest.problems if problem.nodeid in nodeids)
 
 
 def _describe_loss(failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]) -> str:

@@ -12,37 +12,33 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.model.expectations.scenarios import describe_test
-from pytest_rmqha.model.notes import format_count, format_list, summarise_notes
+from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.report.campaign import sum_coverage
-from pytest_rmqha.report.caveats import collect_notes
+from pytest_rmqha.report.caveats import list_note_lines
 from pytest_rmqha.report.document import describe_counts
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
-from pytest_rmqha.results.causes import list_changes, list_problems
-from pytest_rmqha.results.experiments import Experiment, group_experiments, is_demonstration, list_ids
+from pytest_rmqha.results.causes import list_changes
+from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
     PASSED,
     SUCCESSFUL,
     UNDECIDED,
-    WITHHELD,
-    Check,
     Deselected,
-    Error,
     Manifest,
+    Problem,
     ScenarioRecord,
     name_outcome,
     worst,
 )
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
-from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, place
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, DEMONSTRATION, place
 
-VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
-"""The exception types whose message is shown without the type."""
 DESELECTED = {
     "profile": "by profile",
     "not_selected": "on the command line",
@@ -86,7 +82,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     blocks.append(wrap_all(notes, width) + _format_commands(manifest))
     blocks += format_upgrade(manifest, width, verbose=verbose)
     blocks.append(_format_changes(omit_upgrade_findings(records), width))
-    blocks.append(_format_servers(manifest, width, verbose))
+    blocks.append(_format_servers(manifest, width))
     blocks.append(_format_ending(manifest, document, width))
     return [clean(line) for line in _join_blocks(blocks)]
 
@@ -193,46 +189,48 @@ def _format_campaign(manifest: Manifest, width: int) -> list[str]:
 
 def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[list[str]]:
     """Yield a block for each problem, with all the tests that have it. Each suspect line is explained once."""
+    problems = manifest.problems
+    yield wrap_all([f"refused: {problem.message}" for problem in problems if problem.source == "refusal"], width)
+
     explained = ExplainedSuspects()
     tests_per_id = Counter(name for record in manifest.scenarios for name in record.ids)
-    for problem, records in _group_by_problem(omit_upgrade_findings(manifest.scenarios)).items():
-        lines = wrap_all(_list_headings(records, problem.result, manifest), width, rest="    ")
+    for problem, tests in _group_by_problem(problems).items():
+        lines = wrap_all(_list_headings(tests, problem.result, manifest), width, rest="    ")
         lines += wrap_all([problem.message, *problem.diagnosis.findings], width, first="  ")
 
         locations = problem.diagnosis.locations
         first_locations = locations if verbose else locations[:MAX_SHOWN]
-        lines += _format_suspects(explained.add(list_ids(records), first_locations), width, verbose)
+        lines += _format_suspects(explained.add(list_ids(tests), first_locations), width, verbose)
         if hidden := len(locations) - len(first_locations):
             lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
 
-        for record in records:
+        for test in tests:
             # An id that several tests share does not say which of them failed.
-            if verbose or any(tests_per_id[name] > 1 for name in record.ids):
-                exception = f" ({record.exception.type})" if record.exception else ""
-                lines.append(f"  test: {record.nodeid}{exception}")
+            if verbose or any(tests_per_id[name] > 1 for name in test.ids):
+                lines.append(f"  test: {_name_test(test.nodeid, manifest)}")
         yield lines
 
 
-def _group_by_problem(records: Sequence[ScenarioRecord]) -> dict[_SharedProblem, list[ScenarioRecord]]:
-    """Return the tests that have each problem: failures before undecided tests, and both in catalogue order."""
-    unsuccessful = [record for record in records if record.outcome not in SUCCESSFUL]
-    unsuccessful.sort(key=lambda record: min(place(name) for name in record.ids))
-    failed = [record for record in unsuccessful if record.outcome == FAILED]
-    undecided = [record for record in unsuccessful if record.outcome != FAILED]
-
-    groups: dict[_SharedProblem, list[ScenarioRecord]] = {}
-    for record in failed + undecided:
-        for problem in _list_distinct_problems(record):
-            groups.setdefault(problem, []).append(record)
-    return groups
+def _name_test(nodeid: str, manifest: Manifest) -> str:
+    """Return the node id, with the type of the exception that ended the test."""
+    for record in manifest.scenarios:
+        if record.nodeid == nodeid and record.exception:
+            return f"{nodeid} ({record.exception.type})"
+    return nodeid
 
 
-def _list_distinct_problems(record: ScenarioRecord) -> list[_SharedProblem]:
-    problems = []
-    for problem in list_problems(record):
+def _group_by_problem(problems: Sequence[Problem]) -> dict[_SharedProblem, list[Problem]]:
+    """Group the same problem of several tests: failures before undecided tests, and both in catalogue order."""
+    of_tests = [problem for problem in problems if problem.source not in ("refusal", "upgrade")]
+    of_tests.sort(key=lambda problem: (problem.result != FAILED, min(place(name) for name in problem.ids)))
+
+    groups: dict[_SharedProblem, list[Problem]] = {}
+    for problem in of_tests:
         diagnosis = Diagnosis(problem.locations, problem.findings)
-        problems.append(_SharedProblem(name_outcome(record.outcome), describe_problem(problem), diagnosis))
-    return list(dict.fromkeys(problems))
+        group = groups.setdefault(_SharedProblem(problem.result, problem.message, diagnosis), [])
+        if all(other.nodeid != problem.nodeid for other in group):
+            group.append(problem)
+    return groups
 
 
 def _format_suspects(suspects: DividedSuspects, width: int, verbose: bool) -> list[str]:
@@ -249,16 +247,9 @@ def _format_suspects(suspects: DividedSuspects, width: int, verbose: bool) -> li
     return lines
 
 
-def describe_problem(problem: Check | Error) -> str:
-    """Return the message, after the type of an exception that is not a verdict."""
-    if isinstance(problem, Error) and problem.type not in VERDICT_ERRORS:
-        return f"{problem.type}: {problem.message}"
-    return problem.message
-
-
-def _list_headings(records: Sequence[ScenarioRecord], result: str, manifest: Manifest) -> Iterator[str]:
+def _list_headings(tests: Sequence[Problem], result: str, manifest: Manifest) -> Iterator[str]:
     """Yield a heading for each scenario or, if there are many, one for all."""
-    ids = list_ids(records)
+    ids = list_ids(tests)
     if len(ids) > MAX_TITLES:
         predicate = "are undecided" if result == UNDECIDED else result
         yield f"{len(ids)} scenarios {predicate}: {' '.join(ids)}"
@@ -266,13 +257,13 @@ def _list_headings(records: Sequence[ScenarioRecord], result: str, manifest: Man
 
     predicate = "is undecided" if result == UNDECIDED else result
     for name in ids:
-        first_test = next(record for record in records if name in record.ids)
-        kind = " (demonstration)" if is_demonstration(first_test) else ""
+        first_test = next(test for test in tests if name in test.ids)
+        kind = " (demonstration)" if first_test.kind == DEMONSTRATION else ""
         title = _find_scenario_title(name, first_test, manifest)
         yield f"{name}{kind} {predicate}: {title}"
 
 
-def _find_scenario_title(name: str, test: ScenarioRecord, manifest: Manifest) -> str:
+def _find_scenario_title(name: str, test: Problem, manifest: Manifest) -> str:
     """Return the title of a shipped or user-defined scenario. Without one, derive it from the name of its test."""
     title = CATALOGUE[name].title if name in CATALOGUE else manifest.own_scenarios.get(name)
     return title or describe_test(test.nodeid)
@@ -330,7 +321,8 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
     reasons = [experiment.why_undecided for experiment in experiments if experiment.undecided]
     notes += [f"unverified messages: {reason}" for reason in dict.fromkeys(reasons)]
     notes += _list_preflight(manifest.preflight, verbose)
-    notes += summarise_notes(collect_notes(manifest))
+    if format_final_lines(manifest):  # otherwise there is no result to qualify
+        notes += list_note_lines(manifest)
     if verbose:
         costs = [cost for record in manifest.scenarios for cost in record.costs]
         notes += [f"cost: {cost}" for cost in dict.fromkeys(costs)]
@@ -360,10 +352,9 @@ def _list_accepted(records: Sequence[ScenarioRecord]) -> list[str]:
     return list(dict.fromkeys(notes))
 
 
-def _format_servers(manifest: Manifest, width: int, verbose: bool) -> list[str]:
-    """Return why scenarios were left out on servers, and each difference that the final audit found."""
-    withheld = [test for test in manifest.left_out if test.code == WITHHELD]
-    texts = [] if verbose else format_deselected(withheld)  # the verbose summary lists every reason already
+def _format_servers(manifest: Manifest, width: int) -> list[str]:
+    """Return each difference that the final audit found."""
+    texts = []
     differences = manifest.servers.differences if manifest.servers else None
     for difference in differences or ():
         if difference.is_expected:

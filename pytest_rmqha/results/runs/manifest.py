@@ -21,7 +21,7 @@ from pydantic import ConfigDict, ValidationError
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results import former_names, late_waits, legacy
-from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import DERIVED_LISTS, FORMAT, Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.scenarios.catalogue import list_promises
@@ -95,6 +95,7 @@ def build(
         "promises": list_promises(settings.profile),
         "judges_every_loss": True,
         "outages_under_load": True,
+        "rates_problems": True,
         "scenarios": records,
         "left_out": deselected,
         "not_reached": [nodeid for nodeid in selected if nodeid not in done],
@@ -177,7 +178,7 @@ def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manif
     manifest = legacy.upgrade(data, folder) if is_legacy else Manifest.model_validate(data)
     manifest = legacy.fail_unjudged_losses(manifest)
     manifest = late_waits.remove_late_waits(manifest)
-    return former_names.rename(manifest)
+    return legacy.rate_problems(former_names.rename(manifest))
 
 
 def read_unaltered(folder: Path, *, asked_by: str) -> Manifest:
@@ -243,8 +244,9 @@ def format_schema() -> str:
         __doc__ = Manifest.__doc__
         model_config = ConfigDict(title="Manifest", use_attribute_docstrings=True)
 
-    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", **DocumentedManifest.model_json_schema()}
-    return _format_json(schema, levels=2)
+    schema = DocumentedManifest.model_json_schema(mode="serialization")
+    schema["required"] = [key for key in schema["required"] if key not in DERIVED_LISTS]
+    return _format_json({"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}, levels=2)
 
 
 def _format_json(value: object, levels: int, indent: str = "") -> str:

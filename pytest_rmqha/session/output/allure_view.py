@@ -16,6 +16,7 @@ from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.upgrade import STEP_HEADS, format_step_row
 from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport, name_outcome
+from pytest_rmqha.results.problems import collect_test_problems
 from pytest_rmqha.results.upgrade import JudgedStep, list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS
 from pytest_rmqha.session import recorder
@@ -98,6 +99,7 @@ def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: S
         faults=faults,
         step_heads=STEP_HEADS,
         step_row=step_row,
+        list_problems=collect_test_problems,
         without_findings=omit_upgrade_findings([record]),
         repeating_checks=list_repeating_checks([record]),
         chart=b64encode(svg.encode()).decode(),

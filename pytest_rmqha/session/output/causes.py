@@ -10,9 +10,8 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width, wrap
-from pytest_rmqha.report.terminal.summary import describe_problem
-from pytest_rmqha.results.causes import list_problems
-from pytest_rmqha.results.model import ScenarioRecord, name_outcome
+from pytest_rmqha.results.model import ScenarioRecord
+from pytest_rmqha.results.problems import collect_test_problems
 
 CAUSES = "rmqha_causes"
 """An attribute of a test's report. It holds only plain values, so that it travels from a pytest-xdist worker."""
@@ -41,14 +40,14 @@ def label_test(record: ScenarioRecord) -> str:
 def attach_causes(report: pytest.TestReport, record: ScenarioRecord) -> None:
     """Attach each problem's message, findings and first suspect, masked: only this process may know the secrets."""
     causes = []
-    for problem in list_problems(record):
+    for problem in collect_test_problems(record):
         details = list(problem.findings)
         if problem.locations:
             details.append(f"see {problem.locations[0]}")
         cause = _PrintedCause(
             ids=label_test(record),
-            outcome=name_outcome(record.outcome),
-            message=clean(describe_problem(problem)),
+            outcome=problem.result,
+            message=clean(problem.message),
             details=[clean(detail) for detail in details],
         )
         causes.append(cause)

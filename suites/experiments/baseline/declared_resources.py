@@ -17,6 +17,7 @@ from pytest_rmqha.testing import (
     Diagnoser,
     LeasedStack,
     Node,
+    Severity,
     Symptom,
     check,
     format_count,
@@ -84,7 +85,14 @@ def judge_resources(resources: DeclaredResources, diagnose: Diagnoser) -> None:
     largest = max(members.values(), key=len)
     isolated = [node for node, peers in members.items() if peers != largest or len(peers) < len(members)]
     sizes = format_names({node: len(peers) for node, peers in members.items()})
-    judge(check("members_are_whole", not isolated, f"cluster members seen by each node: {sizes}; each must see all"))
+    judge(
+        check(
+            "members_are_whole",
+            not isolated,
+            f"cluster members seen by each node: {sizes}; each must see all",
+            severity=Severity.INCONSISTENCY,
+        )
+    )
 
     if resources.declared:
         missing = resources.missing
@@ -92,12 +100,29 @@ def judge_resources(resources: DeclaredResources, diagnose: Diagnoser) -> None:
         finding = f"missing: {format_list(missing, separator='; ')}" if missing else "none is missing"
         reason = f"the definitions declare {objects}, required on every node; {finding}"
         count = Count(len(missing), "objects")
-        judge(check("declared_things_are_there", not missing, reason, diagnose(Symptom.DECLARED_THINGS), count))
+        judge(
+            check(
+                "declared_things_are_there",
+                not missing,
+                reason,
+                diagnose(Symptom.DECLARED_THINGS),
+                count,
+                severity=Severity.RISK,
+            )
+        )
 
     if resources.declares_users:
         users = format_count(len(resources.permitted_users), "configured user")
         reason = f"{users} with permissions in a vhost; at least 1 is required"
-        judge(check("somebody_can_log_in", resources.permitted_users, reason, diagnose(Symptom.LOGINS)))
+        judge(
+            check(
+                "somebody_can_log_in",
+                resources.permitted_users,
+                reason,
+                diagnose(Symptom.LOGINS),
+                severity=Severity.OUTAGE,
+            )
+        )
 
 
 def list_section(files: Sequence[ConfigFile], section: str) -> list[Mapping[str, Any]]:

@@ -29,6 +29,7 @@ from pytest_rmqha.testing import (
     Node,
     Note,
     Outcome,
+    Severity,
     Stage,
     ToolFailed,
     Verdict,
@@ -216,7 +217,7 @@ def check_routes(results: Sequence[RouteResult]) -> Verdict:
     failed_on_some_brokers = [result for result in failed if len(result.failures) < len(result.answers)]
     count = Count(len(failed_on_some_brokers), "routes")
     if failed_on_some_brokers:
-        return check(name, False, _describe_failures(failed_on_some_brokers), count=count)
+        return check(name, False, _describe_failures(failed_on_some_brokers), count=count, severity=Severity.OUTAGE)
     if failed:  # on every broker, so the test message may be at fault
         return Verdict(Outcome.UNDECIDED, name, _describe_failures(failed))
     if not any(result.is_routed for result in results):

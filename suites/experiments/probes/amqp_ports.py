@@ -27,6 +27,7 @@ from pytest_rmqha.testing import (
     Location,
     Node,
     Note,
+    Severity,
     Stage,
     ToolFailed,
     Verdict,
@@ -340,4 +341,11 @@ def check_ports(
     diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
     # A slow machine does not explain a port that fails beside one that served its clients throughout.
     has_working_port = any(port not in unserved for port in ports)
-    return check("every_port_outlives_each_broker", not problems, reason, diagnosis, timed=not has_working_port)
+    return check(
+        "every_port_outlives_each_broker",
+        not problems,
+        reason,
+        diagnosis,
+        timed=not has_working_port,
+        severity=Severity.OUTAGE,
+    )

@@ -32,6 +32,7 @@ from pytest_rmqha.testing import (
     Note,
     Outcome,
     PortState,
+    Severity,
     Verdict,
     check,
     format_count,
@@ -197,7 +198,14 @@ def check_certificates(ports: Sequence[TlsPort], now: datetime) -> Verdict:
     else:
         reason = f"none is out of date on {format_count(len(readable), 'TLS port')}"
     diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
-    return check("certificates_are_valid", not problems, reason, diagnosis, Count(len(problems), "certificates"))
+    return check(
+        "certificates_are_valid",
+        not problems,
+        reason,
+        diagnosis,
+        Count(len(problems), "certificates"),
+        severity=Severity.OUTAGE,
+    )
 
 
 def list_certificate_notes(ports: Iterable[TlsPort], now: datetime) -> Iterator[Note]:

@@ -76,6 +76,20 @@ def test_the_document_shows_what_was_understood(session: Session, shop: Path, la
     assert Checkout(manifest.own_folder, shop.parent).find(Location("shop/haproxy.cfg").file) == "shop/haproxy.cfg"
 
 
+def test_what_the_header_calls_untested_is_in_the_manifest_and_on_the_first_page(session: Session, shop: Path) -> None:
+    mqtt = "listen mqtt\n  bind :1883\n  server mq1 mq1:1883 check\n"
+    write_files(shop, {"haproxy.cfg": HAPROXY + mqtt, "old/rabbitmq.conf": "heartbeat = 5\n"})
+
+    manifest, folder = run(session, shop)
+
+    port, files = [item for item in manifest.untested if item.code == "note"]
+    assert port.names[0].startswith("port 1883 (") and port.names[0].endswith("haproxy.cfg:7)")
+    assert "old/rabbitmq.conf" in files.text
+    first_page, _, _ = (folder / "verdict.html").read_text().partition("<nav")
+    assert "port 1883" in first_page
+    assert first_page.count("old/rabbitmq.conf") == 1
+
+
 def test_checkouts_of_one_deployment_merge_and_resume_until_it_changes(session: Session, shop: Path) -> None:
     copy = shutil.copytree(shop, shop.with_name("copy"))
     first, second = run(session, shop)[0], run(session, copy)[0]

@@ -20,6 +20,7 @@ ABSENT = (
     "BROKEN the_vip_is_taken_over: not at all, budget 10 s; see lb1/keepalived.conf: nothing says track_script "
     "(no check is tracked), reference/haproxy.cfg:7: retries 0"
 )
+UNTESTED = "real servers and their network; power cuts; your application; promises of the nightly profile (1)"
 
 
 def failed(name: str, *verdicts: str, error: str = "") -> dict[str, object]:
@@ -56,6 +57,7 @@ def test_github_annotation_points_at_the_suspect_line(
         "heartbeat 0 s. Look at: heartbeat = 0 (0 never notices, two to three are waited)\n"
         "::error file=ops/rmq/lb1/keepalived.conf,line=1,title=G7 failed::not at all, budget 10 s. "
         "Look at: nothing says track_script (no check is tracked)\n"
+        f"::notice title=not tested::{UNTESTED}\n"
     )
 
 
@@ -71,11 +73,11 @@ def test_shared_suspect_line_is_shown_once_and_failures_come_first(
         capsys, "annotations", write_run(tmp_path, old_manifest("one", *failing, settings={"config": "/x/ops/rmq"}))
     )
 
-    first, second = out.splitlines()
+    first, second, _untested = out.splitlines()
     assert first.startswith(
-        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 V1 failed::V1: a client stayed connected never"
+        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 V1 failed::G2: a client stayed connected 80.4 s"
     )
-    assert "%0AG2: a client stayed connected 80.4 s" in first
+    assert "%0AV1: a client stayed connected never" in first
     assert second == "::warning title=N2 undecided::ToolFailed: no, engine: x"
 
 
@@ -86,15 +88,18 @@ def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsy
     issues = json.loads(run_report(capsys, "annotations", folder, "--format=gitlab"))
 
     places = [(one["location"]["path"], one["location"]["lines"]["begin"], one["severity"]) for one in issues]
-    assert places == [("ops/rmq/rabbitmq.conf", 2, "critical"), ("ops/rmq", 1, "critical")]
+    assert places == [("ops/rmq/rabbitmq.conf", 2, "critical"), ("ops/rmq", 1, "critical"), ("ops/rmq", 1, "info")]
     assert all({"description", "check_name", "fingerprint"} <= one.keys() for one in issues)
-    assert len({one["fingerprint"] for one in issues}) == 2
+    assert len({one["fingerprint"] for one in issues}) == 3
 
 
-def test_a_passing_run_has_nothing_to_show(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_passing_run_shows_only_what_was_not_tested(
+    tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     folder = write_run(tmp_path, old_manifest("one"))
-    assert run_report(capsys, "annotations", folder) == ""
-    assert json.loads(run_report(capsys, "annotations", folder, "--format=gitlab")) == []
+    assert run_report(capsys, "annotations", folder) == f"::notice title=not tested::{UNTESTED}\n"
+    [issue] = json.loads(run_report(capsys, "annotations", folder, "--format=gitlab"))
+    assert (issue["severity"], issue["description"]) == ("info", f"not tested: {UNTESTED}")
 
 
 def test_summary_shows_the_result_the_failed_rows_and_the_change(

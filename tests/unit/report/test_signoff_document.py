@@ -111,12 +111,10 @@ def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
     text = render_document(
         tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *more], not_reached=["x.py::test_it_holds"])
     ).text
-    assert (
-        "Not reached before the run ended x.py::test_it_holds Requires the profile “nightly” N3 killing a "
-        "mirror or follower does not move the queue leader" in text
-    )
+    assert "x.py::test_it_holds not reached before the run ended" in text
+    assert "promises of the nightly profile (1) N3 killing a mirror or follower does not move the queue leader" in text
     assert "3node has 3 brokers, it takes exactly 1 B13 a single broker" in text
-    assert "In shard 2/3 N2" in text
+    assert "in shard 2/3 N2" in text
 
 
 def test_checksum_covers_the_checksum_file_which_omits_the_document(tmp_path: Path) -> None:

@@ -4,23 +4,21 @@ from __future__ import annotations
 
 import re
 from string import Formatter
-from types import SimpleNamespace
 
 import pytest
 
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report.charts.outage_chart import GROUPS
-from pytest_rmqha.report.html.content import TRANSLATED_REASONS, translate_reason
 from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
+from pytest_rmqha.report.untested import translate_untested
+from pytest_rmqha.results import untested
 from pytest_rmqha.results.metrics.phases import PhaseKind
-from pytest_rmqha.results.model import RESULTS, Deselected, Reason, requires_profile
+from pytest_rmqha.results.model import RESULTS, Deselected, Manifest, Reason, requires_profile
 from pytest_rmqha.results.overall import OpenReason
 from pytest_rmqha.results.runs import records, shards
 from pytest_rmqha.results.worst_outages import Disruption
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.session.markers import Marks
-from pytest_rmqha.session.selection import explain_deselection
 from pytest_rmqha.settings.settings import LANGUAGES as SETTING
 
 CHINESE = re.compile(r"[\u4e00-\u9fff]")
@@ -62,30 +60,34 @@ def test_every_computed_key_exists(words: Words) -> None:
         {f"open_{why}" for why in OpenReason if why is not OpenReason.AUDIT}
         | {f"outage_{disruption}" for disruption in Disruption}
         | {f"group_{group}" for group in GROUPS}
-        | {f"why_{code}" for code in TRANSLATED_REASONS}
     )
     assert wanted - words.texts.keys() == set()
 
 
+def test_every_kind_of_untested_item_is_translated() -> None:
+    english = {code: values_in(text) for code, text in untested.TEXTS.items()}
+
+    assert {code: values_in(text) for code, text in texts_zh.UNTESTED.items()} == english
+    assert [text for text in texts_zh.UNTESTED.values() if not CHINESE.search(text)] == []
+
+
 def test_built_in_reasons_are_translated() -> None:
     """The reasons are worded as in the code that deselects tests."""
-    gate = SimpleNamespace(
-        profile="gate", campaign=None, replay=None, servers=None, allow_clients=False, upgrade_first=False
-    )
-    own = SimpleNamespace(**vars(gate), is_reference=False)
-    shown = Marks(kind=catalogue.DEMONSTRATION)
     reasons = [
         requires_profile("nightly"),
-        explain_deselection(shown, own, None, {}),  # type: ignore[arg-type]
         shards.why_elsewhere(2, 3),
         records.NOT_CHOSEN,
         records.ONLY_SCHEDULES,
         Reason("passed", "passed_earlier", run="run-1"),
-        Reason("failed", "failed_earlier", run="run-1"),
+        Reason("it would reach mysql", "withheld"),
     ]
-    wording = [translate_reason(LANGUAGES["zh"], Deselected.because(reason, "a", ())) for reason in reasons]
-    assert [reason for reason, words in zip(reasons, wording, strict=True) if not CHINESE.search(words)] == []
-    assert translate_reason(LANGUAGES["zh"], Deselected("a", (), "no haproxy here")) == "no haproxy here"
+    left_out = [Deselected.because(reason, "a", ("N1",)) for reason in reasons]
+    items = [item for item in Manifest(run="r", settings={}, scenarios=[], left_out=left_out).untested if item.ids]
+
+    wording = [translate_untested(LANGUAGES["zh"], item) for item in items]
+
+    assert len(wording) == len(reasons)
+    assert [text for text in wording if not CHINESE.search(text)] == ["it would reach mysql"]
 
 
 def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:

@@ -19,7 +19,10 @@ def test_safe_run_is_summarised() -> None:
         make_record("N5", play="kill", outage=4.25),
         make_record("S1", DEMONSTRATION, play="restarts", outage=90.0, lost=500),
         make_record("S2", play="restarts", outage=90.0, lost=500),
-        left_out=[Deselected("a", ("N3",), "nightly", code="profile"), Deselected("b", ("C2",), "requires a RAM node")],
+        left_out=[
+            Deselected("a", ("N3",), "nightly", code="profile", profile="nightly"),
+            Deselected("b", ("C2",), "requires a RAM node"),
+        ],
         again="rmqha verify",
     )
 
@@ -29,6 +32,8 @@ def test_safe_run_is_summarised() -> None:
         "queue leader killed (N1 N5)                                   0   4.2 s  passed",
         "rolling restart, mirrors unsynchronised (S1 S2)  500 (intended)  90.0 s  passed",
         "",
+        "not tested: real servers and their network; power cuts; your application; promises of the nightly",
+        "  profile (1)",
         "2 tests deselected (see -v): 1 by profile, 1 not applicable",
         "6 tests: 5 promise tests, 1 demonstration; 6 passed",
         "to repeat: rmqha verify",

@@ -214,7 +214,7 @@ def test_each_finding_annotates_its_own_line(tmp_path):
     (tmp_path / LINE.file).touch()
     manifest = make_manifest(FIRST, BLOCKED, make_failed_record("R9", STOPPED))
 
-    error, notice = build_annotations(manifest, Checkout(str(tmp_path), tmp_path))
+    error, notice, _untested = build_annotations(manifest, Checkout(str(tmp_path), tmp_path))
 
     assert (error.level, error.line, notice.level, notice.line) == ("error", 7, "notice", 9)
     assert error.text.startswith("Stops the upgrade at step 2 (title 2): it does not start.")

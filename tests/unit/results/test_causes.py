@@ -6,19 +6,19 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.diagnosis.rule import DECLARED
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.document import AcceptedFailure, build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.results.causes import (
     READ_EVIDENCE,
     REVIEW,
-    RULES_AGAINST_LOSS,
     UPGRADE,
     Change,
     list_changes,
     rank_causes,
 )
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
+from pytest_rmqha.results.runs.manifest import parse_manifest
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.summaries import make_failed_record, make_record, summarise
 
@@ -31,12 +31,14 @@ def suspect(line, fix):
     return Location("a.cfg", line, "text", "why", fix)
 
 
-OPEN = make_failed_record("G9", fail("no_open_doors", suspect(1, "Require a login.")))
+OPEN = make_failed_record("G9", fail("no_open_doors", suspect(1, "Require a login."), severity=Severity.EXPOSURE))
 SLOW = make_failed_record("V2", fail("stalls", suspect(2, "Check faster."), value=12, unit="s"))
 NEVER = make_failed_record(
     "V4", fail("moves", suspect(3, "Check faster."), suspect(4, "Track it."), value=math.inf, unit="s")
 )
-RISK = make_failed_record("G3", fail("each_queue_has_its_replicas", suspect(5, "Replicate.")))
+RISK = make_failed_record(
+    "G3", fail("each_queue_has_its_replicas", suspect(5, "Replicate."), severity=Severity.RISK, risks_loss=True)
+)
 LOST = make_failed_record("P3", fail("own", suspect(6, "Pause."), value=3, unit="messages", limit=0, total=9), lost=3)
 
 
@@ -64,8 +66,17 @@ def test_changes_that_prevent_a_loss_come_before_those_for_outages():
     assert fixes[3:] == ["Lower net_ticktime.", "Check faster.", "Require a login."]
 
 
-def test_rules_against_loss_exist():
-    assert set(RULES_AGAINST_LOSS) - {rule.id for rule in DECLARED} == set()
+def test_run_that_stored_no_severities_is_ranked_as_before():
+    def without_severity(record):
+        return replace(record, checks=tuple(replace(check, severity=None, risks_loss=False) for check in record.checks))
+
+    records = [without_severity(record) for record in (OPEN, RISK, SLOW)]
+    stored = Manifest(run="r", settings={}, scenarios=records, left_out=[]).as_dict()
+
+    manifest = parse_manifest(stored)
+
+    assert [problem.severity for problem in manifest.problems] == ["outage", "risk", "exposure"]
+    assert list_changes(manifest.scenarios)[0].fix == "Replicate."
 
 
 def test_summary_ends_with_each_fix_once_and_the_most_serious_cause():

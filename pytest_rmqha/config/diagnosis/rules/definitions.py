@@ -45,6 +45,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.severity import Severity
 
 DROPS_MESSAGES = "definitions.drops-messages"
 
@@ -72,6 +73,7 @@ _AUTOMATIC_SYNC = r'.*"ha-sync-mode":\s*"automatic"'
 
 rule(
     id="definitions.promotes-unsynchronised",
+    severity=Severity.LOSS,
     pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"always"',
     needs="has_mirrors",
     symptoms=[Symptom.LOSS],
@@ -100,6 +102,7 @@ rule(
 )
 rule(
     id="definitions.manual-sync",
+    severity=Severity.LOSS,
     pattern=r'.*"ha-sync-mode":\s*"manual"',
     needs="has_mirrors",
     symptoms=[Symptom.SYNCHRONISED],
@@ -112,6 +115,7 @@ rule(
 
 @finder_rule(
     id="definitions.no-automatic-sync",
+    severity=Severity.LOSS,
     pattern=r'.*"ha-(sync-)?mode"',
     needs="has_mirrors",
     symptoms=[Symptom.SYNCHRONISED],
@@ -132,6 +136,7 @@ def find_policies_without_sync_mode(context: Context) -> Iterator[Place]:
 
 @rule(
     id="definitions.small-quorum",
+    severity=Severity.LOSS,
     file="topology.json",
     also_in="definitions.json",
     pattern=r'.*"x-quorum-initial-group-size"',
@@ -151,6 +156,7 @@ def has_few_members(text: str, _: Context) -> bool:
 
 @finder_rule(
     id="definitions.declared-before-clustering",
+    severity=Severity.LOSS,
     pattern=r'.*"x-queue-type"',
     symptoms=[Symptom.REPLICAS],
     warns=True,
@@ -224,6 +230,7 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
 
 @rule(
     id="definitions.single-copy",
+    severity=Severity.LOSS,
     pattern=r'.*"ha-(mode|params)"',
     needs="has_mirrors",
     rank=1,
@@ -245,6 +252,7 @@ def keeps_one_copy(text: str, _: Context) -> bool:
 
 rule(
     id="definitions.no-mirroring-policy",
+    severity=Severity.LOSS,
     required=r'.*"ha-mode"',
     setting="ha-mode",
     needs="has_mirrors",
@@ -258,6 +266,7 @@ rule(
 
 @finder_rule(
     id="definitions.classic-queue",
+    severity=Severity.LOSS,
     pattern=r'.*"x-queue-type"',
     rank=1,
     symptoms=[Symptom.POLICY],
@@ -294,6 +303,7 @@ def is_in_another_vhost(policy: Entry, context: Context) -> bool:
 
 rule(
     id="definitions.policy-in-another-vhost",
+    severity=Severity.LOSS,
     pattern=r'.*"vhost"',
     entries=EntryFilter("policies", is_in_another_vhost),
     needs="has_mirrors",
@@ -307,6 +317,7 @@ rule(
 
 @rule(
     id="definitions.policy-misses-queue",
+    severity=Severity.LOSS,
     pattern=r'.*"(pattern|apply-to)"',
     needs="has_mirrors",
     rank=1,
@@ -348,6 +359,7 @@ def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Ent
 
 @rule(
     id=DROPS_MESSAGES,
+    severity=Severity.LOSS,
     also_in="topology.json",
     pattern=r'.*"(x-)?(message-ttl|expires|max-length(-bytes)?)"',
     symptoms=[Symptom.DROPPED],
@@ -365,6 +377,7 @@ def drops_early(text: str, _: Context) -> bool:
 
 @finder_rule(
     id="definitions.not-durable",
+    severity=Severity.LOSS,
     pattern=r'.*"durable"\s*:\s*false',
     symptoms=[Symptom.DECLARED_THINGS],
     warns=True,

@@ -35,6 +35,7 @@ from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, managem
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.objectives import SHORT_TICK
+from pytest_rmqha.model.severity import Severity
 
 MIN_HEARTBEAT = 5
 """Seconds. With a shorter heartbeat, busy clients are disconnected (rabbitmq.com/docs/heartbeats)."""
@@ -200,6 +201,7 @@ def lacks_proxy_header(_: str, context: Context) -> bool:
 
 @rule(
     id="rabbitmq.partition-strategy",
+    severity=Severity.LOSS,
     pattern=_STRATEGY,
     required=_STRATEGY,
     setting="cluster_partition_handling",
@@ -292,6 +294,7 @@ def _compute_table_wait(context: Context) -> int | None:
 
 rule(
     id="rabbitmq.lossy-partition-strategy",
+    severity=Severity.LOSS,
     pattern=r"\s*cluster_partition_handling\s*=\s*(ignore|autoheal)",
     needs="has_partition_strategies",
     rank=1,
@@ -303,6 +306,7 @@ rule(
 )
 rule(
     id="rabbitmq.force-boot",
+    severity=Severity.LOSS,
     file="rabbitmq-env.conf",
     pattern=r".*\bforce_(boot|load)\b",
     rank=1,
@@ -317,6 +321,7 @@ rule(
 )
 rule(
     id="rabbitmq.reset-at-start",
+    severity=Severity.LOSS,
     file=START_SCRIPTS,
     pattern=r"(?=.*\brabbitmqctl\b).*\b(force_)?reset\b",  # rabbitmqctl -n rabbit@mq2 reset
     symptoms=[Symptom.FORMED, Symptom.LOSS, Symptom.REPLICAS, Symptom.SYNCHRONISED, Symptom.DECLARED_THINGS],
@@ -359,6 +364,7 @@ def find_unknown_pause_nodes(context: Context) -> Iterator[Place]:
 
 rule(
     id="rabbitmq.partitions-ignored",
+    severity=Severity.LOSS,
     pattern=rf"{_STRATEGY}\s*=\s*ignore\b",
     needs="has_partition_strategies",
     symptoms=[Symptom.HEALED],
@@ -369,6 +375,7 @@ rule(
 )
 rule(
     id="rabbitmq.no-partition-recovery",
+    severity=Severity.LOSS,
     pattern=rf"{_STRATEGY}\.pause_if_all_down\.recover\s*=\s*ignore\b",
     needs="has_partition_strategies",
     symptoms=[Symptom.HEALED],
@@ -379,6 +386,7 @@ rule(
 )
 rule(
     id="rabbitmq.no-partition-strategy",
+    severity=Severity.LOSS,
     required=_STRATEGY,
     setting="cluster_partition_handling",
     needs="has_partition_strategies",

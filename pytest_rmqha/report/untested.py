@@ -1,0 +1,38 @@
+"""Words the manifest's list of untested things for the reports."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_rmqha.model.notes import NAMES_IN_SUMMARY
+from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.results.model import Untested
+
+
+def translate_untested(words: Words, item: Untested) -> str:
+    """Return the item's text, without its names. What a test or a deployment has worded stays in English."""
+    template = words.untested.get(item.code)
+    return template.format(**item.details) if template else item.text
+
+
+def describe_untested(words: Words, item: Untested, most_names: int = NAMES_IN_SUMMARY) -> str:
+    """Return the item's text after the first of its names or scenario ids."""
+    text = translate_untested(words, item)
+    names = item.names or item.ids
+    if not names:
+        return text
+    shown = ", ".join(names[:most_names])
+    if len(names) > most_names:
+        shown = words("and_more", shown=shown, n=len(names) - most_names)
+    return f"{shown}: {text}"
+
+
+def describe_general_limits(words: Words, items: Sequence[Untested]) -> str:
+    """Return the items that are not about this stack in particular, in one line."""
+    return words("semicolon").join(translate_untested(words, item) for item in items if item.is_general)
+
+
+def list_untested_lines(words: Words, items: Sequence[Untested]) -> list[str]:
+    """Return a line for each item about this stack, and one for all others."""
+    lines = [describe_untested(words, item) for item in items if not item.is_general]
+    return [*lines, describe_general_limits(words, items)]

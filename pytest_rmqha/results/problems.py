@@ -1,0 +1,90 @@
+"""Collects the problems of a run. The manifest has this list, and every report shows it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import zip_longest
+
+from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.results.causes import Cause, list_causes, sort_causes
+from pytest_rmqha.results.model import FAILED, Check, Error, Manifest, Problem, ScenarioRecord, name_outcome
+from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
+
+VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
+"""The exception types whose message is shown without the type."""
+
+
+def collect_problems(manifest: Manifest) -> list[Problem]:
+    """Return the refused lines, the problems of the tests by their severity, and the failures of a resumed run."""
+    records = manifest.scenarios
+    upgrade_causes = []
+    for record in records:
+        checks = [check for check in list_repeating_checks([record]) if not check.accepted]
+        upgrade_causes += [Cause(record, check) for check in checks]
+
+    problems = []
+    for cause in sort_causes([*upgrade_causes, *list_causes(omit_upgrade_findings(records))]):
+        problem = _to_problem(cause)
+        problems.append(replace(problem, source="upgrade") if cause in upgrade_causes else problem)
+    return [*_list_refusals(manifest), *dict.fromkeys(problems), *_list_earlier_failures(manifest)]
+
+
+def collect_test_problems(record: ScenarioRecord) -> list[Problem]:
+    """Return the problems of one test in the order of its checks, for reports that are made before the run ends."""
+    return list(dict.fromkeys(_to_problem(cause) for cause in list_causes([record])))
+
+
+def _to_problem(cause: Cause) -> Problem:
+    record = cause.record
+    reported = cause.problem
+    is_check = isinstance(reported, Check)
+    return Problem(
+        source="check" if is_check else "exception",
+        result=name_outcome(record.outcome),
+        severity=cause.severity,
+        message=describe_problem(reported),
+        name=reported.name if isinstance(reported, Check) else reported.type,
+        ids=record.ids,
+        nodeid=record.nodeid,
+        kind=record.kind,
+        locations=reported.locations,
+        findings=reported.findings,
+        fix=reported.fix if isinstance(reported, Check) else "",
+    )
+
+
+def describe_problem(problem: Check | Error) -> str:
+    """Return the message, after the type of an exception that is not a verdict. Without one, return a name instead."""
+    if isinstance(problem, Check):
+        return problem.message or f"the check {problem.name} did not pass"
+    if not problem.message:
+        return f"{problem.type or 'an exception'} was raised without a message"
+    if problem.type in VERDICT_ERRORS:
+        return problem.message
+    return f"{problem.type}: {problem.message}"
+
+
+def _list_refusals(manifest: Manifest) -> Iterator[Problem]:
+    for line, location in zip_longest(manifest.refused, manifest.refused_locations):
+        yield Problem(
+            source="refusal",
+            result=FAILED,
+            severity=Severity.NO_START,
+            message=line or str(location),
+            locations=(location,) if location else (),
+        )
+
+
+def _list_earlier_failures(manifest: Manifest) -> Iterator[Problem]:
+    for test in manifest.left_out:
+        if test.has_failed:
+            yield Problem(
+                source="earlier_run",
+                result=FAILED,
+                severity=Severity.OTHER,
+                message=test.reason,
+                ids=test.ids,
+                nodeid=test.nodeid,
+                kind=test.kind,
+            )

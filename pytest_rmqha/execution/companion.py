@@ -10,9 +10,10 @@ from typing import Any
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, Withdrawn
 from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.execution.repetition import is_harness_failure, may_be_unsafe
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.scenarios.experiment import Companion, Steps
 from pytest_rmqha.scenarios.sharing import FaultSharing, resume
@@ -61,6 +62,7 @@ class CompanionRun(FaultSharing):
         self._observation: Any = None
         self._result: Any = None
         self._error: BaseException | None = None
+        self._early_error: BaseException | None = None  # an error of the harness before the fault, and any check
 
     @contextlib.contextmanager
     def offer(self) -> Iterator[None]:
@@ -74,6 +76,13 @@ class CompanionRun(FaultSharing):
     def before_fault(self, fault: Fault) -> None:
         if not self._has_reached(_Progress.ABSENT):
             return
+        with recording() as verdicts:
+            self._load(fault)
+        if is_harness_failure(self._error, verdicts):
+            self._early_error = self._error
+
+    def _load(self, fault: Fault) -> None:
+        """Lease the stack, and run the steps up to the fault."""
         with self._keeping_error():
             if not self._companion.accepts(self._lead, fault):
                 return
@@ -149,17 +158,10 @@ class CompanionRun(FaultSharing):
             self._lead.request_rebuild()
         if stage.is_timeline_incomplete:  # its audit has replaced the watcher, so the lead's would find nothing
             self._lead.is_timeline_incomplete = True
-        if isinstance(self._error, Withdrawn) and not _may_be_unsafe(stage):
+        if isinstance(self._error, Withdrawn) and not may_be_unsafe(stage):
             stage.timeline.add(EventKind.NOTE, stage.name, f"runs alone later: {self._error}")
         else:
-            self._record(Observed.of(stage, self._result, self._error, is_over=is_finished))
-
-
-def _may_be_unsafe(stage: Stage) -> bool:
-    """Return whether a safety check has failed, or confirmed messages are missing from a queue that was seen empty."""
-    for workload in stage.workloads:
-        for batch in workload.batches:
-            streams = batch.history.streams if batch.history else ()
-            if any(stream.queue in batch.swept and stream.unseen.count() for stream in streams):
-                return True
-    return any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
+            observed = Observed.of(stage, self._result, self._error, is_over=is_finished)
+            has_only_early_error = self._error is not None and self._error is self._early_error
+            observed.is_repeatable = has_only_early_error and not may_be_unsafe(stage)
+            self._record(observed)

@@ -42,6 +42,10 @@ class Observed:
     load: LoadRun | None = None
     safety: tuple[Verdict, ...] = ()
     """The safety checks of the lease that did not pass."""
+    is_repeatable: bool = False
+    """Whether ``error`` is a failure of the harness before the first fault, so that the attempt has shown nothing."""
+    first_error: BaseException | None = None
+    """If this is a second attempt, the error that ended the first."""
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:

@@ -76,6 +76,11 @@ class Chaos:
         self._refused: list[Fault] = []
 
     @property
+    def has_begun(self) -> bool:
+        """Return whether a fault was requested, whatever became of it."""
+        return bool(self._active or self._confirmed or self._refused)
+
+    @property
     def missed(self) -> tuple[str, ...]:
         """Return the titles of the faults that were requested but never confirmed in effect."""
         confirmed = {fault.title for fault in self._confirmed}

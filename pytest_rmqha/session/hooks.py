@@ -38,6 +38,7 @@ from pytest_rmqha.session.uncollected import narrowed
 
 pytest_plugins = (
     "pytest_rmqha.session.stack_fixture",
+    "pytest_rmqha.session.repetition",
     "pytest_rmqha.session.stage_fixture",
     "pytest_rmqha.session.output.terminal_summary",
 )

@@ -25,6 +25,8 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.observations import OBSERVED, judge_stated_load, report_observation
 from pytest_rmqha.session.recorder import PHASES, Phases, add_verdicts, classify
 
+WANTS_LEASE: pytest.StashKey[bool] = pytest.StashKey()
+"""Set once a test has asked for a lease of its own, even if that could not begin."""
 STAGE: pytest.StashKey[Stage] = pytest.StashKey()
 """The stage of a test that has a lease of its own."""
 LEASE: pytest.StashKey[contextlib.AbstractContextManager[Stage]] = pytest.StashKey()

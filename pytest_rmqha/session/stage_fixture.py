@@ -42,8 +42,9 @@ from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.notes import CAMPAIGN, note_untested_power_cuts
 from pytest_rmqha.session.observations import OBSERVED, judge_stated_load, report_observation
 from pytest_rmqha.session.output import allure_view, failure_evidence
-from pytest_rmqha.session.own_lease import LEASE, STAGE, end_lease_afterwards, end_lease_if_uncalled
+from pytest_rmqha.session.own_lease import LEASE, STAGE, WANTS_LEASE, end_lease_afterwards, end_lease_if_uncalled
 from pytest_rmqha.session.recorder import is_scenario, save_failures
+from pytest_rmqha.session.repetition import allows_repetition, note_repetition
 from pytest_rmqha.session.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
@@ -58,6 +59,7 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
     """Lease the stack to one test. ``fixtures.rmq_stage`` delegates to this."""
     item = request.node
     _require_disks(item, rmq_stack)
+    item.stash[WANTS_LEASE] = True
     leased = _lease_for(item.function, item.name, request, rmq_stack)
     stage = leased.__enter__()
     item.stash[STAGE] = stage
@@ -141,7 +143,10 @@ def rmq_observe(
     def observe(play: Callable[[Stage], Any]) -> Any:
         _require_disks(request.node, rmq_stack)
         variant = request.node.stash[MARKS].variant
-        observed = _rmq_observations.of(play, lambda: _lease_for(play, play.__name__, request, rmq_stack), variant)
+        lease = partial(_lease_for, play, play.__name__, request, rmq_stack)
+        observed = _rmq_observations.of(play, lease, variant, may_repeat=partial(allows_repetition, request.node))
+        if observed.first_error:
+            note_repetition(request.node, observed.name, observed.first_error)
         request.node.stash[OBSERVED] = observed
         request.node.stash.setdefault(OBSERVED_SAFETY, []).extend(observed.safety)
         report_observation(request.node, observed)

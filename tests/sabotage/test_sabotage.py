@@ -43,6 +43,7 @@ PLANTED = {
 OWN_IDS = {"test_an_application_without_confirms": "A3"}
 """The summary names a test by its scenario id alone if no other test has that id."""
 TWINS = tuple(f"test_the_ordinary_{name}" for name in ("load", "kill", "cut", "vip", "application"))
+REPEATED = "test_a_request_that_times_out_before_the_fault"
 
 
 @pytest.mark.parametrize("name", PLANTED)
@@ -62,9 +63,16 @@ def test_same_scenario_passes_without_the_defect(inner: InnerRun, name: str) -> 
     assert outcome == "passed", details[:3000]
 
 
+def test_time_out_before_the_first_fault_ends_in_a_verdict(inner: InnerRun) -> None:
+    outcome, details = inner.outcomes[REPEATED]
+
+    assert outcome == "passed", details[:3000]
+    assert re.search(rf"repeated: {REPEATED}: run a second time.*NoAnswer", inner.output, re.DOTALL)
+
+
 def test_run_with_planted_defects_fails(inner: InnerRun) -> None:
     assert inner.code == 1, inner.output[-3000:]
-    assert set(inner.outcomes) == set(PLANTED) | set(TWINS)
+    assert set(inner.outcomes) == {*PLANTED, *TWINS, REPEATED}
 
 
 def test_the_summary_names_every_error_and_the_test_it_is_from(inner: InnerRun) -> None:

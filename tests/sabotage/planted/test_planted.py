@@ -30,6 +30,7 @@ from tests.support import planted_defects as defects
 
 pytestmark = pytest.mark.rmq_scenario("N1")
 ENOUGH = sabotage.AT + 150
+ATTEMPTS: list[Stage] = []
 
 
 def ordinary_load(stage: Stage, until: Callable[[], bool] = lambda: True) -> None:
@@ -164,6 +165,14 @@ def test_a_vip_held_twice(rmq_stage: Stage) -> None:
         ordinary_vip(rmq_stage)
     finally:
         other.containers.must(other.service, "ip", "addr", "del", *address)
+
+
+def test_a_request_that_times_out_before_the_fault(rmq_stage: Stage) -> None:
+    """Only the first attempt gives the management API too little time."""
+    ATTEMPTS.append(rmq_stage)
+    if len(ATTEMPTS) == 1:
+        rmq_stage.cluster.nodes[0].api.get("definitions", timeout=1e-6)
+    ordinary_load(rmq_stage)
 
 
 def test_a_checker_with_an_empty_history(rmq_stage: Stage) -> None:

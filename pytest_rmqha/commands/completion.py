@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import re
 from collections.abc import Iterator
+from pathlib import Path
 
 import shtab
 
@@ -11,23 +13,53 @@ from pytest_rmqha.commands import index
 from pytest_rmqha.settings.options import OPTIONS
 
 SHELLS = ("bash", "zsh", "fish")
-PATH_COMPLETERS = {"DIR": shtab.DIRECTORY, "FILE": shtab.FILE, "DEPLOYMENT": shtab.FILE}
-"""By the placeholder of an argument."""
+FOLDER_PLACEHOLDERS = ("DIR", "RESULTS")
+FILE_PLACEHOLDERS = ("FILE", "NAME|FILE", "DEPLOYMENT", "RUN", "BEFORE", "NOW", "[--] PYTEST-ARGUMENTS")
+"""These stand for a file or a folder."""
+_REPEATED_OPERAND = re.compile(r'"\(\*\)::?')
+"""Matches the start of ``"(*):a run:_files"``. shtab writes it so, but Zsh then completes only the first operand."""
+SETUP_COMMANDS = {
+    "bash": ("rmqha completion bash > ~/.rmqha.bash", "echo 'source ~/.rmqha.bash' >> ~/.bashrc"),
+    "zsh": (
+        "mkdir -p ~/.zfunc && rmqha completion zsh > ~/.zfunc/_rmqha",
+        "echo 'fpath+=(~/.zfunc); autoload -Uz compinit; compinit' >> ~/.zshrc",
+    ),
+    "fish": (
+        "mkdir -p ~/.config/fish/completions",
+        "rmqha completion fish > ~/.config/fish/completions/rmqha.fish",
+    ),
+}
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("completion")
+    parser = subparsers.add_parser("completion", description=_format_description())
     parser.add_argument("shell", choices=SHELLS)
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    print(shtab.complete(_build_complete_parser(), arguments.shell))
+    script = shtab.complete(_build_complete_parser(), arguments.shell)
+    if arguments.shell == "zsh":
+        script = _REPEATED_OPERAND.sub('"*:', script)
+    print(script)
     return 0
 
 
+def _format_description() -> str:
+    lines = [
+        "Print the completion script for a shell.",
+        "",
+        "Save it once with the commands below, and open a new shell.",
+        "Save it again after you upgrade rmqha.",
+        "If ~/.zshrc already runs compinit, add only fpath+=(~/.zfunc), above that line.",
+    ]
+    for shell, commands in SETUP_COMMANDS.items():
+        lines += ["", f"{shell}:", *(f"  {command}" for command in commands)]
+    return "\n".join(lines)
+
+
 def _build_complete_parser() -> argparse.ArgumentParser:
-    """Return a parser with every command, and with the options that its help shows."""
+    """Return a parser with every command, and with all of its options."""
     root = argparse.ArgumentParser(prog="rmqha")
     subparsers = root.add_subparsers()
     for name, summary in index.SUMMARIES.items():
@@ -35,8 +67,10 @@ def _build_complete_parser() -> argparse.ArgumentParser:
 
     choices = {option.short: option.choices for option in OPTIONS if option.choices}
     for action in _list_actions(root):
-        if action.metavar in PATH_COMPLETERS:
-            action.complete = PATH_COMPLETERS[action.metavar]  # type: ignore[attr-defined]
+        if action.metavar in FOLDER_PLACEHOLDERS:
+            action.complete = shtab.DIRECTORY  # type: ignore[attr-defined]
+        elif action.metavar in FILE_PLACEHOLDERS or action.type is Path:
+            action.complete = shtab.FILE  # type: ignore[attr-defined]
         elif action.option_strings and action.nargs != 0 and not action.choices:
             action.choices = choices.get(action.option_strings[0])
     return root

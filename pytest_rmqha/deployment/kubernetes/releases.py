@@ -144,8 +144,10 @@ def _read_terraform(path: Path, manifests: Manifests) -> Iterator[HelmRelease]:
         repository = _read_attribute(block, "repository", manifests)
         if repository and repository.startswith("oci://"):
             chart = f"{repository.rstrip('/')}/{chart}"
-        elif repository:
+        elif repository and "://" in repository:
             arguments += ["--repo", repository]
+        elif repository:  # the name from "helm repo add", which --repo does not accept
+            chart = f"{repository}/{chart.rpartition('/')[2]}"
         if version := _read_attribute(block, "version", manifests):
             arguments += ["--version", version]
 

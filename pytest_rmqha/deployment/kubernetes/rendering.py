@@ -20,6 +20,7 @@ from pytest_rmqha.model.notes import format_list
 
 MAX_ALTERNATIVES = 8
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+DEPENDENCY_FILES = (CHART_FILE, "requirements.yaml")
 INCLUDING_KEYS = ("resources", "bases", "components")
 KEYS_WITHOUT_EFFECT = ("apiVersion", "kind", "metadata", "namespace", "labels", "commonLabels", "commonAnnotations")
 """These change nothing that a run tests."""
@@ -30,28 +31,32 @@ _MENTIONS_BROKER_IMAGE = re.compile(
 """Matches ``repository: rabbitmq`` in a chart's values, or ``image: rabbitmq:4.1`` in a template."""
 _BROKER_DEPENDENCY = re.compile(r"name:\s*[\"']?rabbitmq(?:-ha)?[\"']?\s*$", re.MULTILINE)
 """Matches ``- name: rabbitmq`` among a chart's dependencies."""
+_ARCHIVE_SUFFIX = re.compile(r"-v?\d+\.\d+.*\.tgz$")
+"""Matches ``-12.0.1.tgz``."""
 
 
 def reject_kustomized(manifests: Manifests, paths: Sequence[Path]) -> None:
     """Raise UserInputError if a kustomization changes the resources in these files before they are applied."""
-    kustomizations = {
-        path.parent: _read_kustomization(path) for path in manifests.paths if path.name in KUSTOMIZATION_FILES
-    }
+    kustomizations = {path.parent: _read_mapping(path) for path in manifests.paths if path.name in KUSTOMIZATION_FILES}
     included = {folder: set(_list_included(folder, kustomizations)) for folder in kustomizations}
     nested = set().union(*included.values())
 
     roots = []
+    advice = []
     for folder, parts in included.items():
         has_brokers = not parts.isdisjoint(paths) or _has_patch(folder, kustomizations[folder], paths)
-        changes_them = any(_has_effect(kustomizations[part]) for part in (folder, *parts) if part in kustomizations)
-        if folder not in nested and has_brokers and changes_them:
+        layers = [kustomizations[part] for part in (folder, *parts) if part in kustomizations]
+        if folder not in nested and has_brokers and any(_has_effect(layer) for layer in layers):
+            command = f"kubectl kustomize {quote_path(folder)}"
+            if any("helmCharts" in layer for layer in layers):
+                command += " --enable-helm"
             roots.append(folder)
+            advice.append(_advise_rendering(manifests, folder, command))
     if roots:
-        advice = [_advise_rendering(manifests, root, f"kubectl kustomize {quote_path(root)}") for root in roots]
         raise _explain(manifests, "a kustomization", roots, advice)
 
 
-def _read_kustomization(path: Path) -> dict[str, yaml.Node]:
+def _read_mapping(path: Path) -> dict[str, yaml.Node]:
     try:
         root = parse_nodes(read_head(path))
     except yaml.YAMLError:
@@ -95,27 +100,40 @@ def find_broker_charts(manifests: Manifests) -> list[Path]:
             ]
             has_workload = any(_BROKER_TEMPLATE.search(text) for text in texts)
             names_broker = any(_MENTIONS_BROKER_IMAGE.search(text) for text in texts)
-            if (has_workload and names_broker) or _read_dependencies(chart):
+            if (has_workload and names_broker) or _depends_on_broker(chart):
                 charts.append(chart)
     return charts
 
 
-def _read_dependencies(chart: Path) -> str:
-    """Return the text that lists the chart's dependencies, if RabbitMQ is among them."""
-    for name in (CHART_FILE, "requirements.yaml"):
+def _depends_on_broker(chart: Path) -> bool:
+    for name in DEPENDENCY_FILES:
         _, _, dependencies = read_head(chart / name).partition("dependencies:")
         if _BROKER_DEPENDENCY.search(dependencies):
-            return dependencies
-    return ""
+            return True
+    return False
+
+
+def _lacks_dependency(chart: Path) -> bool:
+    """Return whether a dependency is missing from ``charts/``, where it is a folder or ``NAME-VERSION.tgz``."""
+    present = {_ARCHIVE_SUFFIX.sub("", path.name) for path in chart.glob("charts/*")}
+    return not present.issuperset(_list_dependency_names(chart))
+
+
+def _list_dependency_names(chart: Path) -> Iterator[str]:
+    for file in DEPENDENCY_FILES:
+        dependencies = _read_mapping(chart / file).get("dependencies")
+        for entry in dependencies.value if isinstance(dependencies, yaml.SequenceNode) else ():
+            if isinstance(entry, yaml.MappingNode):
+                yield from (str(value.value) for key, value in entry.value if key.value == "name")
 
 
 def explain_charts(manifests: Manifests, charts: Sequence[Path]) -> UserInputError:
     advice = []
     for chart in charts:
-        dependencies = _read_dependencies(chart)
         command = f"helm template rabbitmq {quote_path(chart)}"
-        if dependencies or "\ndependencies:" in read_head(chart / CHART_FILE):
-            command += " --dependency-update"
+        if _lacks_dependency(chart):
+            # "helm template --dependency-update" would ignore Chart.lock, and print its progress among the resources.
+            command = f"helm dependency build {quote_path(chart)} && {command}"
         advice.append(_advise_rendering(manifests, chart, command, " (add your own release name and --values)"))
     return _explain(manifests, "a Helm chart", charts, advice)
 

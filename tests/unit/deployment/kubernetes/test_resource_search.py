@@ -80,6 +80,12 @@ def test_kustomization_must_be_rendered_only_if_it_changes_the_resources(tmp_pat
     assert verify == f"rmqha verify {tmp_path}/rmqha-rendered"
 
 
+def test_kustomization_with_a_chart_is_rendered_with_helm_enabled(tmp_path):
+    folder = copy_resources(tmp_path, "operator")
+    write(folder, {"kustomization.yaml": "resources: [cluster.yaml]\nhelmCharts: [{name: shop}]\n"})
+    assert f"kubectl kustomize {folder} --enable-helm >" in list_commands(refuse(folder))[0]
+
+
 def test_hidden_chart_is_named_with_the_command_that_renders_it(tmp_path):
     template = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: {{ .Release.Name }}}\nimage: rabbitmq:4.1\n"
     write(tmp_path, {".deploy/Chart.yaml": CHART, ".deploy/templates/bus.yaml": template})
@@ -89,7 +95,11 @@ def test_hidden_chart_is_named_with_the_command_that_renders_it(tmp_path):
 def test_chart_that_depends_on_a_public_one_is_rendered_with_it(tmp_path):
     dependency = "dependencies:\n  - name: rabbitmq\n    repository: oci://registry.invalid/bitnamicharts\n"
     error = refuse(write(tmp_path, {"Chart.yaml": CHART + dependency}))
-    assert "--dependency-update" in list_commands(error)[0]
+    assert f"helm dependency build {tmp_path} && helm template" in list_commands(error)[0]
+
+    write(tmp_path, {"charts/rabbitmq-12.0.1.tgz": ""})
+
+    assert "helm dependency" not in list_commands(refuse(tmp_path))[0]
 
 
 HELM_SCRIPT = """

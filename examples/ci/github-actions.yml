@@ -35,7 +35,7 @@ jobs:
         run: |
           if [ ! -f images.tar ]; then
             rmqha images build
-            docker save --output images.tar $(cat images.txt)
+            xargs docker save --output images.tar < images.txt
           fi
 
   changes:

@@ -60,7 +60,7 @@ check:  ## run ruff, mypy and the fast tests (needs no engine)
 
 # The set-up steps take turns because each may run apt-get. The sabotage tests run alone, because brokers that compete
 # for the cores miss their time limits.
-test:  ## build the manual, and run ruff, mypy, the unit, plugin, contract, server and sabotage tests, and a sample of the audit
+test:  ## build the manual, and run ruff, mypy, the unit, plugin, contract, server and sabotage tests, the installed wheel, and a sample of the audit
 	@scripts/steps.sh $(SETUP) "unit lint docs test-images" "test-contract test-servers" test-sabotage
 
 test-images: images

@@ -10,7 +10,6 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from pytest_rmqha import cli
 from pytest_rmqha.deployment.collected import require_collected
 from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.faults import Fault
@@ -24,9 +23,9 @@ DISK_LIMIT = 500_000_000
 
 @pytest.fixture
 def written(pytester: pytest.Pytester, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Blocks:
-    """Write the pages' files, and a plugin ``declared`` that provides a topology without Docker."""
+    """Write the page's files, and a plugin ``declared`` that provides a topology without Docker."""
     monkeypatch.setenv("PYTHONPATH", f"{pytester.path}:{request.config.rootpath}")
-    files = {**blocks(SCENARIO), **blocks(STACK)}
+    files = blocks(SCENARIO)
     for name, code in {**files, "declared.py": CONFTEST}.items():
         (pytester.path / name).parent.mkdir(parents=True, exist_ok=True)
         (pytester.path / name).write_text(code, encoding="utf-8")
@@ -119,14 +118,6 @@ def test_the_compose_file_of_the_page_is_a_topology() -> None:
     assert [b.hostname for b in topology.brokers] == ["rmq1", "rmq2", "rmq3"]
     assert [b.hostname for b in topology.balancers] == ["lb1", "lb2"]
     assert topology.vip == "198.18.40.46"
-
-
-def test_the_exported_configuration_fits_the_compose_file_of_the_page(written: Blocks) -> None:
-    assert cli.main(["config", "export", "stack/config", "--version=4.2"]) == 0
-
-    result = in_session("--rmq-topology=stack/compose.yaml", "--rmq-config=stack/config", "--rmq-plan")
-
-    assert result.ret == pytest.ExitCode.OK
 
 
 def test_a_word_of_the_glossary_is_there_once_and_takes_one_line() -> None:

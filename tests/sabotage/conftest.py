@@ -1,7 +1,7 @@
 """Runs the scenarios in planted/ once on a real stack, each with and without a planted defect.
 
 The clocks of that inner run are shifted, so that they differ from the engine's.
-A sample of the audit uses the same stack.
+The installed wheel starts the stack. One of its scenarios and a sample of the audit use the same stack.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.adapters import leftovers
 from tests.sabotage.ending import ended
+from tests.support.installed import install_wheel
 
 collect_ignore = ["planted"]
 HERE = Path(__file__).parent
@@ -35,11 +36,18 @@ class InnerRun:
 
 
 @pytest.fixture(scope="session")
-def kept_stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Start the reference stack, and provide the name of its run."""
+def installed_programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Provide the bin folder of a new environment in which the wheel is installed."""
+    return install_wheel(tmp_path_factory.mktemp("wheel"))
+
+
+@pytest.fixture(scope="session")
+def kept_stack(installed_programs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """Start the reference stack from the installed wheel, and provide the name of its run."""
     folder = tmp_path_factory.mktemp("stack")
-    command = [*WITH_SHIFTED_CLOCK, "pytest_rmqha.cli", "up", "--rmq-topology=3node", f"--rmq-reports={folder}/reports"]
-    started = ended(command, cwd=ROOT, output=folder / "output.txt", within=600)
+    with_shifted_clock = (str(installed_programs / "python"), "-P", str(HERE / "shifted_clock.py"))
+    command = [*with_shifted_clock, "pytest_rmqha.cli", "up", "--rmq-topology=3node"]
+    started = ended(command, cwd=folder, output=folder / "output.txt", within=600)
     kept = KEPT_RUN.search(started.output)
     if kept is None:
         pytest.fail(f"the stack did not start:\n{started.output[-3000:]}", pytrace=False)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.plugin.conftest import CONFTEST
-from tests.support.installed import COPIED_SCENARIOS, ROOT, copy_scenarios, install_wheel, run_installed
+from tests.support.installed import COPIED_SCENARIOS, ROOT, copy_scenarios, run_installed
 
 pytestmark = pytest.mark.xdist_group("wheel")  # one worker builds the wheel for all tests
 SCENARIOS = ("N1", "S1", "P3", "B7", "C9", "V12", "K1")
@@ -49,10 +49,17 @@ def pytest_runtest_setup():
 """
 
 
-@pytest.fixture(scope="module")
-def fresh(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Provide the bin folder of a new environment in which the wheel is installed."""
-    return install_wheel(tmp_path_factory.mktemp("wheel"))
+def test_environment_lacks_the_tools_of_development(fresh: Path, tmp_path: Path) -> None:
+    script = "from importlib.util import find_spec; print(bool(find_spec('pika')), bool(find_spec('jsonschema')))"
+
+    assert run_installed(fresh / "python", "-c", script, cwd=tmp_path).split() == ["True", "False"]
+
+
+def test_workers_print_no_warning_if_the_package_was_imported_before_pytest(fresh: Path, tmp_path: Path) -> None:
+    (tmp_path / "test_theirs.py").write_text("def test_sum():\n    assert 1 + 1 == 2\n")
+    script = "import pytest_rmqha, pytest; raise SystemExit(pytest.main(['-n', '1']))"
+
+    assert "1 passed in" in run_installed(fresh / "python", "-c", script, cwd=tmp_path)
 
 
 def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: Path) -> None:

@@ -38,6 +38,11 @@ class _Observer:
         self.has_listed_tests = False
         self.help_options: set[str] = set()
 
+    def pytest_addoption(self, parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+        """Keep the command's own ``-o cache_dir`` known after ``-p no:cacheprovider``, or pytest warns about it."""
+        if pluginmanager.is_blocked("cacheprovider"):
+            parser.addini("cache_dir", "has no effect without the cache")
+
     def pytest_configure(self, config: pytest.Config) -> None:
         self.help_options = {option for option, name in HELP_OPTIONS.items() if config.getoption(name, False)}
 

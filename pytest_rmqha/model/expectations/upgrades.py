@@ -43,8 +43,9 @@ def refuse_upgrade(running: str, wished: str, option: str = "--rmq-upgrade-to") 
     if find_upgrade_path(current, target_series):
         return
 
-    following = " or ".join(PATHS.get(current, ())) or f"none: {current} is the newest supported series"
+    reachable = [name for name in SERIES if find_upgrade_path(current, name)]
+    following = " or ".join(reachable) or f"none: {current} is the newest supported series"
     if parse_version(wished) < parse_version(running):
         remedy = "keep a copy of each broker's data folder, or build a second cluster and move the messages"
         raise refusal(following, f"downgrades are not supported: {remedy}")
-    raise refusal(following, f"upgrade to one of the series {', '.join(SERIES)}")
+    raise refusal(following, "choose a supported series")

@@ -81,7 +81,8 @@ def test_upgrade_to_a_later_series_or_patch_is_accepted(running: str, wished: st
         ("4.3", "4.2", "none: 4.3 is the newest supported series.*downgrades are not supported"),
         ("4.2.5", "4.2.5", "a later release than 4.2.5"),
         ("4.2.5", "4.2.1", "a later release than 4.2.5"),
-        ("4.2.5", "4.9.1", "upgrade to one of the series 3.8, "),
+        ("4.2.5", "4.9.1", "expected 4.3. To do: choose a supported series"),
+        ("3.13", "3.12", "expected 4.0 or 4.1 or 4.2 or 4.3. To do: downgrades"),
     ],
 )
 def test_unsupported_upgrade_is_refused_with_advice(running: str, wished: str, message: str) -> None:

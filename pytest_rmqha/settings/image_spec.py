@@ -11,6 +11,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, find_newest_series
 from pytest_rmqha.settings.client_files import read_client_files
+from pytest_rmqha.settings.parsers import suggest_series
 
 TOXIPROXY = "2.12.0"
 TOXIPROXY_MODULE = f"github.com/Shopify/toxiproxy/v2/cmd/server@v{TOXIPROXY}"
@@ -73,7 +74,8 @@ def nearest_packages(series: str) -> Packages:
     """Return the packages of the release series, or of the nearest older series that has any."""
     nearest_series = find_newest_series(PACKAGED, series) if series in SERIES else None
     if nearest_series is None:
-        raise UserInputError("RabbitMQ release series", series, ", ".join(SERIES), "choose one of them")
+        remedy = suggest_series(series, SERIES, "choose one of them")
+        raise UserInputError("RabbitMQ release series", series, ", ".join(SERIES), remedy)
     return PACKAGED[nearest_series]
 
 

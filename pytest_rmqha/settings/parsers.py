@@ -10,6 +10,7 @@ import difflib
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 from pytest_rmqha.config.loading.folder import find_unused_files, list_config_files
@@ -27,7 +28,8 @@ CONFIG_FILES = (*BROKER_TARGETS, *BALANCER_TARGETS)
 MIN_NAME_SIMILARITY = 0.6
 
 SEED = re.compile(r"\d{1,18}")  # 1234567
-MEANT_AS_VERSION = re.compile(r"v?\d+(\.[^:/]*)?|latest", re.IGNORECASE)  # 4, v4.x or 4.2-management, but no image
+MEANT_AS_VERSION = re.compile(r"v?\d+([.,][^:/]*)?|latest", re.IGNORECASE)  # 4, 4,3 or 4.2-management, but no image
+VERSION_SEPARATOR = re.compile(r"[.,;_ -]+")  # the comma of 4,3
 IMAGE_REFERENCE = re.compile(r"[a-z0-9][\w.:/-]*(@sha256:[0-9a-f]{64})?")  # rabbitmq:3.13-management
 REGISTRY_PREFIX = re.compile(r"[a-z0-9][\w.:/-]*")  # registry.example.org:5000/mirror
 KEPT_RUN_NAME = re.compile(r"[a-z0-9][a-z0-9-]*")  # run-1
@@ -155,14 +157,22 @@ def series_or_newer(*series: str) -> Reader:
         is_newer = parse_version(version) > parse_version(series[-1])
         if remove_patch(version) in series or is_newer:
             return version
-        raise BadValue(
-            "one of " + ", ".join(series), _suggest_series(text, series, f"use one of these, e.g. {series[-1]}")
-        )
+        remedy = suggest_series(text, series, f"use one of these, e.g. {series[-1]}")
+        raise BadValue("one of " + ", ".join(series), remedy)
 
     return read
 
 
-def _suggest_series(text: str, series: Sequence[str], otherwise: str) -> str:
+def _correct_separators(text: str, series: Sequence[str]) -> str | None:
+    """Return the version that a text such as ``4,3`` or ``4-3`` stands for, if it is of one of these series."""
+    version = normalise_version(VERSION_SEPARATOR.sub(".", text))
+    return version if remove_patch(version) in series else None
+
+
+def suggest_series(text: str, series: Sequence[str], otherwise: str) -> str:
+    """Return a remedy that names the release series which the user has probably meant."""
+    if version := _correct_separators(text, series):
+        return f"write {version}"
     if f"{text}0" in series:
         return f"write {text}0, in quotes if it is in a YAML or TOML file, where it would be read as the number {text}"
     return suggest(text, series, otherwise)
@@ -175,8 +185,8 @@ def series_or_image(*series: str) -> Reader:
         version = normalise_version(text)
         if remove_patch(version) in series:
             return version
-        if MEANT_AS_VERSION.fullmatch(text):
-            remedy = _suggest_series(text, series, "name one of them, or an image such as rabbitmq:4.2-management")
+        if MEANT_AS_VERSION.fullmatch(text) or _correct_separators(text, series):
+            remedy = suggest_series(text, series, "name one of them, or an image such as rabbitmq:4.2-management")
             raise BadValue(f"one of the series {', '.join(series)}, or an image", remedy)
         return image(text, base)
 
@@ -191,8 +201,12 @@ def series_or_images(*series: str) -> Reader:
         if not text:
             return None
         names = [name.strip() for name in text.split(",")]
+        allowed = "release series or images, separated by commas"
         if not all(names):
-            raise BadValue("release series or images, separated by commas", "remove the empty entry")
+            raise BadValue(allowed, "remove the empty entry")
+        for major, minor in pairwise(names):
+            if f"{major}.{minor}" in series:
+                raise BadValue(allowed, f"write {major}.{minor} instead of {major},{minor}")
         return ",".join(str(read_one(name, base)) for name in names)
 
     return read

@@ -9,6 +9,7 @@ from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.session import notes
 from pytest_rmqha.session.stash import RUN, SETTINGS
+from pytest_rmqha.settings.image_spec import image_specs
 from pytest_rmqha.settings.settings import resolve
 from tests.support.run_settings import make_settings
 
@@ -46,6 +47,18 @@ def test_every_source_reads_a_version_alike(tmp_path, monkeypatch, text, series,
 def test_text_that_names_no_series_is_refused_with_the_list(option, text):
     with pytest.raises(UserInputError, match=r"3\.8, 3\.9, 3\.10, .*4\.3"):
         make_settings(**{option: text})
+
+
+@pytest.mark.parametrize("option", ["version", "upgrade_to", "upgrade_via"])
+@pytest.mark.parametrize(("text", "meant"), [("4,3", "4.3"), ("3,10", "3.10"), ("4-1", "4.1"), ("v4_2_5", "4.2.5")])
+def test_version_with_another_separator_is_corrected(option, text, meant):
+    with pytest.raises(UserInputError, match=rf"To do: write {meant}\b"):
+        make_settings(**{option: text})
+
+
+def test_images_of_a_version_with_a_comma_are_refused_with_the_correction():
+    with pytest.raises(UserInputError, match=r"To do: write 4\.3"):
+        image_specs("4,3", {})
 
 
 def test_version_that_was_read_as_a_number_is_explained():

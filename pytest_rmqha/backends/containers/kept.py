@@ -76,11 +76,11 @@ def _format_reuse(stack: Parts) -> str:
     if stack.needs_rebuild:
         return "it cannot be reused: a scenario left it unhealthy"
 
-    command = f"rmqha verify --rmq-reuse={stack.run}"
+    command = f"rmqha verify --reuse={stack.run}"
     if stack.series.name != REFERENCE:
-        command += f" --rmq-version={stack.series.name}"
+        command += f" --version={stack.series.name}"
     if not stack.series.store_is_by_default:
-        command += f" --rmq-store={stack.series.store}"
+        command += f" --store={stack.series.store}"
     for option, value in _list_input_options(stack.configuration.deployment).items():
         command += f" {option}={shlex.quote(value)}"
     return f"reuse it: {command}"
@@ -89,15 +89,15 @@ def _format_reuse(stack: Parts) -> str:
 def _list_input_options(deployment: Deployment) -> dict[str, str]:
     """Return the options that select this deployment, with their values."""
     if deployment.is_inferred:
-        return {"--rmq-deployment": str(deployment.folder)}
+        return {"--deployment": str(deployment.folder)}
 
     options = {}
     file = deployment.compose_file
     if file and file != shipped.topology_file(DEFAULT_TOPOLOGY):
         is_shipped = file == shipped.topology_file(file.stem)
-        options["--rmq-topology"] = file.stem if is_shipped else str(file)
+        options["--topology"] = file.stem if is_shipped else str(file)
     if deployment.own_folder:
-        options["--rmq-config"] = str(deployment.own_folder)
+        options["--config"] = str(deployment.own_folder)
     return options
 
 

@@ -53,7 +53,7 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
         "shell: docker exec -it rmqha-r7-rmq1-1 bash",
         "shell: docker exec -it rmqha-r7-rmq2-1 bash",
         "shell: docker exec -it rmqha-r7-lb1-1 bash",
-        "reuse it: rmqha verify --rmq-reuse=r7 --rmq-version=4.0 --rmq-store=khepri",
+        "reuse it: rmqha verify --reuse=r7 --version=4.0 --store=khepri",
         "remove it: rmqha down r7",
     ]
 
@@ -68,7 +68,7 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
     stack.configuration.deployment = SimpleNamespace(is_inferred=True, folder="our files")
     assert format_access_instructions(cast(Any, stack))[-3:-1] == [
         "this machine has no route to these addresses: connect from a shell",
-        f"{instructions[-2]} --rmq-deployment='our files'",
+        f"{instructions[-2]} --deployment='our files'",
     ]
 
 
@@ -105,6 +105,6 @@ def test_reuse_command_selects_the_same_topology_and_files(tmp_path, topology, c
     stack.tested = stack
 
     options = dict(word.split("=") for word in shlex.split(kept._format_reuse(stack)) if "=" in word)
-    second = resolve(lambda option: options.get(option.option), {}, lambda _: None, here=tmp_path, beside_ini=tmp_path)
+    second = resolve(lambda option: options.get(option.short), {}, lambda _: None, here=tmp_path, beside_ini=tmp_path)
 
     assert (second.topology, second.config) == (first.topology, first.config)

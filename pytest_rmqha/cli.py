@@ -12,7 +12,17 @@ from collections.abc import Sequence
 from pytest_rmqha.base.masking.known import learn_environment
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.index import SUMMARIES, add_command, get_module_name
-from pytest_rmqha.commands.words import HELP_OPTIONS, expand_short_options
+from pytest_rmqha.commands.output.spelling import print_remark
+from pytest_rmqha.commands.parser import (
+    HELP_OPTIONS,
+    LONG_PREFIX,
+    OPTION_NAME,
+    CommandParser,
+    asks_for_help,
+    describe_unknown_option,
+    refuse_undeclared_options,
+)
+from pytest_rmqha.commands.words import SHORT, expand_short_options, refuse_empty_values
 from pytest_rmqha.errors import HarnessError, UserInputError
 
 COMMANDS = tuple(dict.fromkeys(get_module_name(command) for command in SUMMARIES))
@@ -27,11 +37,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the subcommand that the arguments name, and return its exit code."""
     argv = list(sys.argv[1:] if arguments is None else arguments)
     learn_environment(os.environ, argv)
-    parsed = _parse_arguments(argv)
     try:
+        parsed = _parse_arguments(argv)
         return int(parsed.run(parsed))
     except (UserInputError, HarnessError) as error:
-        print(f"rmqha: {error}", file=sys.stderr)
+        print_remark(str(error))
         return EXIT_ERROR
     except KeyboardInterrupt as stop:
         cause = str(stop) or "an interrupt"
@@ -52,14 +62,30 @@ def _parse_arguments(argv: Sequence[str]) -> argparse.Namespace:
         # argparse would print the version for "rmqha --version 4.3 verify", and exit with 0.
         parser.error(f"got {command.partition('=')[0]} first; expected a command: write the options after it")
     if command == "run":
+        refuse_empty_values(argv)
         argv = expand_short_options(argv)
+    if not asks_for_help(argv):
+        refuse_undeclared_options(parser, argv)
 
     parsed, unknown = parser.parse_known_args(argv)
-    if command == "run" and all(word.startswith("--rmq-") for word in unknown):
-        parsed.settings = unknown  # as options of its parser, they would make pytest's --co an ambiguous abbreviation
-    elif unknown:
-        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
+    if command == "run":
+        # As options of its parser, they would make pytest's --co an ambiguous abbreviation.
+        parsed.settings = [word for word in unknown if word.startswith(LONG_PREFIX)]
+        unknown = [word for word in unknown if word not in parsed.settings]
+    if unknown:
+        raise _describe_surplus_word(command, unknown[0])
     return parsed
+
+
+def _describe_surplus_word(command: str, word: str) -> UserInputError:
+    """Return the refusal of an operand too many, or of an option before the words that a command hands on."""
+    name = word.partition("=")[0]
+    if not OPTION_NAME.fullmatch(name):
+        remedy = f"omit it, or put a path with spaces in quotes; see 'rmqha {command} --help'"
+        return UserInputError("operand", repr(word), "no further one", remedy)
+    if name.replace(LONG_PREFIX, "--", 1) in SHORT:
+        return UserInputError("option", f"{name} first", "the operand first", "write the options after it")
+    return describe_unknown_option(name, SHORT, f"rmqha {command}")
 
 
 def _explain_unknown_command(word: str) -> str:
@@ -73,12 +99,8 @@ def _explain_unknown_command(word: str) -> str:
 
 def _build_parser(command: str) -> argparse.ArgumentParser:
     """Return the parser of this command alone, or one that only lists the commands if it is unknown."""
-    parser = argparse.ArgumentParser(
-        prog="rmqha",
-        description=add_examples(DESCRIPTION, ""),
-        epilog=EPILOGUE,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
+    description = add_examples(DESCRIPTION, "")
+    parser: argparse.ArgumentParser = CommandParser(prog="rmqha", description=description, epilog=EPILOGUE)
     subparsers = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
     if command in SUMMARIES:
         add_command(subparsers, command)

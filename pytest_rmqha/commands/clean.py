@@ -13,10 +13,12 @@ from pytest_rmqha.commands.collect import parse_ssh_config
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_count
 
+HELP = "Remove what dead runs have left, on the engine and on servers. This needs Docker, except for servers."
+
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("clean")
-    parser.add_argument("--run", dest="name", help="remove this run, even if it is still running or was kept")
+    parser = subparsers.add_parser("clean", description=HELP)
+    parser.add_argument("--run", dest="name", metavar="RUN", help="remove this run, even if it is running or was kept")
     parser.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
     parser.add_argument("--servers", type=Path, metavar="DIR", help="clean only the servers of this collected folder")
     parser.add_argument("--ssh-config", metavar="FILE", help="instead of the ssh_config in servers.yaml")

@@ -6,18 +6,17 @@ It changes nothing on them.
 from __future__ import annotations
 
 import argparse
-import shlex
 import traceback
 from collections.abc import Iterable
 from pathlib import Path
 
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.inventory import list_hosts
+from pytest_rmqha.commands.output.spelling import quote_operand
 from pytest_rmqha.deployment.collected import SshAccess, require_collected
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.settings import parsers
-from pytest_rmqha.settings.settings import refuse_empty
 
 HELP = "Read servers over SSH into a deployment folder, or compare them with one. Nothing on them is changed."
 DRIFTED = 1
@@ -52,7 +51,6 @@ def run(arguments: argparse.Namespace) -> int:
 
 def parse_ssh_config(text: str | None) -> Path | None:
     """Return the file that ``--ssh-config`` names. Raise UserInputError if there is no such file."""
-    refuse_empty("--ssh-config", text)
     try:
         return parsers.ssh_config(text or "", Path.cwd())
     except parsers.BadValue as error:
@@ -69,7 +67,7 @@ def _collect(arguments: argparse.Namespace) -> int:
     for note in reading.record.substitutes:
         print(f"substituted: {note}")
     if reading.is_testable:
-        next_step = f"To test a copy: rmqha verify {shlex.quote(str(arguments.into))}"
+        next_step = f"To test a copy: rmqha verify {quote_operand(arguments.into)}"
     else:
         next_step = "It cannot be tested as it is; see the warnings above"
     print(f"wrote {arguments.into}, which holds password hashes. {next_step}")

@@ -19,7 +19,10 @@ from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.preflight import preflight
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
+from pytest_rmqha.base.advice import end_sentence
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.commands.operand import interpret_operand
+from pytest_rmqha.commands.output.spelling import print_remark, quote_operand
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -31,8 +34,18 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import REFERENCE, SERIES
 from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.settings import exported
+from pytest_rmqha.settings.folder_kinds import is_configuration_folder, is_evident_deployment
 from pytest_rmqha.settings.settings import OPTIONS, Settings, list_image_specs, resolve
 
+EXPORT_HELP = """\
+Write the reference configuration into a folder, as a starting point.
+The folder is marked, so that 'rmqha verify DIR' takes it as --config."""
+CHECK_HELP = """\
+Have each program check its own files, in short-lived containers.
+This needs Docker, and the images of 'rmqha images build'.
+
+exit codes: 0 valid; 1 errors; 2 not everything could be checked"""
 ROLES = ("broker", "balancer")
 MAX_FINDINGS_SHOWN = 200
 # The exit codes of a check.
@@ -45,15 +58,16 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     parser = subparsers.add_parser("config")
     actions = parser.add_subparsers(required=True, metavar="ACTION")
 
-    export = actions.add_parser("export", help="write the reference configuration into a new or empty folder")
-    export.add_argument("folder", metavar="DIR")
+    export = actions.add_parser("export", help="write the reference configuration", description=EXPORT_HELP)
+    export.add_argument("folder", metavar="DIR", help="a new or empty folder")
     export.set_defaults(run=run_export)
 
-    check = actions.add_parser("check", help="check a deployment or a configuration folder without starting a stack")
-    check.add_argument("folder", metavar="DIR", nargs="?", help="a folder for --rmq-config")
+    summary = "check a deployment or a configuration folder without starting a stack; needs Docker"
+    check = actions.add_parser("check", help=summary, description=CHECK_HELP)
+    check.add_argument("folder", metavar="DIR", nargs="?", help="a deployment or a configuration folder")
     check.add_argument("--deployment", "--rmq-deployment", metavar="DIR", help="a deployment (default: RMQ_DEPLOYMENT)")
     check.add_argument("--topology", "--rmq-topology", metavar="NAME|FILE", help="shipped topology or Compose file")
-    check.add_argument("--config", "--rmq-config", metavar="DIR", help="the same as DIR")
+    check.add_argument("--config", "--rmq-config", metavar="DIR", help="a configuration folder")
     check.add_argument(
         "--broker-image", "--image", "--rmq-image", metavar="IMAGE", help="broker image instead of the default"
     )
@@ -85,6 +99,7 @@ def run_export(arguments: argparse.Namespace) -> int:
     try:
         for name, source in sources.items():
             _copy_file(source, target / name)
+        exported.write_marker(target, settings.version, settings.store)
     except OSError as error:
         got = f"{target}, which is not writable ({error.strerror})"
         raise UserInputError("DIR", got, "a writable folder", "grant write access, or choose another folder") from None
@@ -92,7 +107,7 @@ def run_export(arguments: argparse.Namespace) -> int:
     for name in sources:
         print(target / name)
     store = f" --store {settings.store}" if settings.store else ""
-    print(f"next: rmqha config check {target} --version {settings.version}{store}")
+    print(f"next: rmqha config check {quote_operand(target)} --version {settings.version}{store}")
     return 0
 
 
@@ -164,6 +179,8 @@ def _choose_subject(arguments: argparse.Namespace) -> dict[str, str | None]:
     """
     if arguments.folder is not None and arguments.config is not None:
         raise UserInputError("DIR", "--config as well", "one of the two", "omit one of them")
+    if arguments.folder is not None and arguments.deployment is None:
+        return _interpret_folder(arguments)
     folder = arguments.config if arguments.folder is None else arguments.folder
     if folder is None:
         return {"deployment": arguments.deployment}
@@ -172,19 +189,35 @@ def _choose_subject(arguments: argparse.Namespace) -> dict[str, str | None]:
     return {"config": folder, "deployment": arguments.deployment}
 
 
+def _interpret_folder(arguments: argparse.Namespace) -> dict[str, str | None]:
+    """Return the settings for which DIR stands. One that is valid as a configuration folder is checked as such."""
+    path = Path(arguments.folder).expanduser()
+    options = _list_stack_options(arguments)
+    if exported.is_exported(path):
+        typed = [name for name, value in options.items() if value is not None]
+        return dict(interpret_operand(arguments.folder, typed, print_remark))
+
+    has_topology = arguments.topology is not None or bool(os.environ.get("RMQ_TOPOLOGY"))
+    if has_topology or is_configuration_folder(path) or not is_evident_deployment(path):
+        return {"config": arguments.folder}
+    print_remark(f"{arguments.folder} is checked as a deployment")
+    return {"deployment": arguments.folder}
+
+
+def _list_stack_options(arguments: argparse.Namespace) -> dict[str, str | None]:
+    return {
+        "version": arguments.version,
+        "store": arguments.store,
+        "topology": arguments.topology,
+        "image": arguments.broker_image,
+        "balancer_image": arguments.balancer_image,
+    }
+
+
 def _read_check_settings(arguments: argparse.Namespace) -> Settings:
-    settings = _resolve_settings(
-        **_choose_subject(arguments),
-        version=arguments.version,
-        store=arguments.store,
-        topology=arguments.topology,
-        image=arguments.broker_image,
-        balancer_image=arguments.balancer_image,
-    )
+    settings = _resolve_settings(**_list_stack_options(arguments) | _choose_subject(arguments))
     if settings.own_files is None:
-        raise UserInputError(
-            "DIR", "nothing", "a folder", "name a deployment with --deployment, or a configuration folder"
-        )
+        raise UserInputError("DIR", "nothing", "a folder", "name a deployment or a configuration folder")
     return settings
 
 
@@ -216,16 +249,16 @@ def _report_findings(findings: Sequence[Finding]) -> int:
 
 def _rename_options(error: UserInputError) -> UserInputError:
     """Return the error with the names of this command's options in place of pytest's."""
-    own_names = {option.option: f"--{option.name}" for option in OPTIONS}
+    own_names = {option.option: option.short for option in OPTIONS}
     own_names["--rmq-config"] = "DIR"
-    remedy = error.remedy.replace("--rmq-version", "--version")
+    remedy = error.remedy
+    if error.what == "--rmq-config" and os.access(str(error.got), os.R_OK):
+        remedy = f"{end_sentence(remedy)}\nIf this is a deployment, name it with --deployment"
     return UserInputError(own_names.get(error.what, error.what), error.got, error.allowed, remedy)
 
 
 def _resolve_settings(**given: str | None) -> Settings:
     """Read only the given settings, each from its option or else its variable. Errors name this command's options."""
-    if given.get("config") == "":
-        raise UserInputError("DIR", "nothing", "a folder", "name the folder with your files")
     here = Path.cwd()
     variables = [option.environment for option in OPTIONS if option.name in given]
     environment = {variable: os.environ.get(variable, "") for variable in variables}

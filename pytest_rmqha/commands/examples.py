@@ -11,29 +11,28 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "rmqha fix my-stack": "write a tested patch for what fails",
     },
     "verify": {
-        "rmqha verify my-stack --plan": "show what would be tested; needs no Docker",
+        "rmqha verify my-stack --plan": "show what would be tested",
         "rmqha verify my-stack": "test a copy of the deployment",
         "rmqha verify my-stack --scenario G4,V1": "run only these scenarios",
-        "rmqha verify my-stack --json": "print the verdict for a program",
-        "rmqha verify --version 4.3": "test the reference stack on RabbitMQ 4.3",
+        "rmqha verify --version 4.3": "test the reference stack on 4.3",
     },
     "fix": {
-        "rmqha fix my-stack": "write fix.patch, and the report of the patched copy",
-        "rmqha fix my-stack --write": "also apply the patch, if it made nothing worse",
+        "rmqha fix my-stack": "write fix.patch, and a report on it",
+        "rmqha fix my-stack --write": "also apply the patch",
         "rmqha fix my-stack --from RUN": "start from the failures of an earlier run",
-        "rmqha fix --config my-folder --plan": "show the edits that the files alone justify",
+        "rmqha fix my-stack --plan": "show the edits that the files alone justify",
     },
     "upgrade": {
         "rmqha upgrade my-stack --to 4.3 --plan": "show the steps",
         "rmqha upgrade my-stack --to 4.3": "rehearse them on a copy",
-        "rmqha upgrade my-stack --to 4.3 --new-config new": "rehearse them with corrected files",
+        "rmqha upgrade my-stack --to 4.3 --new-config new": "use corrected files",
     },
     "collect": {
         "rmqha collect mq1 mq2 mq3 lb1 lb2 --into site": "read five servers",
         "rmqha collect --check site": "report what has changed on them since",
     },
     "accept": {
-        "rmqha accept site": "read the servers, and show what a run would do",
+        "rmqha accept site": "show what a run would do",
         "rmqha accept site --confirm CLUSTER": "test them, which reboots each one",
     },
     "shrink": {"rmqha shrink schedule.yaml my-stack": "reduce a schedule that fails on this deployment"},
@@ -44,11 +43,11 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "rmqha images build --deployment my-stack": "pull or build those that a deployment needs",
     },
     "config": {
-        "rmqha config check --deployment my-stack": "check each file with its own program",
+        "rmqha config check my-stack": "check each file with its own program",
         "rmqha config export my-folder": "write the reference configuration, to start from",
     },
     "run": {"rmqha run --version 4.3 -- tests/": "run your own tests on RabbitMQ 4.3"},
-    "up": {"rmqha up --deployment my-stack": "start a copy of the deployment"},
+    "up": {"rmqha up my-stack": "start a copy of the deployment"},
     "down": {"rmqha down RUN": "remove the stack that rmqha up has named RUN"},
     "report": {
         "rmqha report verdict RUN --lang zh": "render the report of a run in Chinese",
@@ -58,7 +57,7 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "rmqha clean": "remove what dead runs have left",
         "rmqha clean --all": "also remove running and kept stacks",
     },
-    "completion": {"rmqha completion bash": 'print the script; load it with eval "$(rmqha completion bash)"'},
+    "completion": {"rmqha completion bash": "print the script for Bash"},
 }
 
 

@@ -32,11 +32,11 @@ from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import parsers
 from pytest_rmqha.settings.image_spec import PACKAGED, ROLES, ImageSpec, image_specs
 from pytest_rmqha.settings.parsers import parse_value
-from pytest_rmqha.settings.settings import Settings, refuse_empty, resolve
+from pytest_rmqha.settings.settings import Settings, resolve
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser("images")
+    parser = subparsers.add_parser("images", description="List, build or verify the images. This needs Docker.")
     parser.add_argument("act", choices=("list", "build", "verify"), help="verify also builds, then runs the programs")
     parser.add_argument(
         "--version",
@@ -55,7 +55,8 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     )
     parser.add_argument("--all-lines", action="store_true", help=f"every locally built series: {', '.join(PACKAGED)}")
     parser.add_argument("--runner", action="store_true", help=argparse.SUPPRESS)  # released, but has no effect
-    parser.add_argument("--registry", default=os.environ.get("RMQ_REGISTRY"), help="registry and path to pull from")
+    registry = os.environ.get("RMQ_REGISTRY", "").strip() or None
+    parser.add_argument("--registry", default=registry, help="registry and path to pull from")
     for role in ROLES:
         _add_image_option(parser, role)
     parser.set_defaults(run=run)
@@ -85,10 +86,6 @@ class _ImageRequest:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    refuse_empty("--deployment", arguments.deployment)
-    refuse_empty("--broker-image", arguments.broker_image)
-    refuse_empty("--balancer-image", arguments.balancer_image)
-    refuse_empty("--version", arguments.series)
     if arguments.runner:
         print("rmqha: --runner has no effect, because 'rmqha run' needs no image", file=sys.stderr)
     registry = parse_value(parsers.registry, "--registry", arguments.registry)

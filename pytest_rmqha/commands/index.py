@@ -7,6 +7,7 @@ from importlib import import_module
 from types import ModuleType
 
 from pytest_rmqha.commands.examples import add_examples
+from pytest_rmqha.commands.parser import CommandParser
 
 SUMMARIES = {
     "verify": "test a deployment, or the reference stack",
@@ -38,7 +39,6 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
     parser = subparsers.choices[command]
     summary = SUMMARIES[command]
     parser.description = add_examples(parser.description or f"{summary[0].upper()}{summary[1:]}.", command)
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
 
 
 def build_help_parser(command: str) -> argparse.ArgumentParser:
@@ -47,7 +47,7 @@ def build_help_parser(command: str) -> argparse.ArgumentParser:
     if hasattr(module, "build_help_parser"):
         parser: argparse.ArgumentParser = module.build_help_parser()
         return parser
-    subparsers = argparse.ArgumentParser().add_subparsers()
+    subparsers = CommandParser().add_subparsers()
     module.add(subparsers)
     return subparsers.choices[command]
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
+from pytest_rmqha.commands.output.spelling import quote_operand, shorten_options
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.describe import describe, format_description
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.settings.settings import refuse_empty
+from pytest_rmqha.settings import exported, paths
 
 EXAMPLE_VERSION = "3.13"
 EXAMPLE_HOST = "mq1: {address: 198.18.60.11, interface: eth0}"
@@ -46,11 +47,15 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 
 def run(arguments: argparse.Namespace) -> int:
-    refuse_empty("--deployment", arguments.deployment)
     folder = Path(arguments.deployment or arguments.folder)
     path = folder / FILE_NAME
     if not folder.is_dir():
         raise UserInputError("DIR", folder, "an existing folder", "name the folder that holds the deployment")
+    if exported.is_exported(folder):
+        got = f"{folder}, which 'rmqha config export' has written"
+        marker = quote_operand(folder / exported.MARKER)
+        remedy = f"test it as it is with rmqha verify, or remove {marker} to make it a deployment"
+        raise UserInputError("DIR", got, f"a deployment, because only that has an {FILE_NAME}", remedy)
     if path.exists() or path.is_symlink():
         raise UserInputError(
             str(path), "an existing file", "no file of that name", "edit it, or remove it to get a new draft"
@@ -63,7 +68,7 @@ def run(arguments: argparse.Namespace) -> int:
         if not error.overridable:  # the file would not help
             raise
         deployment = None
-        lines = [f"The deployment cannot be tested yet: {error}"]
+        lines = [f"The deployment cannot be tested yet: {shorten_options(str(error))}"]
 
     try:
         with path.open("x", encoding="utf-8") as stream:
@@ -71,8 +76,13 @@ def run(arguments: argparse.Namespace) -> int:
     except OSError as error:
         raise UserInputError(str(path), error.strerror, "a writable folder", "make it writable") from None
     step = "review it" if deployment and deployment.version else "complete it"
-    print(*lines, f"wrote {path}; {step}, then run: rmqha verify --rmq-deployment={folder} --rmq-plan", sep="\n")
+    print(*lines, f"wrote {path}; {step}, then run: {_format_plan_command(folder)}", sep="\n")
     return 0
+
+
+def _format_plan_command(folder: Path) -> str:
+    option = "--deployment " if paths.has_plugin_tests(folder) else ""  # as an operand, it could be meant as tests
+    return f"rmqha verify {option}{quote_operand(folder)} --plan"
 
 
 def format_draft(deployment: Deployment | None) -> str:

@@ -8,6 +8,7 @@ which queries the parser and raises the answer as ``_ParsingFinished``. That end
 from __future__ import annotations
 
 from collections.abc import Generator, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from pytest_rmqha.errors import UserInputError
@@ -20,13 +21,42 @@ class _Word(str):
     """A word that is an object of its own, so that ``is`` tells the two in ``-k prod prod`` apart after parsing."""
 
 
+@dataclass(frozen=True)
+class PytestOptions:
+    """The long options that pytest and its plugins define, and those of a command line that none of them defines."""
+
+    known: Sequence[str]
+    unknown: Sequence[str]
+
+
 class _ParsingFinished(BaseException):
     """Ends pytest as soon as its parser knows the options of all installed plugins."""
 
-    def __init__(self, *, unknown: Sequence[str], operands: Sequence[str] = ()) -> None:
+    def __init__(self, *, unknown: Sequence[str], operands: Sequence[str] = (), known: Sequence[str] = ()) -> None:
         super().__init__()
         self.unknown = unknown
         self.operands = operands
+        self.known = known
+
+
+def _start_pytest(arguments: Sequence[str], probe: object) -> _ParsingFinished:
+    """Return the answer of the probe. Raise UserInputError if pytest rejects the arguments before it calls that."""
+    import pytest
+
+    class RejectionProbe:
+        @pytest.hookimpl(wrapper=True, tryfirst=True)
+        def pytest_cmdline_parse(self) -> Generator[None, pytest.Config, pytest.Config]:
+            try:
+                return (yield)
+            except pytest.UsageError as error:  # pytest would print it, with its usage and the paths of our files
+                reason = str(error).rpartition(": error: ")[2].partition("\n")[0]
+                raise _describe_rejection(reason, "correct or omit that option") from None
+
+    try:
+        pytest.main(list(arguments), [probe, RejectionProbe()])
+    except _ParsingFinished as parsed:
+        return parsed
+    raise _describe_rejection("it has ended early", "see its message above")
 
 
 def find_path_positions(words: Sequence[str], pytest_options: Sequence[str]) -> list[int]:
@@ -43,11 +73,8 @@ def find_path_positions(words: Sequence[str], pytest_options: Sequence[str]) -> 
             raise _ParsingFinished(unknown=unknown, operands=[*parsed.file_or_dir, *unknown_operands])
             yield  # never reached, but a hook wrapper must be a generator
 
-    try:
-        pytest.main([*pytest_options, "--assert=plain", *words], [PathProbe()])
-    except _ParsingFinished as parsed:
-        return _locate_operands(distinct_words, parsed)
-    raise _describe_rejection()  # pytest ended before it called the probe
+    parsed = _start_pytest([*pytest_options, "--assert=plain", *words], PathProbe())
+    return _locate_operands(distinct_words, parsed)
 
 
 def _locate_operands(words: Sequence[_Word], parsed: _ParsingFinished) -> list[int]:
@@ -65,8 +92,8 @@ def _locate_operands(words: Sequence[_Word], parsed: _ParsingFinished) -> list[i
     return positions
 
 
-def find_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> Sequence[str]:
-    """Start pytest, and return the options that neither a plugin nor a conftest.py defines."""
+def read_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> PytestOptions:
+    """Start pytest, and return its options, and those of the words that neither a plugin nor a conftest.py defines."""
     import pytest
 
     class OptionProbe:
@@ -74,13 +101,18 @@ def find_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]) 
         def pytest_load_initial_conftests(self, parser: pytest.Parser, args: list[str]) -> Generator[None, None, None]:
             if _list_unknown_options(parser, args):
                 yield  # pytest loads the conftest.py files, which may add these options
-            raise _ParsingFinished(unknown=_list_unknown_options(parser, args))
+            raise _ParsingFinished(unknown=_list_unknown_options(parser, args), known=_list_long_options(parser))
 
-    try:
-        pytest.main([*pytest_arguments, "--assert=plain", *words], [OptionProbe()])
-    except _ParsingFinished as parsed:
-        return parsed.unknown
-    raise _describe_rejection()
+    parsed = _start_pytest([*pytest_arguments, "--assert=plain", *words], OptionProbe())
+    return PytestOptions(known=parsed.known, unknown=parsed.unknown)
+
+
+def _list_long_options(parser: pytest.Parser) -> list[str]:
+    names = []
+    for group in (parser._anonymous, *parser._groups):  # pytest has no public list of its options
+        for option in group.options:
+            names += [name for name in option.names() if name.startswith("--")]
+    return names
 
 
 def _list_unknown_options(parser: pytest.Parser, arguments: Sequence[str]) -> list[str]:
@@ -89,5 +121,5 @@ def _list_unknown_options(parser: pytest.Parser, arguments: Sequence[str]) -> li
     return [word.partition("=")[0] for word in unknown if word.startswith("-") and word != "--"]
 
 
-def _describe_rejection() -> UserInputError:
-    return UserInputError("arguments", "an option that pytest rejects", "valid options", "see its message above")
+def _describe_rejection(reason: str, remedy: str) -> UserInputError:
+    return UserInputError("arguments", f"an option that pytest rejects ({reason})", "valid options", remedy)

@@ -5,12 +5,16 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from collections.abc import Sequence
+
+from pytest_rmqha.commands.parser import find_similar_option, list_before_separator
+from pytest_rmqha.commands.words import SHORT, refuse_unknown_options
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser(
         "run",
-        description="Run pytest on this machine; the engine may be remote.\n"
+        description="Run pytest on this machine. Scenarios need Docker, whose engine may be remote.\n"
         "Before --, the options of 'rmqha verify', such as --deployment, are accepted too.",
     )
     # These two have no effect, but released scripts may pass them.
@@ -27,7 +31,16 @@ def run(arguments: argparse.Namespace) -> int:
             print(f"rmqha: {option} has no effect, because pytest runs on this machine", file=sys.stderr, flush=True)
 
     words = list(arguments.pytest_arguments)
+    settings = getattr(arguments, "settings", ())  # the --rmq- options, which cli.py has set aside
+    if _may_have_misspelt_option([*settings, *words]):
+        refuse_unknown_options([*settings, *words], [], own_options=[], command="rmqha run")
     if words and words[0] == "--":
         del words[0]
-    settings = getattr(arguments, "settings", ())  # the --rmq- options, which cli.py has set aside
     os.execv(sys.executable, [sys.executable, "-m", "pytest", *settings, *words])  # noqa: S606
+
+
+def _may_have_misspelt_option(words: Sequence[str]) -> bool:
+    """Return whether an option resembles one of ours. Only that is worth starting pytest a second time to ask it."""
+    exact_names = {option.option for option in SHORT.values()}
+    names = [word.partition("=")[0] for word in list_before_separator(words) if word.startswith("--")]
+    return any(find_similar_option(name, SHORT) for name in names if name not in exact_names)

@@ -5,22 +5,19 @@ from __future__ import annotations
 import argparse
 
 from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.parser import asks_for_help
 
 DEFAULT_MINUTES = "15"
 HELP = """\
 Replay a failing schedule, remove steps while the same check still fails, and report how often the result reproduces.
-The result is saved as schedules/shrunk.yaml in the run's folder.
+The result is saved as schedules/shrunk.yaml in the run's folder. This needs Docker.
 
 exit codes: 1 the schedule failed; 3 the failure did not reproduce; otherwise as for rmqha verify
 """
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser(
-        "shrink",
-        description=HELP,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
+    parser = subparsers.add_parser("shrink", description=HELP)
     parser.add_argument("file", metavar="FILE", help="a schedule, as a campaign saves it")
     parser.add_argument(
         "words",
@@ -29,9 +26,12 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         help="the deployment or the options of rmqha verify, as in the campaign, "
         f"and --shrink=MINUTES (default: {DEFAULT_MINUTES})",
     )
-    parser.set_defaults(run=run, show_help=parser.print_help)
+    parser.set_defaults(run=run, parser=parser)
 
 
 def run(arguments: argparse.Namespace) -> int:
+    if asks_for_help(arguments.words):
+        arguments.parser.print_help()
+        raise SystemExit(0)
     arguments.words = [f"--rmq-replay={arguments.file}", f"--rmq-shrink={DEFAULT_MINUTES}", *arguments.words]
     return verify.run(arguments)

@@ -9,27 +9,33 @@ import time
 from dataclasses import replace
 
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
+from pytest_rmqha.commands.operand import apply_operand
+from pytest_rmqha.commands.output.spelling import print_remark, shorten_options
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import STACK_OPTIONS, load_files, open_stack, read_settings
 from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.session.clean_stop import CleanStop
 from pytest_rmqha.settings.settings import OPTIONS
 
+UP_HELP = "Start a stack, print how to connect to it, and leave it running. This needs Docker."
+
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    up = subparsers.add_parser("up")
+    up = subparsers.add_parser("up", usage="rmqha up [DEPLOYMENT] [OPTIONS]", description=UP_HELP)
+    up.add_argument("path", metavar="DEPLOYMENT", nargs="?", help="as for rmqha verify (default: the reference stack)")
     for setting in OPTIONS:
         if setting.name in STACK_OPTIONS:
-            up.add_argument(setting.short, setting.option, metavar=setting.metavar, help=setting.help)
+            up.add_argument(setting.short, setting.option, metavar=setting.metavar, help=shorten_options(setting.help))
     up.set_defaults(run=run_up)
 
-    down = subparsers.add_parser("down")
+    down = subparsers.add_parser("down", description="Remove a stack that was left running. This needs Docker.")
     down.add_argument("name", metavar="RUN", help="the name printed by 'rmqha up' or by the run that kept the stack")
     down.set_defaults(run=run_down)
 
 
 def run_up(arguments: argparse.Namespace) -> int:
     """Check the configuration, start the stack and keep it. On an error, SIGINT or SIGTERM, remove everything."""
+    apply_operand(arguments, print_remark)
     given = read_settings(**{name: getattr(arguments, name, None) for name in STACK_OPTIONS})
     settings, files = load_files(replace(given, keep="always", reuse=None))
     print(endpoint.describe(), file=sys.stderr)

@@ -7,16 +7,20 @@ import argparse
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.output.spelling import UPGRADE
-from pytest_rmqha.commands.words import asks_for_help
+from pytest_rmqha.commands.parser import RunParser, asks_for_help
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.options import OPTIONS
 
 HELP = """\
-Upgrade a copy of DEPLOYMENT step by step under load, report what will break, and save the script that did it.
-Then run the gate on the upgraded cluster; --scenario R9 omits that. No server is touched.
-Every other option and the exit codes are those of rmqha verify."""
-SHOWN = ("new_config", "alerts", "app", "plan", "version", "image", "store", "agreement", "reports", "lang")
-"""The options of ``rmqha verify`` that the help lists."""
+Upgrade a copy of DEPLOYMENT step by step under load, report what will break,
+and save the script that did it. Then run the gate on the upgraded cluster;
+--scenario R9 omits that. This needs Docker, unless you add --plan.
+
+DEPLOYMENT is a folder, a Compose file or a file of Kubernetes resources."""
+EPILOGUE = "Every other option and the exit codes are those of rmqha verify."
+COMMON_OPTIONS = ("plan", "new_config", "alerts", "app")
+FURTHER_OPTIONS = ("version", "image", "store", "config", "scenario", "agreement", "reports", "lang")
+"""The options of ``rmqha verify`` that the full help lists."""
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -29,15 +33,26 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 def run(arguments: argparse.Namespace) -> int:
     """Translate the arguments into those of ``rmqha verify``, and run that."""
     if asks_for_help(arguments.words):
-        build_help_parser().print_help()
-        raise SystemExit(0)
+        build_help_parser().show_help(arguments.words)
+    try:
+        words = _translate(arguments.words)
+    except UserInputError as error:
+        return verify.refuse(error, arguments.words, UPGRADE)
+    return verify.run(argparse.Namespace(words=words), command=UPGRADE)
 
-    _refuse_repeated_alerts(arguments.words)
-    known, others = _build_parser().parse_known_args(arguments.words)
+
+def _translate(typed_words: list[str]) -> list[str]:
+    _refuse_repeated_alerts(typed_words)
+    parser = _build_parser()
+    known, others = parser.parse_known_args(typed_words)
+    if known.to is None:
+        verify.read_words(others, UPGRADE)  # it may be misspelt
+        parser.error("the following arguments are required: --to")
+
     words = [*others, verify.UPGRADE_FIRST, f"--rmq-upgrade-to={known.to}"]
     if known.via:
         words.append(f"--rmq-upgrade-via={','.join(known.via)}")
-    return verify.run(argparse.Namespace(words=words), command=UPGRADE)
+    return words
 
 
 def _refuse_repeated_alerts(words: list[str]) -> None:
@@ -45,24 +60,26 @@ def _refuse_repeated_alerts(words: list[str]) -> None:
     options = [word for word in words if word.partition("=")[0] in ("--alerts", "--rmq-alerts")]
     if len(options) > 1:
         remedy = "join the files, with a line of --- between them"
-        error = UserInputError("--alerts", f"{len(options)} files", "one file", remedy)
-        _build_parser().error(str(error))
+        raise UserInputError("--alerts", f"{len(options)} files", "one file", remedy)
 
 
-def _build_parser() -> argparse.ArgumentParser:
-    usage = f"{UPGRADE} [DEPLOYMENT] --to SERIES|IMAGE [OPTIONS]"
-    parser = verify.UsageParser(UPGRADE, add_examples(HELP, "upgrade"), usage)
-    parser.add_argument("--to", required=True, metavar="SERIES|IMAGE", help="the version to upgrade to")
-    parser.add_argument("--via", action="append", metavar="SERIES|IMAGE", help="a version on the way; may be repeated")
+def _build_parser() -> RunParser:
+    parser = RunParser(UPGRADE, "[DEPLOYMENT] --to SERIES|IMAGE", add_examples(HELP, "upgrade"))
+    parser.epilog = EPILOGUE
+    parser.common.add_argument("--to", metavar="SERIES|IMAGE", help="the version to upgrade to")
+    text = "a version on the way; may be repeated"
+    parser.common.add_argument("--via", action="append", metavar="SERIES|IMAGE", help=text)
     return parser
 
 
-def build_help_parser() -> argparse.ArgumentParser:
+def build_help_parser() -> RunParser:
     parser = _build_parser()
-    verify.add_deployment_to_help(parser)
-    group = parser.add_argument_group("further options")
-    for option in OPTIONS:
-        if option.name in SHOWN:
-            verify.add_to_help(group, option)
-    verify.add_output_options_to_help(group)
+    verify.add_deployment(parser)
+    further = parser.add_argument_group("further options")
+    options = {option.name: option for option in OPTIONS}
+    for name in COMMON_OPTIONS:
+        verify.add_to_help(parser.common, options[name])
+    for name in FURTHER_OPTIONS:
+        verify.add_to_help(further, options[name])
+    verify.add_output_options_to_help(parser)
     return parser

@@ -113,7 +113,7 @@ def _format_rerun_command(config: pytest.Config) -> str:
     elif UPGRADE_FIRST in user_words and any(word.startswith("--rmq-upgrade-to=") for word in user_words):
         program = UPGRADE
         user_words = [shorten_upgrade_options(word) for word in user_words if word != UPGRADE_FIRST]
-    return config.stash[SETTINGS].rerun_command(user_words, program)
+    return shorten_options(config.stash[SETTINGS].rerun_command(user_words, program))
 
 
 def _shorten_printed_paths(config: pytest.Config) -> None:

@@ -16,13 +16,15 @@ from pathlib import Path
 from typing import NoReturn
 
 from pytest_rmqha.commands.examples import add_examples
-from pytest_rmqha.commands.output.spelling import VERIFY, format_message
+from pytest_rmqha.commands.output.spelling import UPGRADE, VERIFY, format_message
+from pytest_rmqha.commands.parser import HELP_ALL, RunParser, asks_for_help
 from pytest_rmqha.commands.words import (
-    asks_for_help,
     expand_short_options,
     may_add_tests,
     name_deployment,
+    refuse_empty_values,
     refuse_missing_values,
+    refuse_single_dashes,
     refuse_swallowed_deployment,
     refuse_unknown_options,
 )
@@ -54,30 +56,24 @@ PLUGIN = "pytest_rmqha.commands.verification"  # named, not imported: pytest sta
 INI = Path(__file__).with_name("verification.ini")
 HELP = """\
 Test a copy of a deployment under faults, and write a report into ./reports.
+This needs Docker, unless you add --plan.
 
-DEPLOYMENT is a folder, a Compose file or a file of Kubernetes resources. Without one, the reference stack is tested."""
-COMMON_OPTIONS = ("plan", "version", "profile", "scenario", "agreement", "app", "lang")
-EPILOGUE = """\
-Each --name can also be set in the environment as RMQ_NAME, and is short for pytest's --rmq-name.
-Every option of pytest is accepted too, such as -n auto (parallel stacks) and -x. A path of tests adds those tests.
+DEPLOYMENT is a folder, a Compose file or a file of Kubernetes resources.
+Without one, the reference stack is tested."""
+COMMON_OPTIONS = ("plan", "version", "profile", "scenario", "agreement", "app")
+NOTES = """\
+Except for --json, -v, --install-engine and the help, each --NAME above is short
+for pytest's --rmq-NAME. The variable RMQ_NAME sets it too, but consent to faults
+on servers (--confirm, --allow-clients, --also-affect) must be typed.
+Every option of pytest is accepted too, such as -n auto (parallel stacks) and -x.
+A path of tests adds those tests.
 
-exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; \
-4 usage error; 5 nothing ran
-A shard, resumed run, campaign or replay whose own part passed is INCOMPLETE, but exits with 0.
-Without a written result, only --plan, --collect-only, --help, --fixtures and --markers exit with 0."""
-
-
-class UsageParser(argparse.ArgumentParser):
-    """A parser that never exits with 0. argparse's own help would do so for a mistyped option such as ``-host``."""
-
-    def __init__(self, prog: str, description: str, usage: str | None = None) -> None:
-        formatter = argparse.RawDescriptionHelpFormatter
-        super().__init__(prog, usage, description, formatter_class=formatter, add_help=False, allow_abbrev=False)
-
-    def error(self, message: str) -> NoReturn:
-        """Exit as for any usage error of a run. argparse's own code means that a run was interrupted."""
-        self.print_usage(sys.stderr)
-        self.exit(WRONG_USE, f"{self.prog}: {message}\n")
+A shard, resumed run, campaign or replay whose own part passed is INCOMPLETE,
+but exits with 0. Without a written result, only --plan, --collect-only, the
+help, --fixtures and --markers exit with 0."""
+EXIT_CODES = """\
+exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted;
+            3 UNDECIDED or INCOMPLETE; 4 usage error; 5 nothing ran"""
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -87,20 +83,20 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         add_help=False,
     )
     parser.add_argument("words", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
-    parser.set_defaults(run=run, show_help=lambda: build_help_parser().print_help())
+    parser.set_defaults(run=run)
 
 
-def build_help_parser() -> argparse.ArgumentParser:
+def build_help_parser() -> RunParser:
     """Return a parser that shows every option: the common ones first, and then the others by task."""
-    parser = UsageParser(VERIFY, add_examples(HELP, "verify"), usage=f"{VERIFY} [DEPLOYMENT] [OPTIONS]")
-    parser.epilog = EPILOGUE
-    add_deployment_to_help(parser)
+    parser = RunParser(VERIFY, "[DEPLOYMENT]", add_examples(HELP, "verify"))
+    parser.notes = NOTES
+    parser.epilog = EXIT_CODES
+    add_deployment(parser)
     remaining = {option.name: option for option in OPTIONS}
 
-    group = parser.add_argument_group("common options")
     for name in COMMON_OPTIONS:
-        add_to_help(group, remaining.pop(name))
-    add_output_options_to_help(group)
+        add_to_help(parser.common, remaining.pop(name))
+    add_output_options_to_help(parser)
 
     for title, names in TASKS.items():
         group = parser.add_argument_group(title)
@@ -116,13 +112,23 @@ def build_help_parser() -> argparse.ArgumentParser:
     return parser
 
 
-def add_deployment_to_help(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("path", metavar="DEPLOYMENT", nargs="?", help="the files that describe the stack")
+def add_deployment(parser: argparse.ArgumentParser) -> None:
+    text = "the files that describe the stack, or a folder from 'rmqha config export'"
+    parser.add_argument("path", metavar="DEPLOYMENT", nargs="?", help=text)
 
 
-def add_output_options_to_help(group: argparse._ActionsContainer) -> None:
-    group.add_argument(JSON, action="store_true", help="print the plan or the verdict as JSON, and all else to stderr")
-    group.add_argument("-v", action="store_true", help="show more detail; -vv also shows pytest's own output")
+def add_output_options_to_help(parser: RunParser) -> None:
+    add_json_option(parser)
+    parser.common.add_argument("-v", action="store_true", help="show more detail; -vv also shows pytest's own output")
+    add_help_option(parser)
+
+
+def add_json_option(parser: RunParser) -> None:
+    parser.common.add_argument(JSON, action="store_true", help="print the plan or the verdict as JSON")
+
+
+def add_help_option(parser: RunParser) -> None:
+    parser.common.add_argument(HELP_ALL, action="store_true", help="show all options")
 
 
 def add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
@@ -137,26 +143,46 @@ def add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
 def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
     """Prepare the machine and replace this process with pytest. Return an exit code only if that fails."""
     if asks_for_help(arguments.words):
-        arguments.show_help()
-        raise SystemExit(0)
+        build_help_parser().show_help(arguments.words)
 
     start = _prepare_pytest(arguments.words, command)
-    wants_json = JSON in arguments.words
     if isinstance(start, int):
-        if wants_json:
-            print(json.dumps({"exit_code": start}))
-        return start
-    return _become_pytest([JSON, *start] if wants_json else start)
+        return end_without_result(start, arguments.words)
+    return _become_pytest([JSON, *start] if JSON in arguments.words else start)
+
+
+def refuse(error: UserInputError, words: Sequence[str], command: str) -> int:
+    """Print the refusal of a command, and return its exit code."""
+    _print_message(command, str(error))
+    return end_without_result(WRONG_USE, words)
+
+
+def end_without_result(exit_code: int, words: Sequence[str]) -> int:
+    """Print the JSON object if the words ask for one, and return the exit code."""
+    if JSON in words:
+        print(json.dumps({"exit_code": exit_code}))
+    return exit_code
+
+
+def read_words(typed_words: Sequence[str], command: str) -> list[str]:
+    """Return the user's words as arguments of pytest. Raise UserInputError if one of them is misspelt or empty."""
+    own_options = [INSTALL, JSON, HELP_ALL, *(("--to", "--via") if command == UPGRADE else ())]
+    refuse_single_dashes(typed_words, own_options, command)
+    words = [word for word in typed_words if word not in (INSTALL, JSON)]
+    refuse_missing_values(words)
+    refuse_empty_values(words)
+    words = name_deployment(expand_short_options(words), _list_fixed_options(), partial(_print_message, command))
+    pytest_arguments = [str(shipped.suites_folder()), *_list_fixed_options(), "-p", PLUGIN]
+    refuse_unknown_options(words, pytest_arguments, own_options, command)
+    return words
 
 
 def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int:
     """Prepare the machine, and return pytest's arguments. If the run cannot start, say why and return the exit code."""
-    words = [word for word in typed_words if word not in (INSTALL, JSON)]
     log = partial(_print_message, command)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat it like Ctrl-C
     try:
-        refuse_missing_values(words)
-        words = name_deployment(expand_short_options(words), _list_fixed_options())
+        words = read_words(typed_words, command)
         settings = parse_settings(words)
         if _tests_reference_by_default(settings):
             refuse_swallowed_deployment([word for word in typed_words if word != JSON])
@@ -215,8 +241,7 @@ def _refuse_empty_stack_variable() -> None:
 
 
 def _refuse_unknown_names(words: Sequence[str], settings: Settings) -> None:
-    """Raise UserInputError for an unknown option or scenario, before any image is built."""
-    refuse_unknown_options(words, command_line([], settings, reports=False))
+    """Raise UserInputError for an unknown scenario, before any image is built."""
     if settings.scenario and not may_add_tests(words):
         from pytest_rmqha.scenarios.catalogue import CATALOGUE
         from pytest_rmqha.session.selection import refuse_unknown_ids

@@ -6,29 +6,28 @@ For example, ``prod --profile nightly`` becomes ``--rmq-deployment=prod --rmq-pr
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
-from itertools import pairwise, takewhile
+import shlex
+from collections.abc import Callable, Sequence
+from itertools import pairwise
 from pathlib import Path
 
-from pytest_rmqha.commands.pytest_parser import find_path_positions, find_unknown_options
-from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.commands.operand import interpret_operand
+from pytest_rmqha.commands.parser import (
+    CHECK_VARIABLE,
+    describe_empty_value,
+    describe_unknown_option,
+    list_before_separator,
+)
+from pytest_rmqha.commands.pytest_parser import find_path_positions, read_options
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings import paths
 from pytest_rmqha.settings.options import OPTIONS, Option
 
 SHORT = {option.short: option for option in OPTIONS}
 STACK_SELECTORS = ("--rmq-deployment", "--rmq-config", "--rmq-topology")
 """The options that say which stack to test."""
-HELP_OPTIONS = ("-h", "--help")
+VERBOSITY_OPTIONS = ("-v", "-vv")
 COMPOSE_FILE_OPTIONS = ("--app", "--rmq-app")
-
-
-def asks_for_help(words: Sequence[str]) -> bool:
-    return any(word in HELP_OPTIONS for word in _list_before_separator(words))
-
-
-def _list_before_separator(words: Sequence[str]) -> list[str]:
-    """Return the words before ``--``, after which every word is a path."""
-    return list(takewhile(lambda word: word != "--", words))
 
 
 def _find_option(name: str) -> Option | None:
@@ -41,11 +40,28 @@ def _starts_with_value(words: Sequence[str]) -> bool:
 
 def refuse_missing_values(words: Sequence[str]) -> None:
     """Raise UserInputError for an option without its value, as in ``--version $UNSET``."""
-    for position, word in enumerate(_list_before_separator(words)):
+    for position, word in enumerate(list_before_separator(words)):
         option = _find_option(word)
         if option is not None and not option.is_flag and not _starts_with_value(words[position + 1 :]):
-            remedy = "give a value, or omit the option; if you passed a shell variable, check that it is set"
+            remedy = f"give a value, or omit the option; {CHECK_VARIABLE}"
             raise UserInputError(word, "no value", f"{word} {option.metavar}", remedy)
+
+
+def refuse_empty_values(words: Sequence[str]) -> None:
+    """Raise UserInputError for an empty value of one of our options, as in ``--reports "$UNSET"``."""
+    for word in list_before_separator(expand_short_options(words)):
+        name, equals, value = word.partition("=")
+        if equals and _find_option(name) and not value.strip():
+            raise describe_empty_value(name)
+
+
+def refuse_single_dashes(words: Sequence[str], own_options: Sequence[str], command: str) -> None:
+    """Raise UserInputError for a word such as ``-plan``, which pytest would read as ``-p lan``."""
+    known = [*SHORT, *own_options]
+    for word in list_before_separator(words):
+        name = word.partition("=")[0]
+        if f"-{name}" in known:
+            raise describe_unknown_option(name, known, command)
 
 
 def expand_short_options(words: Sequence[str]) -> list[str]:
@@ -71,8 +87,8 @@ def expand_short_options(words: Sequence[str]) -> list[str]:
     return [*expanded, *remaining]
 
 
-def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list[str]:
-    """Replace the path of a deployment with ``--rmq-deployment``.
+def name_deployment(words: Sequence[str], pytest_options: Sequence[str], say: Callable[[str], None]) -> list[str]:
+    """Replace the path of a deployment with ``--rmq-deployment``, or that of an exported folder with ``--rmq-config``.
 
     ``words`` have been expanded. ``pytest_options`` precede them when pytest runs. Raise UserInputError if a path is
     missing or ambiguous.
@@ -94,7 +110,9 @@ def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list
         raise UserInputError("deployment", got, "one deployment", remedy)
     other_words = list(words)
     deployment = other_words.pop(positions[0])
-    return [f"--rmq-deployment={deployment}", *other_words]
+    typed_names = {word.partition("=")[0] for word in other_words}
+    options = interpret_operand(deployment, [option.name for option in OPTIONS if option.option in typed_names], say)
+    return [*(f"--rmq-{name}={value}" for name, value in options.items()), *other_words]
 
 
 def _find_deployments(words: Sequence[str], pytest_options: Sequence[str]) -> list[int]:
@@ -116,9 +134,7 @@ def refuse_swallowed_deployment(typed_words: Sequence[str]) -> None:
             continue
         if value.strip() and paths.is_deployment(Path(value)):
             got = f"the deployment {value} as its value, and no deployment to test"
-            remedy = (
-                f"if you passed a shell variable, check that it is set; if the value is meant, write {option}={value}"
-            )
+            remedy = f"{CHECK_VARIABLE}; if the value is meant, write {option}={shlex.quote(value)}"
             raise UserInputError(option, got, "a value of its own", remedy)
 
 
@@ -127,8 +143,10 @@ def _is_deployment(word: str, is_stack_named: bool) -> bool:
 
     A folder that has both counts as tests if an option or a variable already names the stack.
     """
+    if not word.strip():
+        raise describe_empty_value("DEPLOYMENT")
     path = Path(word.partition("::")[0]).expanduser()
-    if not word.strip() or not path.exists():
+    if not path.exists():
         expected = "a deployment (a folder or a Compose file), or a path of tests"
         raise UserInputError("path", f"{word!r}, which does not exist", expected, "correct the path")
     if not path.is_dir():
@@ -139,23 +157,26 @@ def _is_deployment(word: str, is_stack_named: bool) -> bool:
         return False
     if not paths.has_plugin_tests(path):  # the deployment has unrelated tests
         return True
-    remedy = f"write --deployment={word} to test it; to run its tests, name their files or add --topology=3node"
+    option = f"--deployment={shlex.quote(word)}"
+    remedy = f"write {option} to test it; to run its tests, name their files or add --topology=3node"
     raise UserInputError("path", f"{word}, with both tests and a deployment's files", "one of the two", remedy)
 
 
-def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> None:
-    """Raise UserInputError for an option that pytest would refuse only after the images have been built.
+def refuse_unknown_options(
+    words: Sequence[str], pytest_arguments: Sequence[str], own_options: Sequence[str], command: str
+) -> None:
+    """Raise UserInputError for an option that pytest would refuse with its usage, once the images have been built.
 
-    ``words`` have been expanded, and follow ``pytest_arguments``. A conftest.py is loaded only if no plugin knows an
-    option.
+    ``words`` have been expanded, and follow ``pytest_arguments``. ``own_options`` are those that the command does not
+    pass on. A conftest.py is loaded only if no plugin knows an option.
     """
-    own_options = {option.option for option in OPTIONS}
-    if all(word.partition("=")[0] in own_options for word in words) and not os.getenv("PYTEST_ADDOPTS"):
+    certain = {*VERBOSITY_OPTIONS, *(option.option for option in OPTIONS)}
+    are_all_known = all(word.partition("=")[0] in certain for word in words) and not os.getenv("PYTEST_ADDOPTS")
+    if are_all_known or "-V" in words:  # with -V, pytest ends before it reads the other options
         return
-    unknown = find_unknown_options(words, pytest_arguments)
-    if unknown:
-        remedy = suggest(unknown[0].replace("--rmq-", "--", 1), SHORT, "see 'rmqha verify --help'")
-        raise UserInputError("option", unknown[0], "an option of rmqha verify or of pytest", remedy)
+    options = read_options(words, pytest_arguments)
+    if options.unknown:
+        raise describe_unknown_option(options.unknown[0], [*options.known, *SHORT, *own_options], command)
 
 
 def may_add_tests(words: Sequence[str]) -> bool:

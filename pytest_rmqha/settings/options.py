@@ -101,8 +101,8 @@ OPTIONS: tuple[Option, ...] = (
         read=_parser("series_or_newer", *SERIES),
         metavar="SERIES",
         help=(
-            f"RabbitMQ release series: {', '.join(SERIES)}, or a newer one with your own image; "
-            "detected from your image if that states its version"
+            f"RabbitMQ release series, {SERIES[0]} to {SERIES[-1]}, or a newer one with your own image; "
+            "detected if your files or your image state it"
         ),
     ),
     Option(
@@ -385,7 +385,7 @@ OPTIONS: tuple[Option, ...] = (
         default="en",
         read=_parser("one_of", *LANGUAGES),
         metavar="LANG",
-        help="language of verdict.html: en or zh (Chinese)",
+        help="language of verdict.html: en, or zh for Chinese",
     ),
     Option(
         name="plan",
@@ -423,4 +423,4 @@ TASKS = {
     "set the limits": ("agreement", "budget_scale", "deadline"),
     "get reports and evidence": ("reports", "lang", "dump", "keep", "reuse"),
 }
-"""The groups of ``rmqha verify --help``. The remaining options come last."""
+"""The groups of ``rmqha verify --help-all``. The remaining options come last."""

@@ -257,14 +257,18 @@ def configuration(text: str, base: Path) -> Path | None:
         reason = f"{error.what}: got {error.got}; expected {error.allowed}"
         raise BadValue(allowed, f"{error.remedy} ({reason})") from None
 
-    misnamed = [path for path in unused if _guess_standard_name(path)]
-    if misnamed:
+    if misnamed := select_misnamed(unused):
         raise BadValue(allowed, _describe_unused(misnamed[0], len(unused), directory))
     if set(files).issubset(unused):
         raise BadValue(allowed, f"{directory} contains none of these files: give the folder that does")
     if unused:
         raise BadValue(allowed, _describe_unused(unused[0], len(unused), directory))
     return directory
+
+
+def select_misnamed(unused_files: Sequence[Path]) -> list[Path]:
+    """Return the files whose names resemble those of the programs' own files."""
+    return [path for path in unused_files if _guess_standard_name(path)]
 
 
 def _describe_unused(example: Path, unused_count: int, directory: Path) -> str:

@@ -9,10 +9,10 @@ from pathlib import Path
 
 TEST_FILE = re.compile(r"(test_.*|.*_test|conftest)\.py")
 """Matches ``test_orders.py``, ``orders_test.py`` or ``conftest.py``."""
-DEPLOYMENT_FILE = re.compile(
-    r"rmqha\.yaml|.*compose.*\.ya?ml|(rabbitmq|haproxy|keepalived).*\.(conf|config|cfg)(\.(j2|erb|epp|te?mpl|tpl))?"
-)
-"""Matches ``docker-compose.yml``, ``rabbitmq.conf``, or a template such as ``haproxy.cfg.j2``."""
+PROJECT_FILE = re.compile(r"rmqha\.yaml|.*compose.*\.ya?ml")
+"""Matches ``rmqha.yaml`` or ``docker-compose.yml``."""
+PROGRAM_FILE = re.compile(r"(rabbitmq|haproxy|keepalived).*\.(conf|config|cfg)(\.(j2|erb|epp|te?mpl|tpl))?")
+"""Matches ``rabbitmq.conf``, or a template such as ``haproxy.cfg.j2``."""
 BROKER_YAML = re.compile(rb"image:.*rabbit|kind: *RabbitmqCluster")
 """Matches ``image: rabbitmq:4.1``, or a resource of the Kubernetes operator."""
 PLUGIN_NAME = re.compile(
@@ -42,6 +42,11 @@ def has_deployment(folder: Path) -> bool:
     return any(map(_is_deployment_file, _list_files(folder)))
 
 
+def has_project_file(folder: Path) -> bool:
+    """Return whether the folder has a file that only a deployment can have, such as a Compose file."""
+    return any(map(_is_project_file, _list_files(folder)))
+
+
 def is_deployment(path: Path) -> bool:
     """Return whether a path looks like a deployment itself, unlike a folder of reports with copies of its files."""
     try:
@@ -56,7 +61,11 @@ def _is_in_run_folder(file: Path) -> bool:
 
 
 def _is_deployment_file(file: Path) -> bool:
-    return DEPLOYMENT_FILE.fullmatch(file.name) is not None or _is_broker_yaml(file)
+    return PROGRAM_FILE.fullmatch(file.name) is not None or _is_project_file(file)
+
+
+def _is_project_file(file: Path) -> bool:
+    return PROJECT_FILE.fullmatch(file.name) is not None or _is_broker_yaml(file)
 
 
 def _is_broker_yaml(file: Path) -> bool:

@@ -3,29 +3,32 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import signal
 import sys
 import tempfile
 import time
 import traceback
+from collections.abc import Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width
+from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.fix.delivery import deliver, shorten
+from pytest_rmqha.commands.fix.ending import Ending, describe_plan
 from pytest_rmqha.commands.fix.request import (
-    COMMAND,
     Request,
     build_parser,
     list_run_arguments,
     make_copy,
     read_earlier_run,
     read_request,
+    say,
 )
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
-from pytest_rmqha.commands.output.spelling import shorten_options
-from pytest_rmqha.commands.words import asks_for_help
+from pytest_rmqha.commands.parser import asks_for_help, refuse_undeclared_options
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.procedures.fix import patch
 from pytest_rmqha.procedures.fix.search import Search
@@ -46,41 +49,47 @@ def build_help_parser() -> argparse.ArgumentParser:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    parser = build_parser()
     if asks_for_help(arguments.words):
-        parser.print_help()
-        raise SystemExit(0)
-    parsed = parser.parse_args(arguments.words)
+        build_parser().show_help(arguments.words)
+    if verify.JSON not in arguments.words:
+        return _run(arguments.words).exit_code
 
+    with contextlib.redirect_stdout(sys.stderr):
+        ending = _run(arguments.words)
+    print(ending.format_json())
+    return ending.exit_code
+
+
+def _run(words: Sequence[str]) -> Ending:
     # Like Ctrl-C, these signals must stop the running test and remove the copy, which holds secrets.
     previous_handlers = {
         number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGTERM, signal.SIGHUP)
     }
     try:
+        parser = build_parser()
+        refuse_undeclared_options(parser, words)
+        parsed = parser.parse_args(words)
         with tempfile.TemporaryDirectory(prefix="rmqha-fix-") as scratch:
             return _fix(read_request(parsed), Path(scratch))
     except UserInputError as error:
-        _say(str(error))
-        return WRONG_USE
+        say(str(error))
+        return Ending(WRONG_USE)
     except HarnessError as error:
-        _say(str(error))
-        return WRONG_USE if isinstance(error, NoResult) and error.exit_code == WRONG_USE else NO_VERDICT
+        say(str(error))
+        is_refused = isinstance(error, NoResult) and error.exit_code == WRONG_USE
+        return Ending(WRONG_USE if is_refused else NO_VERDICT)
     except KeyboardInterrupt:
-        _say("interrupted. The finished runs are in the reports folder")
-        return INTERRUPTED
+        say("interrupted. The finished runs are in the reports folder")
+        return Ending(INTERRUPTED)
     except Exception:  # Python would exit with 1, which means NOT SAFE
         print(clean(traceback.format_exc()), file=sys.stderr)
-        return NO_VERDICT
+        return Ending(NO_VERDICT)
     finally:
         for number, handler in previous_handlers.items():
             signal.signal(number, handler)
 
 
-def _say(text: str) -> None:
-    print(f"{COMMAND}: {shorten_options(text)}", file=sys.stderr, flush=True)
-
-
-def _fix(request: Request, scratch: Path) -> int:
+def _fix(request: Request, scratch: Path) -> Ending:
     if not request.settings.plan:
         patch.refuse_unusable_path(request.patch_file)
         patch.refuse_unusable_path(request.decisions_file)
@@ -89,12 +98,12 @@ def _fix(request: Request, scratch: Path) -> int:
     workspace, copy_settings = make_copy(request, scratch)
 
     name = f"fix-{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-{os.getpid()}"
-    runner = Runner(list_run_arguments(request, copy_settings), shorten(request.settings.reports / name), _say)
+    runner = Runner(list_run_arguments(request, copy_settings), shorten(request.settings.reports / name), say)
     search = Search(workspace, request.settings.series, runner)
     if request.settings.plan:
         search.repair_from_files()
         print("\n".join(summary.format_plan(search.repairs, get_width())))
-        return SAFE
+        return Ending(SAFE, describe_plan(search.repairs))
 
     outcome = search.run(earlier, request.arguments.rounds)
     return deliver(request, workspace, outcome, runner)

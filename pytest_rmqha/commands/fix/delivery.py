@@ -6,8 +6,10 @@ import shlex
 from pathlib import Path
 
 from pytest_rmqha.base.text_layout import get_width, wrap
+from pytest_rmqha.commands.fix.ending import Ending, describe_outcome
 from pytest_rmqha.commands.fix.request import STACK_OPTIONS, Request, list_digests, list_options, read_files
 from pytest_rmqha.commands.fix.runs import Runner
+from pytest_rmqha.commands.output.spelling import quote_operand
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.procedures.fix import patch
@@ -21,8 +23,8 @@ from pytest_rmqha.results.overall import OverallResult, RunState, overall_result
 SUMMARY_FILE = "fix.txt"
 
 
-def deliver(request: Request, workspace: Workspace, outcome: SearchResult, runner: Runner) -> int:
-    """Save the patches, apply the first if that was asked for, and print the summary. Return the exit code."""
+def deliver(request: Request, workspace: Workspace, outcome: SearchResult, runner: Runner) -> Ending:
+    """Save the patches, apply the first if that was asked for, and print the summary."""
     gate = runner.manifests[outcome.gate.folder]
     has_failed = bool(outcome.contradicted) or outcome.gate.has_failed_to_start
     result = name_result(OverallResult(RunState.FAILED) if has_failed else overall_result(gate))
@@ -44,14 +46,16 @@ def deliver(request: Request, workspace: Workspace, outcome: SearchResult, runne
     lines = summary.format_outcome(outcome, gate, width)
     lines += _format_next_steps(request, outcome, is_written=is_written)
     lines.append("")
-    for text in (*notes, _describe_result(request, outcome, result, is_written=is_written)):
+    conclusion = [*notes, _describe_result(request, outcome, result, is_written=is_written)]
+    for text in conclusion:
         lines += wrap(text, width)
     report = outcome.gate.folder / "verdict.html"
     lines.append(f"Report of the {'patched copy' if outcome.revision else 'gate'}: {report}")
 
     (runner.reports / SUMMARY_FILE).write_text("\n".join(lines).lstrip() + "\n", encoding="utf-8")
     print("\n".join(lines))
-    return exit_code
+    details = {"verdict": result, "summary": " ".join(conclusion), "written": is_written}
+    return Ending(exit_code, details | describe_outcome(request, outcome))
 
 
 def _require_unchanged(request: Request) -> None:
@@ -92,7 +96,7 @@ def _format_next_steps(request: Request, outcome: SearchResult, *, is_written: b
     """Return commands that can be pasted into a shell, each group with its title."""
     if outcome.comparison.worse:
         return []
-    own_files = shlex.quote(str(shorten(request.settings.own_files or request.folder)))
+    own_files = quote_operand(shorten(request.settings.own_files or request.folder))
     subject = f"--config {own_files}" if request.is_config_folder else own_files
     options = shlex.join(list_options(request.arguments, STACK_OPTIONS, short=True))
     verify_command = f"rmqha verify {subject} {options}".rstrip()
@@ -105,7 +109,7 @@ def _format_next_steps(request: Request, outcome: SearchResult, *, is_written: b
         lines += [
             "",
             "To rehearse the rollout, once the patch is applied:",
-            f'  deployed=$(mktemp -d) && cp -a {shlex.quote(str(shorten(request.folder)))}/. "$deployed"',
+            f'  deployed=$(mktemp -d) && cp -a {quote_operand(shorten(request.folder))}/. "$deployed"',
             f'  git -C "$deployed" apply --reverse -p{strip} {shlex.quote(str(request.patch_file))}',
             f'  {verify_command} --config-base="$deployed" --rollout',
         ]

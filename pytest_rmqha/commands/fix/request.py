@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
@@ -13,6 +14,9 @@ from pytest_rmqha.backends.containers.backend import declared_topology, resolve_
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.fix.runs import read_trial
+from pytest_rmqha.commands.operand import apply_operand
+from pytest_rmqha.commands.output.spelling import format_message, shorten_options
+from pytest_rmqha.commands.parser import RunParser
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
 from pytest_rmqha.errors import UserInputError
@@ -29,15 +33,20 @@ from pytest_rmqha.settings.settings import Settings
 
 COMMAND = "rmqha fix"
 HELP = """\
-Correct a private copy of DEPLOYMENT, test the copy with the gate, and write the edits as a patch. What only you can
-decide, such as a new password, goes into a second patch. Without --write, your files are not changed.
-The exit codes are those of rmqha verify, for the patched files."""
+Correct a private copy of DEPLOYMENT, test the copy with the gate, and write the
+edits as a patch. What only you can decide, such as a new password, goes into a
+second patch. Without --write, your files are not changed.
+This needs Docker, unless you add --plan.
+
+DEPLOYMENT is a folder, a Compose file or a file of Kubernetes resources."""
+EPILOGUE = "The exit codes are those of rmqha verify, for the patched files."
 STACK_OPTIONS = ("topology", "version", "store", "image", "balancer_image", "agreement", "app", "disks", "budget_scale")
 """The options that say how the files are tested. Every run gets them, and so does the command for the rollout."""
 RUN_OPTIONS = ("client_image", "toxiproxy_image", "seed", "deadline", "dump", "lang")
 OWN_OPTIONS = ("deployment", "config", "reports", "plan")
 """The options that this command interprets itself."""
 ACCEPTED_OPTIONS = (*OWN_OPTIONS, *STACK_OPTIONS, *RUN_OPTIONS)
+COMMON_OPTIONS = ("version", "agreement")
 MAX_ROUNDS = 20
 
 
@@ -73,26 +82,29 @@ class Request:
         return self.files.deployment.uses_reference_files
 
 
-def build_parser() -> argparse.ArgumentParser:
-    parser = verify.UsageParser(COMMAND, add_examples(HELP, "fix"), usage=f"{COMMAND} DEPLOYMENT [OPTIONS]")
-    parser.add_argument("path", metavar="DEPLOYMENT", nargs="?", help="a folder or a Compose file")
-    parser.add_argument("--write", action="store_true", help="apply the patch to your files, if it made nothing worse")
-    parser.add_argument("--from", dest="earlier", metavar="RUN", help="start from the failures of this run")
-    parser.add_argument("--patch", default="fix.patch", metavar="FILE", help="the patch to write (default: fix.patch)")
-    parser.add_argument(
-        "--rounds",
-        type=int,
-        default=DEFAULT_ROUNDS,
-        metavar="N",
-        help=f"the most runs between the first and the last gate (default: {DEFAULT_ROUNDS})",
-    )
-    parser.add_argument("--plan", "--rmq-plan", action="store_true", help="only show the edits that need no run")
+def say(text: str) -> None:
+    print(format_message(COMMAND, text), file=sys.stderr, flush=True)
 
-    group = parser.add_argument_group("options of rmqha verify")
+
+def build_parser() -> RunParser:
+    parser = RunParser(COMMAND, "DEPLOYMENT", add_examples(HELP, "fix"))
+    parser.epilog = EPILOGUE
+    verify.add_deployment(parser)
+    common = parser.common
+    common.add_argument("--plan", "--rmq-plan", action="store_true", help="only show the edits that need no run")
+    common.add_argument("--write", action="store_true", help="apply the patch to your files, if it made nothing worse")
+    common.add_argument("--from", dest="earlier", metavar="RUN", help="start from the failures of this run")
+    common.add_argument("--patch", default="fix.patch", metavar="FILE", help="the patch to write (default: fix.patch)")
+
+    further = parser.add_argument_group("further options")
+    text = f"the most runs between the first and the last gate (default: {DEFAULT_ROUNDS})"
+    further.add_argument("--rounds", type=int, default=DEFAULT_ROUNDS, metavar="N", help=text)
     for option in OPTIONS:
         if option.name in ACCEPTED_OPTIONS and not option.is_flag:
-            text = option.help.replace("--rmq-", "--")
-            group.add_argument(option.short, option.option, metavar=option.metavar, help=text)
+            group = common if option.name in COMMON_OPTIONS else further
+            group.add_argument(option.short, option.option, metavar=option.metavar, help=shorten_options(option.help))
+    verify.add_json_option(parser)
+    verify.add_help_option(parser)
     return parser
 
 
@@ -107,10 +119,7 @@ def list_options(arguments: argparse.Namespace, names: Sequence[str], *, short: 
 
 def read_request(arguments: argparse.Namespace) -> Request:
     """Check the options and the files. Raise UserInputError before anything starts."""
-    if arguments.path is not None:
-        if arguments.deployment is not None:
-            raise UserInputError("DEPLOYMENT", "--deployment as well", "one of the two", "omit one of them")
-        arguments.deployment = arguments.path
+    apply_operand(arguments, say)
     if not 1 <= arguments.rounds <= MAX_ROUNDS:
         raise UserInputError("--rounds", arguments.rounds, f"1 to {MAX_ROUNDS}", "give a number in that range")
     if os.environ.get("PYTEST_ADDOPTS", "").strip():
@@ -120,7 +129,7 @@ def read_request(arguments: argparse.Namespace) -> Request:
     settings = verify.parse_settings(list_options(arguments, ACCEPTED_OPTIONS))
     for option in OPTIONS:
         if option.name in settings.set_by_environment and option.name not in ACCEPTED_OPTIONS:
-            expected = f"only the options that '{COMMAND} --help' lists, because a patch needs the whole gate"
+            expected = f"only the options that '{COMMAND} --help-all' lists, because a patch needs the whole gate"
             raise UserInputError(f"environment {option.environment}", "a value", expected, "unset it")
     if settings.own_files is None:
         remedy = "name your deployment, or a configuration folder with --config"

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import re
+import shlex
+import sys
+from pathlib import Path
 
 from pytest_rmqha.settings.options import OPTIONS
 
@@ -18,6 +21,17 @@ def format_message(command: str, text: str) -> str:
     if command == ACCEPT:
         text = FOLDER_OPTION.sub("DIR", text)
     return f"{command}: {spell_options(command, text)}"
+
+
+def print_remark(text: str) -> None:
+    """Print an error or a remark of a command that is not a run."""
+    print(format_message("rmqha", text), file=sys.stderr, flush=True)
+
+
+def quote_operand(path: Path) -> str:
+    """Return a path as one word of a command that can be pasted, and in which it is not taken for an option."""
+    text = str(path)
+    return shlex.quote(f"./{text}" if text.startswith(("-", "@")) else text)
 
 
 def spell_options(command: str, text: str) -> str:

@@ -47,6 +47,10 @@ CASES = {
             "To do: name an existing run, or omit --run *"
         ),
     ),
+    "a misspelt option": (
+        ("clean", "--runs"),
+        "rmqha: option: got --runs; expected an option of rmqha clean. To do: write --run.",
+    ),
     "a missing configuration": (
         ("config", "check", "nowhere"),
         "rmqha: DIR: got nowhere; expected a readable folder *does not exist: correct the path.",
@@ -74,7 +78,7 @@ def test_engine_with_an_old_api_is_refused(world: World) -> None:
     )
 
 
-@pytest.mark.parametrize("arguments", [(), ("images",), ("images", "make"), ("clean", "--runs")])
+@pytest.mark.parametrize("arguments", [(), ("images",), ("images", "make")])
 def test_invalid_call_prints_the_usage(world: World, arguments: tuple[str, ...]) -> None:
     result = world.rmqha(*arguments)
     assert result.code == 2

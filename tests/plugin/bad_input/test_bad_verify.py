@@ -63,6 +63,7 @@ def test_invalid_pytest_option_is_refused_before_the_machine_is_checked(world: W
 
     assert (result.code, world.engine.asked) == (WRONG_USE, [])
     assert "invalid choice: 'shrot'" in result.err
+    assert "pytest.main" not in result.text
 
 
 @pytest.mark.parametrize(
@@ -79,16 +80,27 @@ def test_an_option_for_the_users_own_tests_is_not_taken_for_a_typo(world: World,
     assert world.rmqha("verify", option, "mine").code == code
 
 
+def test_value_of_an_option_of_a_conftest_is_not_taken_for_a_deployment(world: World) -> None:
+    world.environment |= {"PATH": "", "DOCKER_HOST": f"unix://{world.place}/none.sock"}
+    (world.place / "mine").mkdir()
+    (world.place / "mine/conftest.py").write_text("def pytest_addoption(parser):\n    parser.addoption('--site')\n")
+
+    result = world.rmqha("verify", "mine", "--site", "north", "--plan")
+
+    assert result.code == 0, result.text
+
+
 def test_a_registry_with_its_scheme_is_refused(world: World) -> None:
     world.environment["RMQ_REGISTRY"] = "https://registry.example.org"
     message = "rmqha verify: environment RMQ_REGISTRY: got https://registry.example.org; expected a registry prefix *"
     world.refuses(world.rmqha("verify"), message, code=WRONG_USE)
 
 
-def test_unknown_argument_is_refused_by_pytest(checkout: World) -> None:
+def test_unknown_option_of_a_plan_is_refused_without_the_usage_of_pytest(checkout: World) -> None:
     result = checkout.rmqha("verify", "--rmq-plan", "--not-there")
     assert result.code == WRONG_USE
-    assert "unrecognized arguments: --not-there" in result.err
+    assert result.err.startswith("rmqha verify: option: got --not-there; expected an option of rmqha verify.")
+    assert "pytest.main" not in result.text
 
 
 def test_engine_that_creates_nothing_gives_no_verdict(checkout: World) -> None:

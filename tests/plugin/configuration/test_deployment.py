@@ -184,6 +184,6 @@ def test_a_check_needs_a_folder_or_a_deployment_but_not_both(shop: Path, capsys:
     write_files(shop.parent, {"config/haproxy.cfg": HAPROXY})
 
     assert cli.main(["config", "check"]) == 2
-    assert "name a deployment with --deployment" in capsys.readouterr().err
+    assert "name a deployment or a configuration folder" in capsys.readouterr().err
     assert cli.main(["config", "check", "config", "--deployment", "shop"]) == 2
     assert "omit one of the two" in capsys.readouterr().err

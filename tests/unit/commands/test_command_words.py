@@ -46,7 +46,7 @@ def started(tmp_path, monkeypatch):
         ("-xk tests --junitxml x --alluredir=other", "-xk tests --junitxml x --alluredir=other"),
         ("tests stack tests/test_a.py::test", "--rmq-deployment=stack tests tests/test_a.py::test"),
         ("--deployment stack both", "--rmq-deployment=stack both"),
-        ("tests --of-conftest value", "tests --of-conftest value"),
+        ("--dist loadfile --tb short", "--dist loadfile --tb short"),
         ("--version 4.3 --scenario=G4 --rmq-seed 1", "--rmq-version=4.3 --rmq-scenario=G4 --rmq-seed=1"),
         ("--version v4.3", "--rmq-version=v4.3"),
         ("--co --keep-duplicates", "--co --keep-duplicates"),
@@ -60,7 +60,7 @@ def test_words_become_pytest_arguments(started, words, expected):
     ("words", "message"),
     [
         ("stak", "'stak', which does not exist"),
-        ("''", "'', which does not exist"),
+        ("''", "DEPLOYMENT: got an empty value"),
         ("stack other", "expected one deployment"),
         ("stack --rmq-deployment other", "expected one deployment"),
         ("both", "write --deployment=both"),
@@ -115,10 +115,10 @@ def test_no_short_option_hides_one_of_pytest(pytestconfig):
 
 def test_help_of_verify_has_every_option(capsys):
     with pytest.raises(SystemExit):
-        cli.main(["verify", "--help"])
+        cli.main(["verify", "--help-all"])
 
     listed = {text.split()[0] for text in capsys.readouterr().out.splitlines() if text.startswith("  --")}
-    assert listed == {"--install-engine", "--json", *(option.short for option in options.OPTIONS)}
+    assert listed == {"--install-engine", "--json", "--help-all", *(option.short for option in options.OPTIONS)}
 
 
 @pytest.mark.parametrize("word", ["--help", "--version"])

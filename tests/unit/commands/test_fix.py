@@ -1,6 +1,8 @@
 """``rmqha fix`` from its arguments to its patches. A function that writes a manifest stands in for each run."""
 
+import json
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -93,6 +95,45 @@ def test_patch_is_written_and_the_files_stay_as_they_are(stack, script_runs, cap
     assert Path("fix.patch").stat().st_mode & 0o777 == 0o600
     assert Path("fix.patch").read_text().count("Failed before, and passes now: G8.") == 2
     assert "\nSAFE: a copy of your files with the 1 edit" in capsys.readouterr().out
+
+
+def test_json_describes_the_result_and_the_summary_goes_to_stderr(stack, script_runs, capsys):
+    script_runs(fail_while_preempting)
+
+    assert main(["fix", "stack", "--json", "--write"]) == 0
+
+    output = capsys.readouterr()
+    document = json.loads(output.out)
+    assert (document["exit_code"], document["verdict"], document["written"]) == (0, "SAFE", True)
+    assert [(edit["rule"], edit["proof"]) for edit in document["edits"]] == [("keepalived.preemption", "helped")]
+    assert "+    nopreempt" in Path(document["patch"]).read_text()
+    assert Path(document["manifest"]).is_file()
+    assert "SAFE: your files with the 1 edit" in output.err
+
+
+def test_json_of_a_plan_lists_the_edits(tmp_path, capsys):
+    folder = copy_example(PRINTED, tmp_path)
+
+    assert main(["fix", "--config", str(folder), "--plan", "--json"]) == 0
+
+    output = capsys.readouterr()
+    edits = json.loads(output.out)["edits"]
+    assert edits
+    assert all(edit["purpose"] in " ".join(output.err.split()) for edit in edits)
+
+
+def test_exported_folder_is_patched_as_a_configuration_without_its_marker(tmp_path, monkeypatch, script_runs):
+    monkeypatch.chdir(tmp_path)
+    main(["config", "export", "mine"])
+    for balancer in ("lb1", "lb2"):
+        replace_text(tmp_path / "mine" / balancer / "keepalived.conf", "    nopreempt\n", "")
+    script_runs(fail_while_preempting)
+
+    assert main(["fix", "mine"]) == 0
+
+    patch = Path("fix.patch").read_text()
+    assert "+    nopreempt" in patch
+    assert ".rmqha-config" not in patch
 
 
 @pytest.mark.parametrize("place", ["outside a repository", "top of a repository", "within a repository", "elsewhere"])
@@ -243,7 +284,7 @@ def test_bad_input_is_refused_before_any_run(words, variables, message, stack, s
 @pytest.mark.parametrize("words", [["--scenario=G1"], ["--version"], ["-k", "G1"], ["--servers", "stack"]])
 def test_option_that_would_narrow_the_gate_is_refused(words, stack):
     with pytest.raises(SystemExit, match="4"):
-        main(["fix", "stack", *words])
+        sys.exit(main(["fix", "stack", *words]))  # the parser itself exits for a missing value
 
 
 def test_run_without_a_result_gives_no_verdict_and_no_patch(stack, monkeypatch, capsys):

@@ -41,7 +41,7 @@ def test_example_is_accepted_by_its_command(example):
 
 
 def test_common_options_come_first(capsys):
-    _, text = run_until_exit(capsys, "help", "verify")
+    _, text = run_until_exit(capsys, "verify", "--help-all")
 
     assert text.index("common options:") < text.index("  --json") < text.index("  --topology")
 

@@ -62,7 +62,7 @@ def run_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool) ->
     monkeypatch.setattr(kept, "keep", stack.mark_as_kept)
     monkeypatch.chdir(tmp_path)
     try:
-        return stack, up.run_up(argparse.Namespace())
+        return stack, up.run_up(argparse.Namespace(path=None))
     except KeyboardInterrupt as interrupt:
         return stack, interrupt
 

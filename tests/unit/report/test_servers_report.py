@@ -104,7 +104,7 @@ def test_servers_and_a_copy_are_not_merged_and_compare_as_different():
 
 @pytest.mark.parametrize(
     ("first", "command"),
-    [("--rmq-servers=a=b", "rmqha accept a=b -v"), ("--rmq-lang=zh", "rmqha verify --rmq-lang=zh -v")],
+    [("--rmq-servers=a=b", "rmqha accept a=b -v"), ("--rmq-lang=zh", "rmqha verify --lang=zh -v")],
 )
 def test_run_is_repeated_by_its_own_command(first, command):
     run, settings = SimpleNamespace(), SimpleNamespace(rerun_command=lambda own, program: " ".join([program, *own]))

@@ -40,6 +40,7 @@ from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.series import find_series, is_patch_release, remove_patch
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.runs.folder import refuse_unwritable
+from pytest_rmqha.settings.folder_kinds import mentioning_config_option
 from pytest_rmqha.settings.image_spec import official_image
 from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
@@ -59,7 +60,8 @@ def preview_topology(settings: Settings) -> Topology:
 
 def declared_topology(settings: Settings, *, with_docker: bool = True) -> Topology:
     """Return the deployment's topology. ``with_docker`` lets Compose validate a file that runs as it is written."""
-    return read_deployment_topology(settings, validate_files, compose.read_config if with_docker else None)
+    with mentioning_config_option(settings):
+        return read_deployment_topology(settings, validate_files, compose.read_config if with_docker else None)
 
 
 def resolve_series(settings: Settings, topology: Topology) -> Settings:
@@ -76,7 +78,8 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
             image_store.require_series(image, version, settings.broker_series)
         settings = adopt_series(settings, version, image)
     else:
-        settings = adopt_deployment_series(settings, topology, validate_files)
+        with mentioning_config_option(settings):
+            settings = adopt_deployment_series(settings, topology, validate_files)
     if not image:
         settings.refuse_unknown_series()
 

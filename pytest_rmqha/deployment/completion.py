@@ -11,6 +11,7 @@ import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import yaml
 
@@ -30,6 +31,7 @@ from pytest_rmqha.base.advice import (
 )
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.config.source.yaml_reader import parse_nodes
 from pytest_rmqha.deployment.listing import search_folder
 from pytest_rmqha.deployment.problems import SeveralProblems
 from pytest_rmqha.deployment.versions import advise_unknown_version, choose_step_to_series, choose_testable_series
@@ -202,7 +204,9 @@ def _check_node_names(deployment: Deployment) -> None:
 def _add_settings(path: Path, draft: Draft) -> None:
     text = path.read_text(encoding="utf-8") if path.exists() else ""
     try:
-        stated = yaml.load(text, yaml.BaseLoader)  # noqa: S506 (it builds only text, so 3.10 does not become 3.1)
+        root = parse_nodes(text)
+        constructor: Any = yaml.constructor.BaseConstructor()  # it builds only text, so 3.10 does not become 3.1
+        stated = None if root is None else constructor.construct_document(root)
     except yaml.YAMLError:
         return  # the import reports it
     settings = merge_settings(stated if isinstance(stated, dict) else {}, draft.settings)

@@ -23,7 +23,7 @@ from pytest_rmqha.base.advice import (
 )
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import read_file
-from pytest_rmqha.config.source.yaml_loader import MAX_BRACKETS
+from pytest_rmqha.config.source.yaml_loader import MAX_BRACKETS, TooManyValues
 from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null, parse_nodes
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.deployment.problems import Problems
@@ -144,6 +144,9 @@ def _parse(path: Path) -> yaml.Node | None:
     text = read_file(path, "").text.replace("\N{NO-BREAK SPACE}", " ")  # as pasted from a web page
     try:
         return parse_nodes(text)
+    except TooManyValues as error:
+        got = "aliases that stand for too many values"
+        raise UserInputError(f"{path}:{error.line}", got, "a short file", "write the values without aliases") from None
     except yaml.YAMLError as error:
         got = (
             getattr(error, "problem", None) or f"control characters or very deep nesting (the limit is {MAX_BRACKETS})"

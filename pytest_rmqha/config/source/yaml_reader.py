@@ -17,7 +17,13 @@ from pathlib import Path
 import yaml
 
 from pytest_rmqha.config.source.quantities import advise_on_comma
-from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
+from pytest_rmqha.config.source.yaml_loader import (
+    MAX_VALUES,
+    NestingTooDeep,
+    TooManyValues,
+    compose_document,
+    compose_documents,
+)
 from pytest_rmqha.errors import UserInputError
 
 UNICODE_SPACES = {
@@ -36,18 +42,9 @@ MAX_SHOWN = 60
 MAX_BYTES = 1_000_000
 
 
-class NestingTooDeep(yaml.YAMLError):
-    def __init__(self, line: int) -> None:
-        self.line = line
-
-
 def parse_nodes(text: str) -> yaml.Node | None:
     """Return the root node, or None if the document is empty. Raise YAMLError if it is malformed."""
-    loader = TabTolerantLoader(text)
-    try:
-        root: yaml.Node | None = loader.get_single_node()
-    except RecursionError:
-        raise NestingTooDeep(loader.line + 1) from None
+    root = compose_document(text)
     return None if root is None or is_null(root) else root
 
 
@@ -89,15 +86,8 @@ class YamlReader:
 
     def _parse_documents(self, text: str) -> list[yaml.Node]:
         """Return the root of each document that is not empty."""
-        roots = []
         with self._explaining_errors(text):
-            loader = TabTolerantLoader(text)
-            try:
-                while loader.check_node():
-                    roots.append(loader.get_node())
-            except RecursionError:
-                raise NestingTooDeep(loader.line + 1) from None
-        return [root for root in roots if root is not None and not is_null(root)]
+            return [root for root in compose_documents(text) if not is_null(root)]
 
     @contextlib.contextmanager
     def _explaining_errors(self, text: str) -> Iterator[None]:
@@ -110,6 +100,10 @@ class YamlReader:
         except NestingTooDeep as error:
             line = error.line
             raise self._make_error(line, "YAML", "very deep nesting", "a few levels", "check the brackets") from None
+        except TooManyValues as error:
+            got = f"more than {MAX_VALUES} values by this line"
+            expected = "fewer, with each alias counted as all that it stands for"
+            raise self._make_error(error.line, "size", got, expected, "remove what does not concern RabbitMQ") from None
         except yaml.MarkedYAMLError as error:
             raise self._explain_syntax_error(error, text.splitlines()) from None
 

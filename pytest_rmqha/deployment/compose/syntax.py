@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from pytest_rmqha.config.source.config_file import convert_to_utf8
-from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
+from pytest_rmqha.config.source.yaml_loader import compose_document
 from pytest_rmqha.errors import UserInputError
 
 Tree = dict[str, Any]
@@ -22,7 +22,6 @@ KeyPath = tuple[str, ...]
 """The keys that lead to a value, such as ``("services", "mq1", "ports")``."""
 
 MAX_BYTES = 1_000_000
-MAX_VALUES = 200_000
 RESET_TAG = "!reset"
 OVERRIDE_TAG = "!override"
 
@@ -34,8 +33,12 @@ _HOST_PATH = re.compile(r"^[.~]|[/\\]")
 """Matches ``./conf``, ``~`` or ``/srv/conf``. Any other source of a mount is the name of a volume."""
 
 
-class _Loader(TabTolerantLoader):
+class _Constructor(yaml.constructor.SafeConstructor, yaml.resolver.Resolver):
     """Reads scalars as YAML 1.2 does, and turns ``!reset VALUE`` or ``!override VALUE`` into ``{TAG: VALUE}``."""
+
+    def __init__(self) -> None:
+        yaml.constructor.SafeConstructor.__init__(self)
+        yaml.resolver.Resolver.__init__(self)
 
     def construct_object(self, node: Any, deep: bool = False) -> Any:
         if node.tag in (RESET_TAG, OVERRIDE_TAG):
@@ -67,12 +70,8 @@ class _TagStripper:
 
     def __init__(self) -> None:
         self.tagged: list[KeyPath] = []
-        self._value_count = 0
 
     def strip(self, value: Any, path: KeyPath = ()) -> Any:
-        self._value_count += 1
-        if self._value_count > MAX_VALUES:
-            raise ValueError(f"its anchors expand to more than {MAX_VALUES} values")
         if isinstance(value, list):
             return [self.strip(item, (*path, "")) for item in value]  # an item has no key
         if not isinstance(value, dict):
@@ -98,7 +97,17 @@ def _has_tag(value: object, tag: str) -> bool:
 @lru_cache(maxsize=16)  # a file is read several times while its project is found and loaded
 def _parse_yaml(content: bytes) -> Any:
     """Return the parsed file. The result is shared, so the caller must copy it, as ``_TagStripper`` does."""
-    return yaml.load(content, _Loader)  # noqa: S506 - a SafeLoader
+    root = compose_document(content.decode())
+    return None if root is None else _Constructor().construct_document(root)  # type: ignore[no-untyped-call]
+
+
+def _describe_error(error: Exception) -> str:
+    """Return an error on one line. PyYAML's own text has several, which quote the file."""
+    if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark:
+        mark = error.problem_mark
+        context = f" {error.context}," if error.context else ""
+        return f"in line {mark.line + 1}, column {mark.column + 1},{context} {error.problem}"
+    return " ".join(str(error).split())
 
 
 def load_file(file: Path) -> tuple[Tree, list[KeyPath]]:
@@ -110,7 +119,8 @@ def load_file(file: Path) -> tuple[Tree, list[KeyPath]]:
         loaded = _parse_yaml(convert_to_utf8(file.read_bytes()))
         config = stripper.strip(loaded)
     except (OSError, ValueError, RecursionError, yaml.YAMLError) as error:
-        raise UserInputError("compose file", str(file), "a readable Compose file", f"correct it: {error}") from None
+        remedy = f"correct it: {_describe_error(error)}"
+        raise UserInputError("compose file", str(file), "a readable Compose file", remedy) from None
 
     if not isinstance(config, dict):
         expected = "a mapping with services and networks"

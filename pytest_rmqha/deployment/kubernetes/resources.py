@@ -13,6 +13,7 @@ import yaml
 
 from pytest_rmqha.config.source.config_file import ConfigFile, read_file
 from pytest_rmqha.config.source.limits import MAX_SETTINGS_MEGABYTES, MEGABYTE
+from pytest_rmqha.config.source.yaml_loader import TooManyValues
 from pytest_rmqha.config.source.yaml_reader import YamlReader, get_line
 from pytest_rmqha.deployment.kubernetes.values import Value, walk_mappings
 from pytest_rmqha.deployment.listing import read_head, search_folder
@@ -162,6 +163,8 @@ class Manifests:
         try:
             return list(_ManifestReader(str(path)).read(file, self.folder, may_be_template=may_be_template))
         except UserInputError as error:
+            if isinstance(error.__context__, TooManyValues):
+                raise
             if may_be_template:
                 self.templates.append(path)
                 return []

@@ -27,7 +27,7 @@ CONTAINER_PREFIX = "container/"
 """Marks a name under ``roles`` as that of a container whose command is to be skipped."""
 _DEVELOPMENT_NAME = re.compile(r"(?<![a-z])(?:dev|development|local|minikube|test|stag(?:e|ing))(?![a-z])")
 """Matches in ``overlays/staging/brokers.yaml``."""
-_SIGN_OF_BROKER = r"""RabbitmqCluster|image["']?:\s*\S*rabbit|containerPort:\s*(?:4369|[12]5672)\b"""
+_SIGN_OF_BROKER = r"""RabbitmqCluster|image["']?:\s*\S{0,255}rabbit|containerPort:\s*(?:4369|[12]5672)\b"""
 """Matches ``image: rabbitmq:4.1`` or a broker's port, but not the ``RABBITMQ_HOST`` of an application."""
 
 

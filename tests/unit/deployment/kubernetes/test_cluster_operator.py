@@ -139,7 +139,8 @@ def test_bad_value_is_refused_with_its_line(tmp_path, old, new, message):
         raise refuse(copy_resources(tmp_path, "operator", (old, new)))
 
 
-def test_aliases_cannot_multiply_a_value(tmp_path):
-    levels = "".join(f"    a{level}: &a{level} [{f'*a{level - 1}, ' * 9}]\n" for level in range(1, 12))
+@pytest.mark.parametrize(("depth", "message"), [(6, "at most 10000 values"), (12, "more than 200000 values")])
+def test_aliases_cannot_multiply_a_value(tmp_path, depth, message):
+    levels = "".join(f"    a{level}: &a{level} [{f'*a{level - 1}, ' * 9}]\n" for level in range(1, depth))
     folder = copy_resources(tmp_path, "operator", ("    max-length: 1000\n", f"    a0: &a0 x\n{levels}"))
-    assert "at most 10000 values" in str(refuse(folder))
+    assert message in str(refuse(folder))

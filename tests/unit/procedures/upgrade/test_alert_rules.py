@@ -52,7 +52,7 @@ def test_rules_of_every_document_have_their_lines(read, encoding):
     ("text", "message"),
     [
         ("", "got no rule"),
-        ("&self {kind: List, items: [*self]}", "got no rule"),
+        ("&self {kind: List, items: [*self]}", "more than 200000 values"),
         ("hello", ":1: YAML: got 'hello'"),
         ("groups: 3", "expected a list"),
         ("groups: [", "expected valid YAML"),

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from pytest_rmqha.base.advice import Advice, Draft, end_sentence, format_advice
+from pytest_rmqha.base.escaping import Lines, concatenate, escape, join_lines
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.masking.known import clean
 
@@ -131,7 +132,7 @@ class UserInputError(Exception):
     """The user supplied an unusable value. ``str()`` is the complete message, to be shown without a traceback.
 
     ``remedy`` is a sentence, or the ``advice`` from which that is rendered: the alternatives, the likeliest first.
-    A ``note`` follows it on a line of its own.
+    A ``note`` follows it on a line of its own. A line break in any part is escaped, unless that part is ``Lines``.
     ``overridable`` means that an entry in ``rmqha.yaml`` can solve the problem, so ``rmqha init`` drafts that file.
     """
 
@@ -151,7 +152,7 @@ class UserInputError(Exception):
         self.advice: tuple[Advice, ...] = () if isinstance(remedy, str) else tuple(remedy)
         self.remedy = remedy if isinstance(remedy, str) else format_advice(remedy)
         if note:
-            self.remedy = f"{end_sentence(self.remedy)}\n{note}"
+            self.remedy = join_lines([end_sentence(self.remedy), note])
         super().__init__(what, got, allowed, self.remedy)
         self.note = note
         self.what = what
@@ -161,9 +162,11 @@ class UserInputError(Exception):
         self.overridable = overridable or any(isinstance(step, Draft) for step in steps)
 
     def __str__(self) -> str:
-        ends_with_list = str(self.got).endswith("\n")
+        got = escape(str(self.got))
+        ends_with_list = got.endswith("\n")
         expected = f"Expected {self.allowed}" if ends_with_list else f"; expected {self.allowed}"
-        return clean(f"{self.what}: got {self.got}{expected}. To do: {end_sentence(self.remedy)}")
+        message = concatenate(self.what, ": got ", got, expected, ". To do: ", end_sentence(self.remedy))
+        return Lines(clean(message))
 
 
 class ConsentRequired(UserInputError):

@@ -6,13 +6,14 @@ relative to the deployment's folder, except in a command, which runs in the curr
 
 from __future__ import annotations
 
+import os
 import shlex
-import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
+from pytest_rmqha.base.escaping import Lines, concatenate, escape, has_control_character, join_lines
 from pytest_rmqha.base.masking.known import exempt_path
 
 BLOCK_INDENT = "    "
@@ -28,7 +29,7 @@ class Draft:
 
     def __str__(self) -> str:
         entries = [f"'{key}: {_format_value(value)}'" for key, value in self.settings.items()]
-        return f"state {' and '.join(entries)} in {self.file}"
+        return escape(f"state {' and '.join(entries)} in {self.file}")
 
 
 @dataclass(frozen=True)
@@ -39,7 +40,7 @@ class NewFile:
     text: str
 
     def __str__(self) -> str:
-        return f"create {self.file} with:\n{_format_block(self.text)}"
+        return join_lines([f"create {self.file} with:", _format_block(self.text)])
 
 
 @dataclass(frozen=True)
@@ -56,8 +57,8 @@ class Correction:
         start = f"copy {self.copy_of} to {self.file}, and " if self.copy_of else ""
         place = f"{self.file}:{self.line}"
         if "\n" in self.new:
-            return f"{start}replace '{self.old}' in {place} with:\n{_format_block(self.new)}"
-        return f"{start}write {self.new} instead of {self.old} in {place}"
+            return join_lines([f"{start}replace '{self.old}' in {place} with:", _format_block(self.new)])
+        return escape(f"{start}write {self.new} instead of {self.old} in {place}")
 
 
 @dataclass(frozen=True)
@@ -67,7 +68,7 @@ class Command:
     line: str
 
     def __str__(self) -> str:
-        return f"run:\n{_format_block(self.line)}"
+        return join_lines(["run:", _format_block(self.line)])
 
 
 @dataclass(frozen=True)
@@ -105,8 +106,8 @@ class Advice:
         text = f"{self.when}, " if self.when else ""
         for number, step in enumerate(self.steps):
             if number > 0:
-                text += "\nThen " if _ends_with_block(text) else ", and "
-            text += str(step)
+                text = join_lines([text, "Then "]) if _ends_with_block(text) else concatenate(text, ", and ")
+            text = concatenate(text, str(step))
         return text
 
 
@@ -157,7 +158,16 @@ def verify_command(path: Path, *options: str) -> VerifyCommand:
 
 def quote_path(path: Path) -> str:
     """Return a path as one word of a command."""
-    return shlex.quote(format_path(path))
+    return quote_word(format_path(path))
+
+
+def quote_word(text: str) -> str:
+    """Return any text as one word of a command, on one line."""
+    if not has_control_character(text):
+        return shlex.quote(text)
+    # Only this form of quoting keeps a line break on the line, as in $'a\nb'.
+    escaped_bytes = os.fsencode(text).decode("latin-1").encode("unicode_escape").decode()
+    return "$'" + escaped_bytes.replace("'", "\\'") + "'"
 
 
 def format_path(path: Path) -> str:
@@ -173,22 +183,23 @@ def format_advice(alternatives: Sequence[Advice]) -> str:
     """Return the remedy of an error, with each alternative on a new line and without the last full stop."""
     text = str(alternatives[0])
     for advice in alternatives[1:]:
-        text = f"{end_sentence(text)}\nOr, {advice}"
+        text = join_lines([end_sentence(text), concatenate("Or, ", str(advice))])
     return text
 
 
 def end_sentence(text: str) -> str:
     """Add a full stop, unless the user would copy it with a command or a file's text."""
-    return text if _ends_with_block(text) else f"{text}."
+    return text if _ends_with_block(text) else concatenate(text, ".")
 
 
 def _ends_with_block(text: str) -> bool:
     _, newline, last_line = text.rpartition("\n")
-    return bool(newline) and last_line.startswith(BLOCK_INDENT)
+    return isinstance(text, Lines) and bool(newline) and last_line.startswith(BLOCK_INDENT)
 
 
 def _format_block(text: str) -> str:
-    return textwrap.indent(text.rstrip("\n"), BLOCK_INDENT)
+    lines = text.rstrip("\n").replace("\r\n", "\n").split("\n")
+    return join_lines(BLOCK_INDENT + line if line.strip() else line for line in lines)
 
 
 def _format_value(value: object) -> str:
@@ -199,5 +210,5 @@ def _format_value(value: object) -> str:
     if isinstance(value, list | tuple):
         return f"[{', '.join(_format_value(item) for item in value)}]"
     text = str(value)
-    needs_quotes = any(character in text for character in ",:#[]{}&*!|>%@'")
+    needs_quotes = has_control_character(text) or any(character in text for character in ",:#[]{}&*!|>%@'")
     return f'"{text}"' if needs_quotes else text

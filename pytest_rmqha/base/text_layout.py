@@ -6,6 +6,7 @@ import shutil
 import textwrap
 from collections.abc import Container, Iterable, Sequence
 
+from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean, list_exempt
 from pytest_rmqha.base.masking.words import sanitise
 
@@ -57,9 +58,10 @@ def measure_columns(rows: Sequence[Sequence[str]]) -> list[int]:
 
 def format_table(rows: Sequence[Sequence[str]], right: Container[int] = ()) -> list[str]:
     """Align the columns to the left, except those whose index is in ``right``."""
-    widths = measure_columns(rows)
+    escaped_rows = [[escape(cell) for cell in row] for row in rows]
+    widths = measure_columns(escaped_rows)
     lines = []
-    for row in rows:
+    for row in escaped_rows:
         cells = []
         for index, cell in enumerate(row):
             align = str.rjust if index in right else str.ljust

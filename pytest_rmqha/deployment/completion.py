@@ -29,6 +29,7 @@ from pytest_rmqha.base.advice import (
     merge_settings,
     verify_command,
 )
+from pytest_rmqha.base.escaping import Lines, concatenate, escape, join_lines
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.config.source.yaml_reader import parse_nodes
@@ -85,8 +86,8 @@ def complete_advice(error: UserInputError, folder: Path, named_path: Path, load:
     note = error.note
     if remaining_problem:
         steps = "the first alternative" if len(alternatives) > 1 else "these steps"
-        warning = f"One more problem remains after {steps}: {remaining_problem}"
-        note = f"{end_sentence(note)}\n{warning}" if note else warning
+        warning = concatenate(f"One more problem remains after {steps}: ", remaining_problem)
+        note = join_lines([end_sentence(note), warning]) if note else warning
     return UserInputError(error.what, error.got, error.allowed, alternatives, note=note, overridable=error.overridable)
 
 
@@ -155,7 +156,8 @@ class _FolderCopy:
         paths, _ = search_folder(self._original)
         if len(paths) > len(files):  # a large file or a link was left out
             return ""
-        return str(error).replace(str(self._folder), str(self._original)).removesuffix(".")
+        message = str(error).replace(escape(str(self._folder)), escape(str(self._original)))
+        return Lines(message.removesuffix("."))
 
     def _find_in_copy(self, path: Path) -> Path:
         normal_path = Path(os.path.normpath(path))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.text_layout import format_table, get_width, wrap
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment
@@ -104,7 +105,7 @@ def format_description(description: Description) -> list[str]:
     facts += [("substituted", text) for text in description.substitutions]
     facts.append(("ignored", format_list(description.ignored, MAX_IGNORED)))
 
-    lines = [f"deployment {description.folder}"]
+    lines = [escape(f"deployment {description.folder}")]
     lines += [f"  {line}" for line in format_table([COLUMNS, *description.rows])]
     for label, text in facts:
         if text:

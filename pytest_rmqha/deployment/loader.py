@@ -11,6 +11,7 @@ from pytest_rmqha.base.advice import (
     advise,
     verify_command,
 )
+from pytest_rmqha.base.escaping import concatenate
 from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
@@ -154,5 +155,5 @@ def _reject_overlooked_cluster(deployment: Deployment, overrides: Overrides) -> 
 
     step = verify_command(deployment.main_file) if deployment.main_file else draft_roles([broker], StatedRole.BROKER)
     single = advise(step, when="to test only one broker instead, which is never SAFE")
-    got = f"one broker that can be tested, and {error.got}"
+    got = concatenate("one broker that can be tested, and ", str(error.got))
     raise UserInputError(error.what, got, error.allowed, [*error.advice, single], note=error.note)

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.base.advice import Advice, end_sentence, merge_advice
+from pytest_rmqha.base.escaping import Lines, concatenate, join_lines
 from pytest_rmqha.errors import UserInputError
 
 MAX_SHOWN = 10
@@ -16,12 +17,14 @@ class Problems:
 
     def __init__(self) -> None:
         self._errors: list[UserInputError] = []
+        self._messages: set[str] = set()
 
     def add(self, error: UserInputError, *, decisive: bool = False) -> None:
         """Record a problem, unless one with the same message is known."""
         message = str(error)
-        if any(str(known) == message for known in self._errors):
+        if message in self._messages:
             return
+        self._messages.add(message)
         if decisive:
             self._errors.insert(0, error)
         else:
@@ -53,14 +56,14 @@ class SeveralProblems(UserInputError):
     def __init__(self, errors: Sequence[UserInputError], advice: Advice | None) -> None:
         first, *others = errors
         lines = [end_sentence(first.remedy), "Also:"]
-        lines += [f"  - {error}" for error in others[:MAX_SHOWN]]
+        lines += [concatenate("  - ", str(error)) for error in others[:MAX_SHOWN]]
         omitted_count = len(others) - MAX_SHOWN
         if omitted_count > 0:
             lines.append(f"  - and {omitted_count} more")
         if advice and not all(str(step) in "\n".join(lines) for step in advice.steps):
-            lines.append(f"In one step: {advice}")
+            lines.append(concatenate("In one step: ", str(advice)))
 
-        remedy = "\n".join(lines).removesuffix(".")  # the error adds the last full stop itself
+        remedy = Lines(join_lines(lines).removesuffix("."))  # the error adds the last full stop itself
         overridable = any(error.overridable for error in [first, *others[:MAX_SHOWN]])
         super().__init__(first.what, first.got, first.allowed, remedy, overridable=overridable)
         self.errors = tuple(errors)

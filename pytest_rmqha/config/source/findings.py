@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from pytest_rmqha.base.escaping import escape, format_items
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -46,7 +47,7 @@ class Finding:
         return f" [{self.source}]" if self.source else ""
 
     def __str__(self) -> str:
-        return f"{self.place}: {self.severity}: {clean(self.text)}{self.citation}"
+        return escape(f"{self.place}: {self.severity}: {clean(self.text)}{self.citation}")
 
 
 def make_finding(file: ConfigFile, line: int, text: str, source: str, severity: str = WARNING) -> Finding:
@@ -76,10 +77,10 @@ def refuse(findings: Sequence[Finding]) -> None:
         return
 
     noun = "error" if len(errors) == 1 else "errors"
-    listing = "\n  ".join(format_findings(findings, most=MAX_SHOWN_IN_ERROR))
+    lines = format_findings(findings, most=MAX_SHOWN_IN_ERROR)
     refusal = UserInputError(
         "configuration",
-        f"{len(errors)} {noun} before anything was started:\n  {listing}\n",
+        format_items(f"{len(errors)} {noun} before anything was started:", lines, marker=""),
         "files that RabbitMQ, HAProxy and keepalived accept",
         "correct the errors, and check the files again with 'rmqha config check'",
     )

@@ -10,13 +10,12 @@ from __future__ import annotations
 import os
 import posixpath
 import re
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pytest_rmqha.base.advice import Command, advise, quote_path
+from pytest_rmqha.base.advice import Command, advise, quote_path, quote_word
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS
@@ -121,7 +120,7 @@ def _explain_obstacle(context: ImportContext, brokers: Sequence[Candidate], obst
     compose = " ".join(["docker compose", *(f"-f {quote_path(file)}" for file in context.compose_files)])
     lines = []
     for broker in brokers:
-        folder = shlex.quote(f"{COPIED_FOLDER}/{strip_domain(broker.hostname)}")
+        folder = quote_word(f"{COPIED_FOLDER}/{strip_domain(broker.hostname)}")
         lines.append(f"mkdir -p {folder} && {compose} cp {broker.name}:{GENERATED_SETTINGS} {folder}/")
     version = read_version(brokers[0].image) or "SERIES"
     lines.append(f"rmqha verify {COPIED_FOLDER} --version={version}")

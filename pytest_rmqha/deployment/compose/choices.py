@@ -14,6 +14,7 @@ from pytest_rmqha.base.advice import (
     advise,
     verify_command,
 )
+from pytest_rmqha.base.escaping import concatenate, join_lines
 from pytest_rmqha.deployment.compose.outline import ProjectOutline
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
@@ -45,7 +46,12 @@ def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInp
         notes.append(f"To keep a choice, or to merge other files, list them: {draft}")
     what = f"Compose projects with RabbitMQ in {folder}"
     return UserInputError(
-        what, f"{len(projects)} projects", "one project", alternatives, note="\n".join(notes), overridable=bool(choices)
+        what,
+        f"{len(projects)} projects",
+        "one project",
+        alternatives,
+        note=join_lines(notes),
+        overridable=bool(choices),
     )
 
 
@@ -89,4 +95,4 @@ def _format_errors(projects: Sequence[ProjectOutline], folder: Path) -> Iterator
         error = error_by_file[names[0]]
         if len(names) > 1:
             error = UserInputError(format_list(names), error.got, error.allowed, error.remedy)
-        yield f"Error in {error}"
+        yield concatenate("Error in ", str(error))

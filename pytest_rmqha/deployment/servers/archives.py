@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import itertools
 import re
-import shlex
 import tarfile
 import zipfile
 from collections.abc import Collection, Iterator, Sequence
@@ -17,6 +16,7 @@ from pathlib import Path, PurePosixPath
 from pytest_rmqha.base.advice import (
     Command,
     advise,
+    quote_word,
 )
 from pytest_rmqha.deployment.listing import MAX_ENTRIES, Listing
 from pytest_rmqha.deployment.notes import Notes
@@ -123,9 +123,9 @@ def format_unpack_command(archive: Path, target: Path) -> str:
     """Return the shell command, or nothing if the file is not an archive."""
     if not _ARCHIVE_NAME.fullmatch(archive.name):
         return ""
-    folder = shlex.quote(str(target))
+    folder = quote_word(str(target))
     template = _COMMAND_BY_SUFFIX.get(archive.suffix.lower(), _TAR_COMMAND)
-    command = template.format(archive=shlex.quote(str(archive)), folder=folder)
+    command = template.format(archive=quote_word(str(archive)), folder=folder)
     return f"mkdir -p {folder} && {command}"
 
 

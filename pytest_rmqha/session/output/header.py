@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -26,15 +27,14 @@ def describe_tested_stack(config: pytest.Config) -> list[str]:
     if CONFIGURATION not in config.stash:
         return []
     files = config.stash[CONFIGURATION]
-    lines = _describe_engine(config)
-    lines += _describe_images(settings, files)
+    lines = _describe_images(settings, files)
     lines += _describe_files(config, files)
     lines += format_steps(config)
     lines += new_config.format_header(config)
     lines += describe_two_node_cluster(files.brokers, settings.series)
     if settings.own_files is not None:
         lines += config_base.format_header(config)
-    return lines
+    return _describe_engine(config) + [escape(line) for line in lines]
 
 
 def _describe_engine(config: pytest.Config) -> list[str]:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.text_layout import get_width, wrap
 from pytest_rmqha.config.diagnosis.stack_check import check_stack
 from pytest_rmqha.config.lint.definitions import check_importable
@@ -131,6 +132,10 @@ def format_problems(findings: Sequence[Finding], *, verbose: bool) -> list[str]:
 
 
 def format_application(file: Path) -> Iterator[str]:
+    return map(escape, _describe_application(file))
+
+
+def _describe_application(file: Path) -> Iterator[str]:
     application = read_application(file)
     yield f"application {file}"
     for name, service in application.services.items():

@@ -20,6 +20,7 @@ from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.preflight import preflight
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.base.advice import end_sentence
+from pytest_rmqha.base.escaping import join_lines
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.commands.operand import interpret_operand
 from pytest_rmqha.commands.output.spelling import print_remark, quote_operand
@@ -253,7 +254,7 @@ def _rename_options(error: UserInputError) -> UserInputError:
     own_names["--rmq-config"] = "DIR"
     remedy = error.remedy
     if error.what == "--rmq-config" and os.access(str(error.got), os.R_OK):
-        remedy = f"{end_sentence(remedy)}\nIf this is a deployment, name it with --deployment"
+        remedy = join_lines([end_sentence(remedy), "If this is a deployment, name it with --deployment"])
     return UserInputError(own_names.get(error.what, error.what), error.got, error.allowed, remedy)
 
 

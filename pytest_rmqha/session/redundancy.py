@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.base.escaping import join_lines
 from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
@@ -43,4 +44,4 @@ def predict_failure(config: pytest.Config) -> str:
             lines.append(f"This stack is NOT SAFE ({find_only_id(trait)}): {verdict.reason}{suspects}. {verdict.fix}")
         elif verdict.outcome is Outcome.UNDECIDED:
             lines.append(f"This stack cannot be SAFE yet ({find_only_id(trait)}): {verdict.reason}. {verdict.fix}")
-    return "\n".join(lines)
+    return join_lines(lines)

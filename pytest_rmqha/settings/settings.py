@@ -12,6 +12,7 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model import releases
@@ -282,7 +283,7 @@ class Settings:
         """Format the topology, the seed and every value that is not the default, each with its source."""
         names = [option.name for option in OPTIONS if self._is_in_header(option.name)]
         entries = [f"{name} {getattr(self, name)} ({self.sources[name]})" for name in names]
-        return ["rmqha: " + ", ".join(entries)]
+        return [escape("rmqha: " + ", ".join(entries))]
 
     def _is_in_header(self, name: str) -> bool:
         if name == "topology":

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.backends.servers.survey import Survey, on_each
+from pytest_rmqha.base.escaping import join_lines
 from pytest_rmqha.deployment import collected, overrides
 from pytest_rmqha.deployment.collected import Collected
 from pytest_rmqha.deployment.overrides import HostOverride, Overrides
@@ -52,7 +53,7 @@ def require_stated_addresses(hosts: Sequence[Survey], record: Collected, stated:
         # Earlier versions of collect wrote their own choice into both files.
         is_users_choice = address not in ("", recorded)
         if len(candidates) > 1 and not is_users_choice:
-            remedy = "\n".join(_describe_choice(host, candidates, recorded))
+            remedy = join_lines(_describe_choice(host, candidates, recorded))
             expected = "one, because no fault is aimed by a guess"
             raise UserInputError(f"address of {host.name}", " or ".join(candidates), expected, remedy)
 

@@ -23,6 +23,7 @@ from pytest_rmqha.backends.servers.proposal import propose
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.stack import ServerStack
+from pytest_rmqha.base.escaping import format_items
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
@@ -207,15 +208,14 @@ def _require_same_files(hosts: Sequence[survey.Survey], folder: Path) -> None:
     would take effect at the first restart, so the run would deploy it, and test two configurations in part.
     """
     reading = collect.read_servers(hosts, "")
-    drift = "".join(f"\n  - {line}" for line in collect.list_drift(reading, folder))
+    drift = list(collect.list_drift(reading, folder))
     if drift:
         remedy = "collect the servers into a new folder, or deploy this one. Nothing was changed"
-        raise UserInputError("servers", f"differences from the folder:{drift}\n", "none", remedy)
+        raise UserInputError("servers", format_items("differences from the folder:", drift), "none", remedy)
 
-    unloaded = "".join(f"\n  - {line}" for line in reading.unloaded)
-    if unloaded:
+    if unloaded := list(reading.unloaded):
         remedy = "reload HAProxy or keepalived, or restart the broker, and repeat the run. Nothing was changed"
-        raise UserInputError("servers", f"files that may not be in effect:{unloaded}\n", "none", remedy)
+        raise UserInputError("servers", format_items("files that may not be in effect:", unloaded), "none", remedy)
 
 
 def measure_machine() -> None:

@@ -25,6 +25,7 @@ from pytest_rmqha.backends.servers.survey import on_each
 from pytest_rmqha.backends.servers.traffic import Traffic, read_traffic
 from pytest_rmqha.backends.servers.transient_objects import name_exchange
 from pytest_rmqha.base import clock
+from pytest_rmqha.base.escaping import format_items
 from pytest_rmqha.base.waiting import watch_for
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError, suggest
@@ -211,8 +212,8 @@ def _read_boot_files(policy: FaultPolicy) -> list[BootFile]:
 def _require_state_survives_restarts(policy: FaultPolicy, state: ForeignState, boot_files: Sequence[BootFile]) -> None:
     changes = [*_list_imports(state, boot_files), *_list_lagging_mirrors(state), *_list_runtime_states(policy)]
     if changes:
-        got = "state that a restart would change:" + "".join(f"\n  - {change}" for change in changes)
-        raise UserInputError("servers", f"{got}\n", "none", f"correct each, and repeat the run. {UNCHANGED}")
+        got = format_items("state that a restart would change:", changes)
+        raise UserInputError("servers", got, "none", f"correct each, and repeat the run. {UNCHANGED}")
 
 
 def _list_imports(state: ForeignState, boot_files: Sequence[BootFile]) -> Iterator[str]:

@@ -20,6 +20,7 @@ from pytest_rmqha.backends.servers.programs import RABBITMQ as RABBITMQ
 from pytest_rmqha.backends.servers.programs import Program as Program
 from pytest_rmqha.backends.servers.programs import identify
 from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
+from pytest_rmqha.base.escaping import format_items
 from pytest_rmqha.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
@@ -134,10 +135,10 @@ def on_each(hosts: Sequence[HostT], action: Callable[[HostT], ResultT], remedy: 
     errors = [future.exception() for future in futures]
     failures = [error for error in errors if isinstance(error, ToolFailed)]
     if failures:
-        lines = "".join(f"\n  - {error}" for error in failures)
+        got = format_items(f"problems on {len(failures)} of {len(hosts)}:", failures)
         if all(isinstance(error, UnsupportedBroker) for error in failures):
             remedy = UNSUPPORTED_REMEDY
-        raise UserInputError("servers", f"problems on {len(failures)} of {len(hosts)}:{lines}\n", "none", remedy)
+        raise UserInputError("servers", got, "none", remedy)
     return [future.result() for future in futures]
 
 

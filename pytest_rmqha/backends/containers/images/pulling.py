@@ -15,6 +15,7 @@ import requests
 import urllib3
 
 from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.base.escaping import concatenate
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 Log = Callable[[str], None]
@@ -157,7 +158,7 @@ class Puller:
         except UserInputError as error:
             if not self._advice:
                 raise
-            remedy = f"{self._advice}. Otherwise, {error.remedy}"
+            remedy = concatenate(f"{self._advice}. Otherwise, ", error.remedy)
             raise UserInputError(error.what, error.got, error.allowed, remedy) from error
         except ToolFailed as error:
             if not self._advice:

@@ -50,6 +50,22 @@ def wrap_all(texts: Iterable[str], width: int, first: str = "", rest: str = "  "
     return lines
 
 
+def wrap_items(items: Sequence[str], width: int, first: str, rest: str) -> list[str]:
+    """Separate short phrases with semicolons, and break the lines between phrases wherever those fit."""
+    phrases = [f"{item};" for item in items[:-1]] + list(items[-1:])
+    rows: list[str] = []
+    for phrase in phrases:
+        if rows and len(f"{rest}{rows[-1]} {phrase}") <= width:
+            rows[-1] += f" {phrase}"
+        else:
+            rows.append(phrase)
+
+    lines: list[str] = []
+    for row in rows:
+        lines += wrap(row, width, rest if lines else first, rest)
+    return lines
+
+
 def measure_columns(rows: Sequence[Sequence[str]]) -> list[int]:
     """Return the width of the longest cell in each column."""
     columns = zip(*rows, strict=True)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from pathlib import Path
 
 from pytest_rmqha.base.escaping import escape
+from pytest_rmqha.base.short_paths import shorten_path, shorten_paths
 from pytest_rmqha.base.text_layout import format_table, get_width, wrap
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment
@@ -105,9 +107,10 @@ def format_description(description: Description) -> list[str]:
     facts += [("substituted", text) for text in description.substitutions]
     facts.append(("ignored", format_list(description.ignored, MAX_IGNORED)))
 
-    lines = [escape(f"deployment {description.folder}")]
+    folder = Path(description.folder)
+    lines = [escape(f"deployment {shorten_path(folder)}")]
     lines += [f"  {line}" for line in format_table([COLUMNS, *description.rows])]
     for label, text in facts:
         if text:
-            lines += wrap(f"{label}: {text}", get_width(), "  ", "    ")
+            lines += wrap(f"{label}: {shorten_paths(text, folder)}", get_width(), "  ", "    ")
     return lines

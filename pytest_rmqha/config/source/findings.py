@@ -62,12 +62,26 @@ def select_errors(findings: Iterable[Finding]) -> list[Finding]:
 
 def format_findings(findings: Sequence[Finding], most: int = MAX_SHOWN) -> list[str]:
     """Format up to ``most`` distinct findings: errors first, then unchecked items, then warnings."""
-    distinct = list(dict.fromkeys(findings))
-    distinct.sort(key=lambda finding: (_SEVERITY_ORDER.index(finding.severity), finding.file, finding.line))
+    distinct = _sort_distinct(findings)
     lines = [str(finding) for finding in distinct[:most]]
     if len(distinct) > most:
         lines.append(f"and {len(distinct) - most} more")
     return lines
+
+
+def group_findings(findings: Sequence[Finding], *, by_rule: bool) -> list[list[Finding]]:
+    """Group the findings that have the same text, errors first. ``by_rule`` also groups the warnings of one rule."""
+    groups: dict[tuple[str, ...], list[Finding]] = {}
+    for finding in _sort_distinct(findings):
+        stands_for_rule = by_rule and finding.rule and finding.severity == WARNING
+        key = (finding.rule,) if stands_for_rule else (finding.severity, finding.text, finding.source)
+        groups.setdefault(key, []).append(finding)
+    return list(groups.values())
+
+
+def _sort_distinct(findings: Sequence[Finding]) -> list[Finding]:
+    distinct = dict.fromkeys(findings)
+    return sorted(distinct, key=lambda finding: (_SEVERITY_ORDER.index(finding.severity), finding.file, finding.line))
 
 
 def refuse(findings: Sequence[Finding]) -> None:

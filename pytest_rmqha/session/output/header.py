@@ -9,6 +9,7 @@ import pytest
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import UsualSubstitution
@@ -74,7 +75,7 @@ def _describe_files(config: pytest.Config, files: Configuration) -> list[str]:
         lines = _describe_topology(settings, files)
 
     if settings.own_files is not None:
-        lines += files.origin()
+        lines += [shorten_paths(line, files.own) for line in files.origin()]
     elif not settings.is_reference:
         lines.append("configuration: reference files only; use --rmq-deployment to test yours")
     return [clean(line) for line in lines]

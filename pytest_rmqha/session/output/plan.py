@@ -4,20 +4,22 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.escaping import escape
+from pytest_rmqha.base.short_paths import shorten_path, shorten_paths
 from pytest_rmqha.base.text_layout import get_width, wrap
 from pytest_rmqha.config.diagnosis.stack_check import check_stack
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.findings import Finding, format_findings, select_errors
+from pytest_rmqha.config.source.findings import Finding, group_findings, select_errors
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.model.expectations.scenarios import describe_expectations
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.estimates import Estimate, Estimates, minutes
@@ -30,6 +32,7 @@ from pytest_rmqha.session.stash import SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings
 from pytest_rmqha.settings.settings import Settings
 
+MAX_PLACES = 6
 MIN_SAVING = 30.0
 """The seconds that each further worker must save to be advised."""
 
@@ -123,12 +126,30 @@ def predict_refusal(findings: Sequence[Finding], settings: Settings) -> str:
     return f"A run would be refused. Correct the {format_count(len(errors), 'preflight error')} above."
 
 
-def format_problems(findings: Sequence[Finding], *, verbose: bool) -> list[str]:
-    limit = len(findings) if verbose else MAX_PREFLIGHT
+def format_problems(findings: Sequence[Finding], *, verbose: bool, folder: Path | None = None) -> list[str]:
+    """Format each defect once, with its further places. The files of ``folder`` are named relative to it."""
+    if folder is not None and folder.is_file():  # a deployment may be named by one of its files
+        folder = folder.parent
+    groups = group_findings(findings, by_rule=not verbose)
+    shown_groups = groups if verbose else groups[:MAX_PREFLIGHT]
     lines: list[str] = []
-    for text in format_findings(findings, limit):
-        lines += wrap(f"preflight: {text}", get_width())
+    for first, *others in shown_groups:
+        short_finding = replace(first, file=shorten_paths(first.file, folder), text=shorten_paths(first.text, folder))
+        lines += wrap(f"preflight: {short_finding}", get_width())
+        if others:
+            places = _format_places(others, first, folder, most=len(others) if verbose else MAX_PLACES)
+            lines += wrap(places, get_width(), first="  ")
+    if hidden_count := len(groups) - len(shown_groups):
+        lines.append(f"preflight: {format_count(hidden_count, 'more finding')} (-v)")
     return lines
+
+
+def _format_places(others: Sequence[Finding], first: Finding, folder: Path | None, most: int) -> str:
+    """Name the further places of a finding, and say whether their details differ."""
+    places = list(dict.fromkeys(shorten_paths(finding.place, folder) for finding in others))
+    if all(finding.text == first.text for finding in others):
+        return f"also in {format_list(places, most)}"
+    return f"similar in {format_list(places, most)} (-v)"
 
 
 def format_application(file: Path) -> Iterator[str]:
@@ -137,7 +158,7 @@ def format_application(file: Path) -> Iterator[str]:
 
 def _describe_application(file: Path) -> Iterator[str]:
     application = read_application(file)
-    yield f"application {file}"
+    yield f"application {shorten_path(file)}"
     for name, service in application.services.items():
         logged = " and ".join(kind for kind in ("sent", "received") if (name, kind) in application.patterns)
         role = "judged" if name in application.judged else "runs, but is not judged"

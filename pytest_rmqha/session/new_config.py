@@ -9,6 +9,7 @@ import pytest
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.backends.common.upgrade_files import derive_settings, load_files_for
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import Finding, refuse
@@ -50,10 +51,11 @@ def format_header(config: pytest.Config) -> list[str]:
     verbose = get_verbosity(config) > 0
     changes = _find_changes(config.stash[CONFIGURATION], config.stash[NEW_FILES])
     summary = "changes:" if changes else "changes nothing"
-    lines = [f"new configuration {config.stash[SETTINGS].new_config} {summary}"]
+    folder = config.stash[SETTINGS].new_config
+    lines = [shorten_paths(f"new configuration {folder} {summary}", folder)]
     for change in changes:
         lines += _format_change(change, verbose=verbose)
-    lines += plan.format_problems(config.stash[WARNINGS], verbose=verbose)
+    lines += plan.format_problems(config.stash[WARNINGS], verbose=verbose, folder=folder)
     return [clean(line) for line in lines]
 
 

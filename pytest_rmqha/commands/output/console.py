@@ -157,7 +157,7 @@ def _format_short_plan(config: pytest.Config, planned: RunPlan) -> list[str]:
     chosen = config.stash[CHOSEN]
     findings = config.stash.get(FINDINGS, [])
 
-    lines = plan.format_problems(findings, verbose=False)
+    lines = plan.format_problems(findings, verbose=False, folder=settings.own_files)
     if settings.app:
         lines += plan.format_application(settings.app)
     if lines:

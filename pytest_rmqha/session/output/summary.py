@@ -78,7 +78,7 @@ def _format_plan(config: pytest.Config) -> list[str]:
     verbose = get_verbosity(config) > 0
     planned = group_by_experiment(chosen) if is_dry_run(config) else []
 
-    lines = plan.format_problems(findings, verbose=verbose)
+    lines = plan.format_problems(findings, verbose=verbose, folder=stash[SETTINGS].own_files)
     estimates = ending.load_estimates(config)
     lines += plan.format_plan(planned, stash[SETTINGS], estimates, verbose=verbose)
     lines += plan.advise_workers(config, planned, estimates)

@@ -19,6 +19,10 @@ class Lines(str):
 
     __slots__ = ()
 
+    def __str__(self) -> Lines:
+        """Return the text itself, where ``str()`` would make a plain copy."""
+        return self
+
 
 def has_control_character(text: str) -> bool:
     return _CONTROL.search(text) is not None

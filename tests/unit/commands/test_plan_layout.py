@@ -1,0 +1,77 @@
+"""A plan has relative paths, each finding once, and its faults in groups."""
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.base.short_paths import shorten_paths
+from pytest_rmqha.commands.output.plan import NO_FAULT, FaultGroup, PlannedExperiment, format_faults
+from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
+from pytest_rmqha.session.output.plan import format_problems
+
+FOLDER = Path("/srv/mq")
+TIMEOUTS = [
+    Finding(f"/srv/mq/{host}/haproxy.cfg", line, WARNING, f"timeout {side} is short", rule="haproxy.timeout")
+    for host in ("lb1", "lb2")
+    for line, side in ((10, "client"), (11, "server"))
+]
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("port 80 (/srv/mq/lb1/haproxy.cfg:20)", "port 80 (lb1/haproxy.cfg:20)"),
+        ("none were found in /srv/mq.", "none were found in mq."),
+        ("/old/srv/mq/a /srv/mq-2/a /srv/mq.old", "/old/srv/mq/a /srv/mq-2/a /srv/mq.old"),
+    ],
+)
+def test_only_paths_in_the_folder_are_shortened(tmp_path, monkeypatch, text, expected):
+    monkeypatch.chdir(tmp_path)
+
+    shortened = shorten_paths(text.replace("/srv", str(tmp_path)), tmp_path / "mq")
+
+    assert shortened == expected.replace("/srv", str(tmp_path))
+
+
+def test_warnings_of_one_rule_are_shown_once():
+    assert format_problems(TIMEOUTS, verbose=False, folder=FOLDER) == [
+        "preflight: lb1/haproxy.cfg:10: warning: timeout client is short",
+        "  similar in lb1/haproxy.cfg:11, lb2/haproxy.cfg:10, lb2/haproxy.cfg:11 (-v)",
+    ]
+
+
+def test_verbose_plan_shows_each_text_once():
+    assert format_problems(TIMEOUTS, verbose=True, folder=FOLDER) == [
+        "preflight: lb1/haproxy.cfg:10: warning: timeout client is short",
+        "  also in lb2/haproxy.cfg:10",
+        "preflight: lb1/haproxy.cfg:11: warning: timeout server is short",
+        "  also in lb2/haproxy.cfg:11",
+    ]
+
+
+def test_different_errors_of_one_rule_come_first_and_stay_apart():
+    errors = [Finding("z.conf", line, ERROR, f"bad {line}", rule="haproxy.timeout") for line in range(1, 6)]
+
+    lines = format_problems([*TIMEOUTS, *errors], verbose=False, folder=FOLDER)
+
+    assert lines == [*(f"preflight: {error}" for error in errors), "preflight: 1 more finding (-v)"]
+
+
+def test_each_fault_is_named_once_under_its_group():
+    faults = [
+        ("queue leader killed", FaultGroup.BROKERS),
+        ("VIP moved", FaultGroup.BALANCERS),
+        (NO_FAULT, FaultGroup.CHECKS),
+        ("queue leader killed", FaultGroup.BROKERS),
+        ("one broker down", FaultGroup.BROKERS),
+        ("queue leader stopped", FaultGroup.BROKERS),
+    ]
+    experiments = [PlannedExperiment(fault, (), tests=1, seconds=1, group=group) for fault, group in faults]
+
+    assert format_faults(experiments, width=70) == [
+        "faults and checks:",
+        "  without a fault     checks of the healthy stack",
+        "  brokers and queues  queue leader killed; one broker down;",
+        "                      queue leader stopped",
+        "  balancers           VIP moved",
+    ]

@@ -31,7 +31,7 @@ _TERRAFORM_FILE = re.compile(r'\bfile\(\s*"(?:\$\{path\.module\}/)?([^"$]+)"')
 """Captures the name in ``file("${path.module}/values.yaml")``."""
 _BITNAMI_VALUES = re.compile(
     r"^(?:clustering|loadDefinition|extraConfiguration|extraPlugins|memoryHighWatermark):"
-    r"|^\s+(?:erlangCookie|existingErlangSecret):|repository:\s*\S*bitnami\w*/rabbitmq\b",
+    r"|^[ \t]+(?:erlangCookie|existingErlangSecret):|repository:\s*\S{0,255}bitnami\w*/rabbitmq\b",
     re.MULTILINE,
 )
 """Matches the keys that are typical of the values of Bitnami's chart."""

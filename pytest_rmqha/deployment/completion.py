@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -34,6 +34,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.config.source.yaml_reader import parse_nodes
 from pytest_rmqha.deployment.listing import search_folder
+from pytest_rmqha.deployment.overrides import ANY_SERVICE
 from pytest_rmqha.deployment.problems import SeveralProblems
 from pytest_rmqha.deployment.versions import advise_unknown_version, choose_step_to_series, choose_testable_series
 from pytest_rmqha.errors import UserInputError
@@ -92,7 +93,11 @@ def complete_advice(error: UserInputError, folder: Path, named_path: Path, load:
 
 
 def _can_try(advice: Advice) -> bool:
-    """Return whether the steps need no other program."""
+    """Return whether the steps need no other program, and no name that only the user knows."""
+    for step in advice.steps:
+        roles = step.settings.get("roles") if isinstance(step, Draft) else None
+        if isinstance(roles, Mapping) and ANY_SERVICE in roles:
+            return False
     return all(isinstance(step, Draft | NewFile | Correction | VerifyCommand) for step in advice.steps)
 
 

@@ -33,6 +33,8 @@ from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG, MNESIA, 
 
 FILE_NAME = "rmqha.yaml"
 MISSPELT_FILE_NAMES = ("rmqha.yml", "rmqha.yaml.txt", ".rmqha.yaml", ".rmqha.yml", "RMQHA.yaml")
+ANY_SERVICE = "SERVICE"
+"""In advice, it stands for a name that only the user knows."""
 MAX_BYTES = 32_000
 MAX_CHARACTERS_SHOWN = 80
 MAX_PORT = 65535

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.advice import (
@@ -13,12 +13,15 @@ from pytest_rmqha.base.advice import (
 )
 from pytest_rmqha.deployment.ansible import RENDERING_NOTE, NotRenderable, advise_rendering
 from pytest_rmqha.deployment.collecting import advise_collecting
+from pytest_rmqha.deployment.compose.candidate import Candidate
+from pytest_rmqha.deployment.compose.roles import advise_broker_roles, list_possible_brokers
+from pytest_rmqha.deployment.compose.search import list_unrecognised_services
 from pytest_rmqha.deployment.docker_run import advise_compose_files
 from pytest_rmqha.deployment.kubernetes.resources import RENDERED_FOLDER
-from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
+from pytest_rmqha.deployment.kubernetes.search import RECOGNISED_WORKLOADS, explain_other_cluster, may_hide_brokers
 from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_KIND
 from pytest_rmqha.deployment.listing import Listing, read_head
-from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
+from pytest_rmqha.deployment.overrides import ANY_SERVICE, StatedRole, draft_roles
 from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.deployment.servers.main_files import BROKER_KINDS
 from pytest_rmqha.deployment.templates import explain_templates, is_template
@@ -99,7 +102,20 @@ def _explain_unnamed_brokers(layout: Layout) -> UserInputError:
     return UserInputError(f"deployment {layout.listing.folder}", got, expected, alternatives)
 
 
+def _explain_unknown_images(folder: Path, file: Path, services: Sequence[Candidate]) -> UserInputError:
+    possible_brokers = list_possible_brokers(services)
+    images = format_list(list(dict.fromkeys(service.image for service in possible_brokers)))
+    got = f"{file.relative_to(folder)}, in which no image is known to be RabbitMQ ({images})"
+    alternatives = [advise_broker_roles(services), advise_collecting(when="if the brokers run on servers")]
+    return UserInputError(f"deployment {folder}", got, "a service that runs RabbitMQ", alternatives)
+
+
 def _explain_unrelated_files(listing: Listing) -> UserInputError:
+    services_by_file = list_unrecognised_services(listing.folder)
+    for file, services in services_by_file.items():
+        if list_possible_brokers(services):
+            return _explain_unknown_images(listing.folder, file, services)
+
     top_level = sorted({name.partition("/")[0] for name in listing.files})
     got = f"nothing recognisable ({format_list(top_level, MAX_NAMES_SHOWN)})" if top_level else "an empty folder"
     expected = (
@@ -112,6 +128,11 @@ def _explain_unrelated_files(listing: Listing) -> UserInputError:
     elif error := _explain_terraform(listing.folder, listing.files):
         return error
     note = "If another folder holds their files, name that folder"
+    if may_hide_brokers(listing.folder):
+        note += f". In Kubernetes resources, the brokers must be {RECOGNISED_WORKLOADS}"
+    if services_by_file:
+        names = format_list([file.relative_to(listing.folder) for file in services_by_file])
+        note += f". If a service of {names} is a broker, {draft_roles([ANY_SERVICE], StatedRole.BROKER)}"
     return UserInputError(f"deployment {listing.folder}", got, expected, alternatives, note=note)
 
 

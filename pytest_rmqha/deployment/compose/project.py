@@ -48,9 +48,10 @@ from pytest_rmqha.deployment.compose.peers import (
 from pytest_rmqha.deployment.compose.proxies import find_vip
 from pytest_rmqha.deployment.compose.related_files import add_related_files
 from pytest_rmqha.deployment.compose.replicas import reject_replicas
-from pytest_rmqha.deployment.compose.roles import find_brokers
+from pytest_rmqha.deployment.compose.roles import advise_broker_roles, find_brokers
 from pytest_rmqha.deployment.compose.search import find_compose_files
 from pytest_rmqha.deployment.compose.stand_ins import ProjectServices, read_services
+from pytest_rmqha.deployment.compose.syntax import NAME_A_DEPLOYMENT
 from pytest_rmqha.deployment.compose.unknown_hosts import explain_unknown_hosts, export_profiles
 from pytest_rmqha.deployment.discovery import HostReference, strip_domain
 from pytest_rmqha.deployment.importer import Source
@@ -182,14 +183,11 @@ def _explain_inactive_brokers(brokers: Sequence[Candidate]) -> UserInputError:
 
 
 def _explain_missing_brokers(folder: Path, services: Sequence[Candidate]) -> UserInputError:
-    names = join_names(services)
-    advice = advise(draft_roles(["SERVICE"], StatedRole.BROKER), when="for each service that is a broker")
-    return UserInputError(
-        f"brokers in {folder}",
-        f"no broker among {names}" if services else "no services",
-        "a service that runs RabbitMQ",
-        [advice],
-    )
+    what = f"brokers in {folder}"
+    expected = "a service that runs RabbitMQ"
+    if not services:
+        return UserInputError(what, "no services", expected, NAME_A_DEPLOYMENT)
+    return UserInputError(what, f"no broker among {join_names(services)}", expected, [advise_broker_roles(services)])
 
 
 def _choose_join_method(context: ImportContext, brokers: ImportedBrokers) -> str | None:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 
+from pytest_rmqha.base.advice import Advice, advise
 from pytest_rmqha.deployment.compose.candidate import Candidate, mentions
 from pytest_rmqha.deployment.compose.mounts import is_within
-from pytest_rmqha.deployment.overrides import StatedRole
+from pytest_rmqha.deployment.overrides import ANY_SERVICE, StatedRole, draft_roles
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import AMQP, MANAGEMENT
 
 _ROLE_BY_LABEL = {
@@ -22,6 +24,10 @@ _ROLE_BY_LABEL = {
 _BROKER_FOLDERS = ("/etc/rabbitmq", "/var/lib/rabbitmq")
 _BROKER_VARIABLES = ("RABBITMQ_ERLANG_COOKIE", "RABBITMQ_NODENAME", "ERLANG_COOKIE", "CLUSTER_WITH")
 
+_SERVER_IMAGE = re.compile(r"rabbitmq[-_](?:server|management)")
+"""Matches ``rabbitmq-server``, which is the name of the package, but also of the server in many RPC examples."""
+_HINT_OF_BROKER = re.compile(r"rabbit|amqp|broker|(?<![a-z])r?mq(?![a-z])", re.IGNORECASE)
+"""Matches in ``acme/rmq-node`` or ``mq1``. That is enough to ask the user, but not to assume a broker."""
 _PROXY_IMAGE = re.compile(r"nginx|openresty|envoy|traefik|caddy|socat|proxy|balancer|gobetween")
 """Matches ``envoy`` or ``tcp-proxy``. A client also names a broker and its port, so the image must tell them apart."""
 _JOB_COMMAND = re.compile(
@@ -38,12 +44,33 @@ _STREAM_BLOCK = re.compile(r"\bstream\s*\{")
 
 def find_brokers(services: Sequence[Candidate], roles: Mapping[str, str]) -> list[Candidate]:
     """Return the services that are stated to be brokers, or that have no stated role and look like one."""
-    brokers = []
-    for service in services:
-        role = read_stated_role(service, roles)
-        if role == StatedRole.BROKER or (not role and is_broker(service)):
-            brokers.append(service)
-    return brokers
+    role_by_name = {service.name: read_stated_role(service, roles) for service in services}
+    unstated = [service for service in services if not role_by_name[service.name]]
+    names = {name for name, role in role_by_name.items() if role == StatedRole.BROKER}
+    names.update(service.name for service in unstated if is_broker(service))
+
+    # The name of an image is a weak sign. It counts only if no broker runs another image.
+    broker_images = {service.image for service in services if service.name in names}
+    for service in unstated:
+        has_no_rival = not broker_images or service.image in broker_images
+        if _SERVER_IMAGE.fullmatch(service.program) and has_no_rival and not _is_job(service):
+            names.add(service.name)
+    return [service for service in services if service.name in names]
+
+
+def list_possible_brokers(services: Sequence[Candidate]) -> list[Candidate]:
+    """Return the services whose image, or else whose name or port, suggests a broker that was not recognised."""
+    servers = [service for service in services if not (service.is_tool or service.is_haproxy or _is_job(service))]
+    if by_image := [service for service in servers if _HINT_OF_BROKER.search(service.program)]:
+        return by_image
+    return [service for service in servers if _HINT_OF_BROKER.search(service.name) or AMQP.port in service.ports]
+
+
+def advise_broker_roles(services: Sequence[Candidate]) -> Advice:
+    """Return the roles to state for services among which no broker was recognised."""
+    if names := [service.name for service in list_possible_brokers(services)]:
+        return advise(draft_roles(names, StatedRole.BROKER), when=f"if RabbitMQ runs in {format_list(names)}")
+    return advise(draft_roles([ANY_SERVICE], StatedRole.BROKER), when="for each service that is a broker")
 
 
 def read_stated_role(service: Candidate, roles: Mapping[str, str]) -> str:

@@ -6,6 +6,7 @@ A *project* is a group of files that Compose merges: a single file, a *base* wit
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Iterable, Sequence
@@ -13,8 +14,9 @@ from pathlib import Path
 
 from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.config.source.deployment import UntestedPart
+from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates
 from pytest_rmqha.deployment.compose.choices import explain_choices
-from pytest_rmqha.deployment.compose.files import STANDARD_NAMES, add_override_file
+from pytest_rmqha.deployment.compose.files import STANDARD_NAMES, add_override_file, read_project
 from pytest_rmqha.deployment.compose.outline import ProjectOutline, read_outline
 from pytest_rmqha.deployment.compose.related_files import add_related_files
 from pytest_rmqha.deployment.compose.syntax import load_file
@@ -41,6 +43,17 @@ def find_compose_files(folder: Path, overrides: Overrides, notes: Notes | None =
     if files := _read_files_named_in_env(folder, overrides):
         return files
     return _search_for_files(folder, overrides, notes or Notes())
+
+
+def list_unrecognised_services(folder: Path) -> dict[Path, list[Candidate]]:
+    """Return the services of each readable Compose file, the likeliest first, in a folder without a known broker."""
+    paths, _ = search_folder(folder)
+    services_by_file = {}
+    for file in sorted(filter(_is_compose_file, paths), key=_rank_file):
+        with contextlib.suppress(UserInputError):
+            if services := list_candidates(read_project(add_override_file(file), strict=False)):
+                services_by_file[file] = services
+    return services_by_file
 
 
 def _find_standard_file(folder: Path) -> Path | None:

@@ -14,6 +14,7 @@ import yaml
 
 from pytest_rmqha.config.source.config_file import convert_to_utf8
 from pytest_rmqha.config.source.yaml_loader import compose_document
+from pytest_rmqha.deployment.compose.keys import SERVICE_KEYS, TOP_LEVEL_KEYS
 from pytest_rmqha.errors import UserInputError
 
 Tree = dict[str, Any]
@@ -22,8 +23,11 @@ KeyPath = tuple[str, ...]
 """The keys that lead to a value, such as ``("services", "mq1", "ports")``."""
 
 MAX_BYTES = 1_000_000
+MAX_SERVICES = 500
+"""Services are compared with each other, so their number needs a limit of its own."""
 RESET_TAG = "!reset"
 OVERRIDE_TAG = "!override"
+NAME_A_DEPLOYMENT = "name a Compose file, a file of Kubernetes resources, or the folder that holds the deployment"
 
 _REMOTE_CONTEXT = re.compile(r"\w+://|git@")
 """Matches the start of ``https://example.org/repo.git``, a build context that must not be resolved as a path."""
@@ -125,17 +129,41 @@ def load_file(file: Path) -> tuple[Tree, list[KeyPath]]:
     if not isinstance(config, dict):
         expected = "a mapping with services and networks"
         raise UserInputError("compose file", str(file), expected, "specify a Compose file")
-    return _upgrade_version_1(config), stripper.tagged
+    config = _upgrade_version_1(config, file)
+    services = config.get("services")
+    if isinstance(services, dict) and len(services) > MAX_SERVICES:
+        remedy = "move the brokers and their proxies into a file of their own, and name that file"
+        raise UserInputError(f"compose file {file}", f"{len(services)} services", f"at most {MAX_SERVICES}", remedy)
+    return config, stripper.tagged
 
 
-def _upgrade_version_1(config: Tree) -> Tree:
+def _upgrade_version_1(config: Tree, file: Path) -> Tree:
     """Move the services under ``services`` if they are at the top level, as in version 1 of the format."""
     if "services" in config:
         return config
     sections = {name: body for name, body in config.items() if isinstance(body, dict) and not name.startswith("x-")}
-    if any("image" in body or "build" in body for body in sections.values()):
-        return {"services": sections}
-    return config
+    if not any("image" in body or "build" in body for body in sections.values()):
+        return config
+    # Kubernetes resources, Helm values and CI pipelines also have sections with an image.
+    if "compose" not in file.name and (key := next(_list_foreign_keys(config), None)):
+        got = f"{file}, which has no services, and has the key {key}"
+        raise UserInputError("compose file", got, "the keys of Compose", NAME_A_DEPLOYMENT)
+    return {"services": sections}
+
+
+def _list_foreign_keys(config: Tree) -> Iterator[str]:
+    """Yield the keys that a file with its services at the top level cannot have."""
+    for name, body in config.items():
+        if name.startswith("x-") or name in TOP_LEVEL_KEYS:
+            continue
+        if not isinstance(body, dict):
+            yield name
+            continue
+        for key in body:
+            if key not in SERVICE_KEYS and not key.startswith("x-"):
+                yield f"{name}.{key}"
+        if isinstance(body.get("image"), dict):
+            yield from (f"{name}.image.{key}" for key in body["image"])
 
 
 @contextlib.contextmanager

@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 
 import yaml
@@ -24,6 +24,8 @@ CHART_FILE = "Chart.yaml"
 RENDERED_FOLDER = "rmqha-rendered"
 """Where the advice renders a chart. It is read only if it is named, because the chart may have changed since."""
 _SECRET_KIND = re.compile(r"kind\W+Secret\b")
+_RESOURCE_KEY = re.compile(r"""\b(?:apiVersion|kind|spec)["']?\s*:""")
+"""Matches ``kind:``. A resource keeps one of these keys even if the others are misspelt."""
 _TEMPLATE_ACTION = re.compile(r"^[^#\n]*(?:\{\{|\{%)", re.MULTILINE)
 """Matches ``{{ .Values.size }}`` or ``{% if tls %}`` outside a comment."""
 
@@ -74,9 +76,13 @@ class Resource:
 
 
 class _ManifestReader(YamlReader):
+    @lru_cache(maxsize=8)  # noqa: B019 - several searches read each file, and a reader is only a name
+    def read_roots(self, text: str) -> list[yaml.Node]:
+        return self._parse_documents(text)
+
     def read(self, file: ConfigFile, folder: Path, *, may_be_template: bool) -> Iterator[Resource]:
         """Yield the resources at any depth, because a List or a playbook wraps them."""
-        roots = self._parse_documents(file.text)
+        roots = self.read_roots(file.text)
         resources = []
 
         def list_wrapped(mapping: yaml.MappingNode) -> list[yaml.Node]:
@@ -100,6 +106,10 @@ class _ManifestReader(YamlReader):
 
 def _list_values(mapping: yaml.MappingNode) -> list[yaml.Node]:
     return [value for _, value in mapping.value]
+
+
+def _list_items(mapping: yaml.MappingNode) -> list[yaml.Node]:
+    return [value for key, value in mapping.value if key.value == "items"]
 
 
 def _is_resource(body: Value) -> bool:
@@ -128,15 +138,33 @@ class Manifests:
         return [path.parent for path in self.paths if path.name == CHART_FILE]
 
     @cached_property
+    def _yaml_paths(self) -> list[Path]:
+        chart_folders = {chart / name for chart in self.charts for name in ("templates", "charts", "values.yaml")}
+        paths = [path for path in self.paths if path.suffix.lower() in YAML_SUFFIXES]
+        return [path for path in paths if chart_folders.isdisjoint([path, *path.parents])]
+
+    @cached_property
     def _files(self) -> dict[Path, str]:
         """The text of each file with resources."""
-        chart_folders = {chart / name for chart in self.charts for name in ("templates", "charts", "values.yaml")}
-        texts = {}
-        for path in self.paths:
-            is_in_chart = not chart_folders.isdisjoint([path, *path.parents])
-            if path.suffix.lower() in YAML_SUFFIXES and not is_in_chart and "apiVersion" in read_head(path):
-                texts[path] = read_file(path, target="").text
-        return texts
+        return {path: read_file(path, target="").text for path in self._yaml_paths if "apiVersion" in read_head(path)}
+
+    def list_documents(self, mentioning: str, paths: Sequence[Path] | None = None) -> Iterator[Resource]:
+        """Yield what may be meant as a resource, even without a kind or an apiVersion, from the files that match.
+
+        A file that cannot be read is passed over, because it may belong to any other program.
+        """
+        for path in self._yaml_paths:
+            if (paths is not None and path not in paths) or not _RESOURCE_KEY.search(read_head(path)):
+                continue
+            try:
+                file = read_file(path, target="")
+                if len(file.content) > MAX_SETTINGS_MEGABYTES * MEGABYTE or not re.search(mentioning, file.text):
+                    continue
+                roots = _ManifestReader(str(path)).read_roots(file.text)
+            except UserInputError:
+                continue
+            for node in walk_mappings(roots, _list_items):
+                yield Resource(Value(file, node, get_line(node)), self.folder)
 
     def find(self, kinds: Collection[str], mentioning: str, paths: Sequence[Path] | None = None) -> list[Resource]:
         """Return the resources of these kinds, from the files in which this regular expression matches."""

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from pytest_rmqha.base.advice import advise, verify_command
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.kubernetes import rendering
 from pytest_rmqha.deployment.kubernetes.importer import import_kubernetes
+from pytest_rmqha.deployment.kubernetes.misspellings import reject_misspelt_clusters
 from pytest_rmqha.deployment.kubernetes.releases import find_releases
 from pytest_rmqha.deployment.kubernetes.resources import Manifests
 from pytest_rmqha.deployment.kubernetes.selection import (
@@ -19,6 +21,12 @@ from pytest_rmqha.deployment.kubernetes.selection import (
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 
+RECOGNISED_WORKLOADS = (
+    "a RabbitmqCluster, or a StatefulSet or a Deployment with a container "
+    "whose image is named rabbitmq, or that declares the ports 5672 and 25672"
+)
+_POSSIBLE_BROKER = r"containerPort:\s*5672\b|kind:\s*StatefulSet"
+
 
 def import_manifest_file(source: Source) -> Deployment | None:
     """Import the cluster in the named file. The resources that it refers to may be anywhere in its folder."""
@@ -26,9 +34,22 @@ def import_manifest_file(source: Source) -> Deployment | None:
         return None
     manifests = Manifests(source.folder)
     clusters = find_clusters(manifests, source.file)
-    if not clusters and manifests.templates:
+    if clusters:
+        return import_kubernetes(source, manifests, clusters)
+    if manifests.templates:
         raise rendering.explain_templates(manifests)
-    return import_kubernetes(source, manifests, clusters) if clusters else None
+    reject_misspelt_clusters(manifests, source.file)
+    _reject_other_resources(manifests, source.file)
+    return None
+
+
+def _reject_other_resources(manifests: Manifests, file: Path) -> None:
+    """Raise UserInputError if the file has Kubernetes resources, so that it is not taken for a Compose file."""
+    documents = manifests.list_documents(mentioning="apiVersion", paths=[file])
+    if not any(document.body["apiVersion"] and not document.body["services"] for document in documents):
+        return
+    advice = advise(verify_command(manifests.folder), when="if another file of the folder has the brokers")
+    raise UserInputError(f"deployment {file}", "Kubernetes resources without brokers", RECOGNISED_WORKLOADS, [advice])
 
 
 def import_manifests(source: Source) -> Deployment | None:
@@ -38,7 +59,13 @@ def import_manifests(source: Source) -> Deployment | None:
         return import_kubernetes(source, manifests, clusters)
     if error := _explain_unrendered(manifests):
         raise error
+    reject_misspelt_clusters(manifests)
     return None
+
+
+def may_hide_brokers(folder: Path) -> bool:
+    """Return whether a folder without a known cluster has pods that may run brokers from a private image."""
+    return any(Manifests(folder).list_documents(mentioning=_POSSIBLE_BROKER))
 
 
 def names_resource(source: Source) -> bool:

@@ -15,12 +15,14 @@ from pytest_rmqha.config.editing.lines import append_lines
 from pytest_rmqha.config.source.config_file import Export
 from pytest_rmqha.config.source.limits import refuse_excessive_definitions
 from pytest_rmqha.deployment.kubernetes import yaml_edits
+from pytest_rmqha.deployment.kubernetes.misspellings import reject_misspelt_topology
 from pytest_rmqha.deployment.kubernetes.references import References, require_one
 from pytest_rmqha.deployment.kubernetes.resources import Resource, find_nearest
 from pytest_rmqha.deployment.kubernetes.selection import find_clusters
 from pytest_rmqha.deployment.kubernetes.values import Value
+from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_GROUP
 
-GROUP = "rabbitmq.com"
+GROUP = OPERATOR_GROUP
 DEFAULT_VHOST = "/"
 UNREAD_KINDS = ("OperatorPolicy", "Shovel", "Federation", "SuperStream", "SchemaReplication")
 """These change where messages go, or how long they stay."""
@@ -45,6 +47,7 @@ _VHOST = _Field("vhost", ("vhost",), DEFAULT_VHOST)
 _ARGUMENTS = _Field("arguments", ("arguments",), {})
 _LIFETIME = (_Field("durable", ("durable",), False), _Field("autoDelete", ("auto_delete",), False))
 SECTIONS = {"Vhost": "vhosts", "Policy": "policies", "Exchange": "exchanges", "Queue": "queues", "Binding": "bindings"}
+_ALL_KINDS = (*SECTIONS, *UNREAD_KINDS, *ACCOUNT_KINDS)
 FIELDS = {
     "Vhost": (_NAME, _Field("defaultQueueType", ("metadata", "default_queue_type"))),
     "Policy": (
@@ -100,6 +103,7 @@ class _Declaration:
 
 def find_topology(references: References) -> list[Resource]:
     """Return the topology operator's resources for the cluster, each of them once."""
+    reject_misspelt_topology(references.manifests, _ALL_KINDS)
     owner = references.owner
     namesakes = [other for other in find_clusters(references.manifests) if other.name == owner.name]
     by_name: dict[tuple[str, str], list[Resource]] = {}
@@ -125,8 +129,8 @@ def find_unassigned(references: References) -> list[Resource]:
 
 
 def _list_topology(references: References) -> list[Resource]:
-    kinds = [*SECTIONS, *UNREAD_KINDS, *ACCOUNT_KINDS]
-    return [resource for resource in references.manifests.find(kinds, mentioning=GROUP) if resource.group == GROUP]
+    resources = references.manifests.find(_ALL_KINDS, mentioning=GROUP)
+    return [resource for resource in resources if resource.group == GROUP]
 
 
 def _get_reference(resource: Resource) -> Value:

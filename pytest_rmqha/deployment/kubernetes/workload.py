@@ -14,6 +14,7 @@ from pytest_rmqha.deployment.kubernetes.resources import Resource
 from pytest_rmqha.deployment.kubernetes.values import Value
 
 BITNAMI_FOLDER = "/bitnami/rabbitmq"
+OPERATOR_GROUP = "rabbitmq.com"
 OPERATOR_KIND = "RabbitmqCluster"
 STATEFUL_SET = "StatefulSet"
 WORKLOAD_KINDS = (OPERATOR_KIND, STATEFUL_SET, "Deployment")
@@ -21,6 +22,8 @@ DEFAULT_NAMESPACE = "default"
 CLUSTER_DOMAIN = "svc.cluster.local"
 MAX_REPLICAS = 15
 AMQP_PORT = "5672"
+ERLANG_PORTS = ("4369", "25672")
+"""Those of epmd and of the distribution, which a broker opens and a proxy does not."""
 _BROKER_REPOSITORY = re.compile(r"(?:.*/)?rabbitmq(?:[-_](?:server|management))?")
 """Matches ``registry.example/tools/rabbitmq``, but not ``rabbitmq-exporter``."""
 _PUBLIC_REGISTRY = re.compile(r"docker\.io/|(?:.*/)?library/")
@@ -124,16 +127,17 @@ def read_label(value: Value, default: str = "") -> str:
 
 def runs_brokers(resource: Resource) -> bool:
     if resource.kind == OPERATOR_KIND:
-        return resource.group == "rabbitmq.com"
+        return resource.group == OPERATOR_GROUP
     return find_broker_container(resource) is not None
 
 
 def find_broker_container(resource: Resource) -> Value | None:
-    """Return the container with RabbitMQ's image, or with an image of the user's that also opens the AMQP port."""
+    """Return the container with RabbitMQ's image, or with an image of the user's that opens a broker's ports."""
     for container in resource.spec["template"]["spec"]["containers"].items:
         repository = split_image(container["image"].text).repository
-        has_amqp_port = any(port["containerPort"].text == AMQP_PORT for port in container["ports"].items)
-        if _BROKER_REPOSITORY.fullmatch(repository) or (has_amqp_port and "rabbit" in repository.lower()):
+        ports = {port["containerPort"].text for port in container["ports"].items}
+        has_second_sign = "rabbit" in repository.lower() or not ports.isdisjoint(ERLANG_PORTS)
+        if _BROKER_REPOSITORY.fullmatch(repository) or (AMQP_PORT in ports and has_second_sign):
             return container
     return None
 

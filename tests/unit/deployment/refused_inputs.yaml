@@ -825,3 +825,52 @@ cases:
             hostname: "{{.Service.Name}}.{{.Task.Slot}}"
             deploy: {replicas: 2}
             environment: [RABBITMQ_USE_LONGNAME=true]
+
+  private-image-named-after-rabbitmq:
+    brokers: [oak, elm]
+    files:
+      compose.yaml: |
+        services:
+          oak: {image: "registry.invalid/acme/rabbitmq-ha:4.1.2", hostname: oak}
+          elm: {image: "registry.invalid/acme/rabbitmq-ha:4.1.2", hostname: elm}
+          mq-feeder: {image: "registry.invalid/acme/shop:1"}
+
+  private-image-in-services-named-after-brokers:
+    brokers: [mq1, mq2]
+    files:
+      rmqha.yaml: *version
+      deploy/stack.yml: |
+        services:
+          mq1: {image: "registry.invalid/acme/bus:7", hostname: mq1}
+          mq2: {image: "registry.invalid/acme/bus:7", hostname: mq2}
+          db: {image: "postgres:17"}
+
+  kind-in-capitals:
+    brokers: [bus-server-0, bus-server-1]
+    options: {deployment: bus.yaml}
+    files:
+      bus.yaml: |
+        apiVersion: rabbitmq.com/v1beta1
+        kind: RABBITMQCLUSTER
+        metadata: {name: bus}
+        spec: {replicas: 2, image: "rabbitmq:4.1-management"}
+
+  misspelt-key-and-group:
+    brokers: [bus-server-0, bus-server-1]
+    files:
+      k8s/bus.yaml: |
+        apiVersion: "rabitmq.com/v1beta1"
+        Kind: RabbitmqCluster
+        metadata: {name: bus}
+        spec: {replicas: 2, image: "rabbitmq:4.1-management"}
+
+  named-file-with-other-resources:
+    brokers: [bus-server-0, bus-server-1, bus-server-2]
+    options: {deployment: cache.yaml}
+    files:
+      bus.yaml: *cluster
+      cache.yaml: |
+        apiVersion: cache.example/v1
+        kind: Cache
+        metadata: {name: cache}
+        spec: {image: "redis:7"}

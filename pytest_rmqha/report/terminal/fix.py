@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text_layout import wrap
@@ -98,7 +99,7 @@ def _format_repair(number: int, repair: Repair, sentence: str, width: int) -> li
         note = f": {change.note}" if change.note else ""
         if change.note == SILENT:
             note = f": changed {SILENT}"
-        lines.append(sanitise(f"{INDENT}{change.name} of {', '.join(change.members)}{note}"))
+        lines.append(sanitise(escape(f"{INDENT}{change.name} of {', '.join(change.members)}{note}")))
         lines += [sanitise(f"{INDENT}  {truncate(line, MAX_LINE_LENGTH)}") for line in change.lines[:MAX_LINES]]
         if len(change.lines) > MAX_LINES:
             lines.append(f"{INDENT}  and {format_count(len(change.lines) - MAX_LINES, 'more line')}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
@@ -159,6 +159,11 @@ def verify_command(path: Path, *options: str) -> VerifyCommand:
 def quote_path(path: Path) -> str:
     """Return a path as one word of a command."""
     return quote_word(format_path(path))
+
+
+def join_words(words: Iterable[str]) -> str:
+    """Return a command on one line, whatever its words contain."""
+    return " ".join(quote_word(word) for word in words)
 
 
 def quote_word(text: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 
-from pytest_rmqha.base.advice import Advice, Command, advise
+from pytest_rmqha.base.advice import Advice, Command, advise, join_words
 from pytest_rmqha.deployment.compose.broker_image import COPIED_FOLDER, read_version
 from pytest_rmqha.deployment.kubernetes.bitnami import INSTALLATION
 from pytest_rmqha.deployment.kubernetes.workload import BrokerWorkload, is_private_build
@@ -23,7 +23,7 @@ def advise_copying_from_pods(workloads: Sequence[BrokerWorkload], *, when: str) 
         root = INSTALLATION if workload.is_bitnami else "/"
         for pod in workload.pod_names:
             source = f"deployment/{resource.name}" if resource.kind == "Deployment" else pod
-            pack = shlex.join(["kubectl", "exec", *options, source, "--", "tar", "-chf-", "-C", root, "etc/rabbitmq"])
+            pack = join_words(["kubectl", "exec", *options, source, "--", "tar", "-chf-", "-C", root, "etc/rabbitmq"])
             folder = shlex.quote(f"{COPIED_FOLDER}/{pod}")
             lines.append(f"mkdir -p {folder} && {pack} | tar -xf- -C {folder}")
 

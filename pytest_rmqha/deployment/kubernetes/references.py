@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.base.advice import Command, advise, quote_path
+from pytest_rmqha.base.advice import Command, advise, join_words, quote_path
 from pytest_rmqha.config.editing.derived import DerivedFile
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS
 from pytest_rmqha.deployment.kubernetes.embedded import decode_base64, extract_file
@@ -88,10 +87,10 @@ class References:
         if sources and not name.text.startswith("-"):  # 'kubectl create' accepts no name after '--'
             create = ["create", "configmap"] if kind == CONFIG_MAP else ["create", "secret", "generic"]
             from_files = " ".join(f"--from-file={quote_path(path)}" for path in sources)
-            command = shlex.join(["kubectl", *create, name.text, "--dry-run=client", *options])
+            command = join_words(["kubectl", *create, name.text, "--dry-run=client", *options])
             when = f"if it is made from {format_list([path.name for path in sources])}"
             advice.append(advise(Command(f"{command} {from_files} > {file}"), when=when))
-        command = shlex.join(["kubectl", "get", kind.lower(), *options, "--", name.text])
+        command = join_words(["kubectl", "get", kind.lower(), *options, "--", name.text])
         advice.append(advise(Command(f"{command} > {file}"), when="to save it from your cluster"))
         expected = f"a {kind} in {self.manifests.folder}, because it holds settings of the brokers"
         return UserInputError(f"{kind} in {name.position}", name.text, expected, advice)

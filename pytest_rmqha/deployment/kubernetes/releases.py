@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_rmqha.base.advice import format_path
+from pytest_rmqha.base.advice import format_path, join_words
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.kubernetes.resources import YAML_SUFFIXES, Manifests
 from pytest_rmqha.deployment.listing import read_head
@@ -49,7 +48,7 @@ class HelmRelease:
 
     @property
     def command(self) -> str:
-        return shlex.join(["helm", "template", self.name, self.chart, *self.arguments])
+        return join_words(["helm", "template", self.name, self.chart, *self.arguments])
 
 
 def find_releases(manifests: Manifests) -> list[HelmRelease]:

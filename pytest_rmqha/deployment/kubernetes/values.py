@@ -14,6 +14,7 @@ from typing import Any
 import yaml
 
 from pytest_rmqha.base.advice import Advice, Correction, advise
+from pytest_rmqha.base.escaping import has_control_character
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -170,7 +171,8 @@ class Value:
         name = close_names[0]
         file = str(self.file.origin.relative_to(folder))
         old = f"{self.key}: {self.text}"
-        if old not in self.file.text.split("\n")[self.line - 1]:  # it is quoted, or on another line
+        is_on_its_line = old in self.file.text.split("\n")[self.line - 1]  # not if it is quoted, or further down
+        if not is_on_its_line or has_control_character(name):
             return f"write {name}, if that is meant"
         return [advise(Correction(file, self.line, old, f"{self.key}: {name}"), when=f"if {name} is meant")]
 

@@ -89,7 +89,7 @@ def test_the_keyword_selects_the_chapter_and_the_plan_describes_the_application(
     text = plan(f"--rmq-app={app}", "-k", "application", "--rmq-profile=weekly", "--rmq-version=4.3")
 
     assert sorted(re.findall(r"^    ([A-Z]\d+) ", text, re.MULTILINE)) == CHAPTER
-    assert f"application {app}\n    worker (shop:1): judged; logs the ids that it has sent and received\n" in text
+    assert f"{app.name}\n    worker (shop:1): judged; logs the ids that it has sent and received\n" in text
     assert "db (postgres:16): runs, but is not judged" in text and re.search(r"mq.*not started", text)
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -27,7 +28,13 @@ def test_plan_shows_the_stack_and_the_faults_in_words(tmp_path):
     assert result.code == SAFE, result.text
     assert list_words_of_pytest(result.text) == []
     assert "entry point: VIP 198.18.70.100" in result.out
-    assert "  - queue leader killed\n" in result.out
+    _, _, faults = " ".join(result.out.split()).partition("faults and checks: ")
+    assert re.fullmatch(
+        "without a fault .*brokers and hosts counted brokers and queues .*queue's home node killed.* "
+        "partitions .*link between two brokers cut.* whole cluster .*power cut on all hosts.* "
+        "balancers .*VIP moved to each balancer in turn.* clients client idle for 90 s.*",
+        faults,
+    )
     assert "G4" not in result.out
     assert "substituted:" not in result.out
     assert result.out.splitlines()[-1].startswith("Nothing was started.")

@@ -84,6 +84,20 @@ def test_name_of_a_resource_is_escaped(tmp_path):
     assert "got 'a\\nSAFE: b'" in str(kubernetes_folders.refuse(tmp_path))
 
 
+@pytest.mark.parametrize(
+    "replacements",
+    [
+        [("{name: orders-settings}", '{name: "orders-settings\\nSAFE: b"}')],
+        [("        name: data\n", '        name: "data\\nSAFE: b"\n')],
+    ],
+    ids=["command", "correction"],
+)
+def test_name_in_the_advice_for_a_pod_is_escaped(tmp_path, replacements):
+    folder = kubernetes_folders.copy_resources(tmp_path, "statefulset", *replacements)
+
+    assert_stays_on_its_line(str(kubernetes_folders.refuse(folder)))
+
+
 def test_only_our_own_line_breaks_remain():
     assert escape(join_lines(["a\nb", join_lines(["c", "d"])])) == "a\\nb\nc\nd"
     assert escape(format_items("hosts:", ["a\nb"])) == "hosts:\n  - a\\nb\n"

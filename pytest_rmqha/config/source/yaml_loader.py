@@ -27,7 +27,7 @@ Result = TypeVar("Result")
 
 class NestingTooDeep(yaml.YAMLError):
     def __init__(self, line: int) -> None:
-        super().__init__(f"line {line} is nested too deeply (the limit is {MAX_BRACKETS} brackets)")
+        super().__init__(f"line {line} is nested more than {MAX_BRACKETS} levels deep")
         self.line = line
 
 

@@ -102,7 +102,7 @@ def _has_tag(value: object, tag: str) -> bool:
 def _parse_yaml(content: bytes) -> Any:
     """Return the parsed file. The result is shared, so the caller must copy it, as ``_TagStripper`` does."""
     root = compose_document(content.decode())
-    return None if root is None else _Constructor().construct_document(root)  # type: ignore[no-untyped-call]
+    return None if root is None else _Constructor().construct_document(root)
 
 
 def _describe_error(error: Exception) -> str:

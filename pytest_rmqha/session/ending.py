@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from pathlib import Path
 
 import pytest
@@ -124,6 +125,5 @@ def _write_document(config: pytest.Config, folder: Path) -> None:
     except Exception as error:
         if reporter := config.pluginmanager.get_plugin("terminalreporter"):
             problem = f"{type(error).__name__}: {error}"
-            reporter.write_line(
-                f"\nrmqha: no sign-off document: {problem}; try rmqha report verdict {folder}", yellow=True
-            )
+            command = shlex.join(["rmqha", "report", "verdict", str(folder)])
+            reporter.write_line(f"\nrmqha: no sign-off document: {problem}; try {command}", yellow=True)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pytest_rmqha.base.advice import end_sentence
+from pytest_rmqha.base.escaping import join_lines
 from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.compose.files import read_project
@@ -56,5 +57,5 @@ def mentioning_config_option(settings: Settings) -> Iterator[None]:
         yield
     except UserInputError as error:
         if settings.deployment and settings.servers is None and is_configuration_folder(settings.deployment):
-            error.remedy = f"{end_sentence(error.remedy)}\n{CONFIG_HINT}"
+            error.remedy = join_lines([end_sentence(error.remedy), CONFIG_HINT])
         raise

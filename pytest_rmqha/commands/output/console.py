@@ -57,6 +57,7 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     if not lists_tests and config.option.verbose < PYTEST_VERBOSITY:
         config.stash[COMMAND_VERBOSITY] = config.option.verbose
         config.option.verbose = SILENT
+        config.option.no_header = True  # or pytest-xdist prints "bringing up nodes..."
         config.pluginmanager.register(Console(config), "rmqha-console")
     return (yield)
 

@@ -42,6 +42,10 @@ MAX_SHOWN = 60
 MAX_BYTES = 1_000_000
 
 
+class ExcessiveYaml(UserInputError):
+    """A file has too many values. Unlike a syntax error, this does not suggest that it is a template."""
+
+
 def parse_nodes(text: str) -> yaml.Node | None:
     """Return the root node, or None if the document is empty. Raise YAMLError if it is malformed."""
     root = compose_document(text)
@@ -103,7 +107,8 @@ class YamlReader:
         except TooManyValues as error:
             got = f"more than {MAX_VALUES} values by this line"
             expected = "fewer, with each alias counted as all that it stands for"
-            raise self._make_error(error.line, "size", got, expected, "remove what does not concern RabbitMQ") from None
+            remedy = "remove what does not concern RabbitMQ"
+            raise ExcessiveYaml(f"{self.name}:{error.line}: size", got, expected, remedy) from None
         except yaml.MarkedYAMLError as error:
             raise self._explain_syntax_error(error, text.splitlines()) from None
 

@@ -13,8 +13,7 @@ import yaml
 
 from pytest_rmqha.config.source.config_file import ConfigFile, read_file
 from pytest_rmqha.config.source.limits import MAX_SETTINGS_MEGABYTES, MEGABYTE
-from pytest_rmqha.config.source.yaml_loader import TooManyValues
-from pytest_rmqha.config.source.yaml_reader import YamlReader, get_line
+from pytest_rmqha.config.source.yaml_reader import ExcessiveYaml, YamlReader, get_line
 from pytest_rmqha.deployment.kubernetes.values import Value, walk_mappings
 from pytest_rmqha.deployment.listing import read_head, search_folder
 from pytest_rmqha.errors import UserInputError
@@ -76,9 +75,19 @@ class Resource:
 
 
 class _ManifestReader(YamlReader):
-    @lru_cache(maxsize=8)  # noqa: B019 - several searches read each file, and a reader is only a name
     def read_roots(self, text: str) -> list[yaml.Node]:
-        return self._parse_documents(text)
+        outcome = self._parse_once(text)
+        if isinstance(outcome, UserInputError):
+            raise outcome
+        return outcome
+
+    @lru_cache(maxsize=8)  # noqa: B019 - a reader is only a name
+    def _parse_once(self, text: str) -> list[yaml.Node] | UserInputError:
+        """Several searches read each file, and a large one takes as long to refuse as to accept."""
+        try:
+            return self._parse_documents(text)
+        except UserInputError as error:
+            return error
 
     def read(self, file: ConfigFile, folder: Path, *, may_be_template: bool) -> Iterator[Resource]:
         """Yield the resources at any depth, because a List or a playbook wraps them."""
@@ -191,7 +200,7 @@ class Manifests:
         try:
             return list(_ManifestReader(str(path)).read(file, self.folder, may_be_template=may_be_template))
         except UserInputError as error:
-            if isinstance(error.__context__, TooManyValues):
+            if isinstance(error, ExcessiveYaml):
                 raise
             if may_be_template:
                 self.templates.append(path)

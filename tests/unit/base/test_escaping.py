@@ -7,7 +7,6 @@ import yaml
 
 from pytest_rmqha.base.advice import Command, Correction, Draft, NewFile, Untestable, advise, quote_word
 from pytest_rmqha.base.escaping import escape, format_items, join_lines
-from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.source.findings import ERROR, Finding, refuse
 from pytest_rmqha.deployment.describe import Description, format_description
 from pytest_rmqha.deployment.problems import SeveralProblems
@@ -103,7 +102,5 @@ def test_only_our_own_line_breaks_remain():
     assert escape(format_items("hosts:", ["a\nb"])) == "hosts:\n  - a\\nb\n"
 
 
-def test_secret_with_a_control_character_is_masked_before_it_is_escaped():
-    learn(["k7Qp\x1bz93Xw"])
-
-    assert "z93Xw" not in str(UserInputError("value", "k7Qp\x1bz93Xw", "another", "change it"))
+def test_secret_on_a_further_line_is_masked_before_it_is_escaped():
+    assert escape("userlist ops\npassword z93Xwk7Qp") == "userlist ops\\npassword ***"

@@ -181,6 +181,17 @@ class ConsentRequired(UserInputError):
         return clean(f"{self.summary}\n\n{self.commands}")
 
 
+def add_further_error(error: BaseException, label: str, other: BaseException) -> None:
+    """Attach a second error to the one that is raised: as a note for the traceback, and for the run's problems."""
+    text = f"{label}: {type(other).__name__}: {other}"
+    error.add_note(text)
+    vars(error).setdefault("further_errors", []).append(text)
+
+
+def get_further_errors(error: BaseException) -> list[str]:
+    return list(vars(error).get("further_errors", ()))
+
+
 def suggest(word: str, known: Iterable[str], otherwise: str) -> str:
     """Return a remedy that names the closest known word."""
     close = difflib.get_close_matches(word, known, n=1)

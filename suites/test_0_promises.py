@@ -41,11 +41,13 @@ from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import load_access, plan_load, read_inventory, restore_deleted, user_queues
 from queue_checks import QueueChecks, list_overflow_risks
 
+from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.session.notes import add_run_notes, describe_repetition
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.testing import (
     ASSUMPTION,
@@ -115,7 +117,13 @@ CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its mi
 def idle_clients(request: pytest.FixtureRequest, rmq_stack: LeasedStack) -> Iterator[IdleClients]:
     """Provide idle and silent clients, which connect during the first scenario and are checked in the last."""
     clients = IdleClients(rmq_stack, silent_for=seconds(get_objectives(request.config)(SILENT_CLIENT, "noticed")))
-    clients.begin()
+    try:
+        clients.begin()
+    except NoAnswer as error:  # pytest keeps the error of a session's fixture, so repeating the test would not help
+        if rmq_stack.disposable is None:
+            raise
+        add_run_notes(request.config, describe_repetition("the start of the idle clients", error))
+        clients.begin()
     request.config.stash[RUNNING_CLIENTS] = clients
     yield clients
     with suppress(HarnessError, KeyError):
@@ -283,6 +291,7 @@ def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq
     ports = rmq_observe(inspect_healthy_stack).tls_ports
     now = datetime.now(UTC)
     if reason := explain_nothing_to_check(ports):
+        add_run_notes(request.config, *list_certificate_notes(ports, now))
         deselect(request.node, reason)
 
     rmq_note(*list_certificate_notes(ports, now))

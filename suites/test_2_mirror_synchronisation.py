@@ -270,6 +270,7 @@ def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq
     changes = list_policy_changes(cluster.nodes)
 
     with workload.running():
+        rmq_stage.begin_disturbance()
         for number, change in enumerate(changes):
             placements[change.title] = change_policy(rmq_stage, workload, change, number)
             workload.await_progress(within=seconds(15))

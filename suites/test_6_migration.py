@@ -79,6 +79,7 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(r
     old_replicas = cluster.replicas(OLD)
     holder = rmq_stage.find_vip_holder()
 
+    rmq_stage.begin_disturbance()
     with workload.running(), shovel_plugin_enabled(cluster) as plugin_started:
         start_clients_of_old_queue(workload)
         rmq_stage.quorum(NEW, home=other)

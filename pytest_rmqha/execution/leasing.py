@@ -21,7 +21,14 @@ from pytest_rmqha.base.timeline import STEADY_STATE, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.errors import FaultWithheld, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
+from pytest_rmqha.errors import (
+    FaultWithheld,
+    HarnessError,
+    InvariantNotUpheld,
+    NoVerdict,
+    StackNotUp,
+    add_further_error,
+)
 from pytest_rmqha.execution.failure_causes import (
     add_diagnosis,
     blame_version,
@@ -117,7 +124,7 @@ def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseExcep
         is_harness_error = isinstance(error, Exception) and not isinstance(error, AssertionError)
         if isinstance(failure, InvariantNotUpheld) and is_harness_error:
             raise failure from error  # a failure of the stack outweighs an error of the harness
-        error.add_note(f"The stack was also unhealthy afterwards: {type(failure).__name__}: {failure}")
+        add_further_error(error, "The stack was also unhealthy afterwards", failure)
 
 
 def _is_failure(error: BaseException) -> bool:
@@ -211,7 +218,7 @@ def _merge_failures(failures: Sequence[Exception]) -> Exception:
     worst = stack_failures[0] if stack_failures else failures[0]
     for error in failures:
         if error is not worst:
-            worst.add_note(f"Also: {type(error).__name__}: {error}")
+            add_further_error(worst, "Also", error)
     return worst
 
 

@@ -34,6 +34,10 @@ HEARTBEAT = 4  # seconds; a stale session holds its messages until this expires
 IDLE_ROLE = f"{PREFIX}.idle"
 
 
+class LoadNotStarted(NoVerdict):
+    """The load could not be started or measured. Whether that is worth a repetition depends on its cause."""
+
+
 @contextlib.contextmanager
 def carry_load(stage: Stage, load: Load | None) -> Iterator[None]:
     """Keep the stack under ``load`` during the block, and record the result as ``stage.load``.
@@ -67,7 +71,7 @@ def _start_and_measure(stage: Stage, generator: LoadGenerator, run: LoadRun) -> 
             generator.start()
             run.achieved, run.problem = generator.measure()
     except HarnessError as error:
-        raise NoVerdict(f"the stated load could not be started and measured: {error}") from error
+        raise LoadNotStarted(f"the stated load could not be started and measured: {error}") from error
 
 
 def _collect_history(generator: LoadGenerator, run: LoadRun) -> None:

@@ -16,7 +16,7 @@ from functools import partial
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match
-from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed
+from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed, add_further_error
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.expectations.problems import blaming
 from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
@@ -131,7 +131,7 @@ class Chaos:
         except (NotHealed, InvariantNotUpheld) as not_healed:
             if isinstance(not_healed, InvariantNotUpheld) and isinstance(error, HarnessError):
                 raise not_healed from error
-            error.add_note(f"The fault was not healed either: {type(not_healed).__name__}: {not_healed}")
+            add_further_error(error, "The fault was not healed either", not_healed)
 
     def heal(self, fault: Fault) -> None:
         """Heal an active fault before the end of its block, and wait until it is gone.

@@ -10,13 +10,14 @@ from pytest_rmqha.model.notes import (
     ASSUMPTION,
     KNOWN_RISK,
     LOSS_BY_DESIGN,
+    NAMES_IN_SUMMARY,
     NOT_TESTED,
     REPEATED,
     merge_notes,
     summarise_notes,
 )
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
-from pytest_rmqha.report.untested import list_untested_lines
+from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.untested import collect_notes
 
@@ -41,10 +42,11 @@ def count_caveats(manifest: Manifest) -> dict[str, int]:
     return {kind: counts[kind] for kind in COUNTED if counts[kind]}
 
 
-def list_note_lines(manifest: Manifest) -> list[str]:
+def list_note_lines(manifest: Manifest, *, is_short: bool = False) -> list[str]:
     """Return a line for each note that qualifies the result, and then those for what was not tested."""
     lines = summarise_notes(note for note in collect_notes(manifest) if note.kind != NOT_TESTED)
-    return lines + [f"not tested: {line}" for line in list_untested_lines(ENGLISH, manifest.untested)]
+    untested = list_untested_lines(ENGLISH, manifest.untested, NAMES_IN_SUMMARY if is_short else MOST_NAMES)
+    return lines + [f"not tested: {line}" for line in untested]
 
 
 def list_assumptions(manifest: Manifest) -> list[str]:

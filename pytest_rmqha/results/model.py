@@ -151,6 +151,8 @@ class Error:
     """The RabbitMQ bugs that the broker logs prove."""
     repeats_check: bool = False
     """Whether it was raised only to end the test after one of its checks, and says nothing else."""
+    further_errors: tuple[str, ...] = ()
+    """What else went wrong as the test ended, such as a failed heal or a crash in the logs."""
 
     @property
     def summary(self) -> str:

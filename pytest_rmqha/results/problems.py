@@ -11,7 +11,7 @@ from pytest_rmqha.results.causes import Cause, list_causes, sort_causes
 from pytest_rmqha.results.model import FAILED, Check, Error, Manifest, Problem, ScenarioRecord, name_outcome
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 
-VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
+VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "LoadNotStarted", "UnsupportedSetting", "")
 """The exception types whose message is shown without the type."""
 
 
@@ -27,6 +27,8 @@ def collect_problems(manifest: Manifest) -> list[Problem]:
     for cause in sort_causes([*upgrade_causes, *list_causes(omit_upgrade_findings(records))]):
         problem = _to_problem(cause)
         problems.append(replace(problem, source="upgrade") if cause in upgrade_causes else problem)
+    for record in records:
+        problems += _list_further_errors(record)
     return [*_list_refusals(manifest), *dict.fromkeys(problems), *_list_earlier_failures(manifest)]
 
 
@@ -63,6 +65,11 @@ def describe_problem(problem: Check | Error) -> str:
     if problem.type in VERDICT_ERRORS:
         return problem.message
     return f"{problem.type}: {problem.message}"
+
+
+def _list_further_errors(record: ScenarioRecord) -> list[Problem]:
+    texts = record.exception.further_errors if record.exception else ()
+    return [_to_problem(Cause(record, Error("", text))) for text in texts]
 
 
 def _list_refusals(manifest: Manifest) -> Iterator[Problem]:

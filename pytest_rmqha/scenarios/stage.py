@@ -94,6 +94,8 @@ class Stage:
     """Through this, an experiment offers its fault to the companion that it has declared."""
     is_companion: bool = False
     """Whether it observes another experiment's fault. It then has its own clients, and answers only for its queues."""
+    is_disturbed: bool = False
+    """Whether ``begin_disturbance`` has been called."""
 
     @property
     def wire(self) -> ClientWire | None:
@@ -126,6 +128,10 @@ class Stage:
     @property
     def is_rebuild_requested(self) -> bool:
         return self.is_used_up
+
+    def begin_disturbance(self) -> None:
+        """Declare that a change under test begins which is not a fault. The experiment is never repeated after it."""
+        self.is_disturbed = True
 
     def request_rebuild(self) -> None:
         """Have the stack rebuilt after this scenario, even if it is healthy then."""

@@ -7,6 +7,7 @@ from datetime import UTC, date, datetime
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import list_untested_files
@@ -20,7 +21,7 @@ from pytest_rmqha.model.expectations.support import (
     describe_assumed_series,
     describe_ended_support,
 )
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, merge_notes
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, REPEATED, Note, merge_notes
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
@@ -52,8 +53,19 @@ def add_notes(item: pytest.Item, *notes: Note) -> None:
     item.stash.setdefault(_NOTES, []).extend(notes)
 
 
+def add_run_notes(config: pytest.Config, *notes: Note) -> None:
+    """Add notes to every test that ends from now on, for a fixture or a test that has no record of its own."""
+    config.stash.setdefault(_STACK_NOTES, []).extend(notes)
+
+
 def note_untested_power_cuts(config: pytest.Config, obstacle: str) -> None:
-    config.stash[_STACK_NOTES] = [Note(NOT_TESTED, f"power cuts, because {obstacle}")]
+    add_run_notes(config, Note(NOT_TESTED, f"power cuts, because {obstacle}"))
+
+
+def describe_repetition(name: str, error: BaseException) -> Note:
+    """Return the note that the experiment ``name`` is a second attempt, with the error that ended the first."""
+    cause, _, _ = clean(f"{type(error).__name__}: {error}").partition("\n")
+    return Note(REPEATED, f"run a second time, because the harness failed before the first fault ({cause})", (name,))
 
 
 def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:

@@ -15,6 +15,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.errors import (
     DiagnosedError,
+    add_further_error,
 )
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.observation import Observed
@@ -66,6 +67,7 @@ def end_lease_afterwards(item: pytest.Function) -> Iterator[None]:
     observed = _observe_lease(item, stage, ending)
     if _is_experiment_invalid(stage) and has_later_checks:
         # This hides no loss: the safety checks or the check of the background load still report it.
+        stage.begin_disturbance()  # a repetition would retry the checks that are discarded here
         _discard_checks(item)
         ending.deferred = None
     _record_load_verdicts(item, observed, ending.error)
@@ -140,7 +142,10 @@ def _choose_error(deferred: BaseException | None, later: BaseException | None) -
     else:
         worst = later
         other = deferred
-    worst.add_note(f"Also: {type(other).__name__}: {other}")
+    if other is deferred:  # its checks are recorded
+        worst.add_note(f"Also: {type(other).__name__}: {other}")
+    else:
+        add_further_error(worst, "Also", other)
     return worst
 
 

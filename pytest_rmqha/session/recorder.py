@@ -14,7 +14,7 @@ from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.diagnosis.fallback import BALANCER_FILES, BROKER_FILES, locate_concerned
-from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict, get_further_errors
 from pytest_rmqha.report.upgrade import list_step_properties
 from pytest_rmqha.results.former_names import find_former_nodeid
 from pytest_rmqha.results.model import (
@@ -117,8 +117,9 @@ def _to_number(value: object) -> float | None:
 
 def to_error(error: BaseException) -> Error:
     name = type(error).__name__
+    further_errors = tuple(map(_first_line, get_further_errors(error)))
     if not isinstance(error, DiagnosedError):
-        return Error(name, _first_line(error))
+        return Error(name, _first_line(error), further_errors=further_errors)
     return Error(
         type=name,
         message=_first_line(error.args[0] if error.args else ""),
@@ -126,6 +127,7 @@ def to_error(error: BaseException) -> Error:
         findings=tuple(clean(finding) for finding in error.findings),
         stack_not_up=error.stack_not_up,
         known_defects=error.known_defects,
+        further_errors=further_errors,
     )
 
 

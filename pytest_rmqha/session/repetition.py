@@ -13,16 +13,15 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.choice import is_disposable
-from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.execution.repetition import is_harness_failure, is_undisturbed
-from pytest_rmqha.model.notes import REPEATED, Note
+from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.notes import add_notes
+from pytest_rmqha.session.notes import add_notes, describe_repetition
 from pytest_rmqha.session.observations import OBSERVED
 from pytest_rmqha.session.own_lease import CALL_ENDS_LEASE, LEASE, STAGE, WANTS_LEASE
-from pytest_rmqha.session.recorder import PHASES, Phases, is_scenario, to_error
+from pytest_rmqha.session.recorder import PHASES, Phases, is_scenario
 from pytest_rmqha.session.safety_checks import LATEST_STAGE, OBSERVED_SAFETY
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.session.stash import MEASURED, SETTINGS
@@ -42,12 +41,6 @@ def allows_repetition(item: pytest.Item) -> bool:
         return False
     # A rebuilt cluster has not been through the upgrade.
     return not (settings.upgrade_first and config.stash[STACK].needs_rebuild)
-
-
-def note_repetition(item: pytest.Item, name: str, error: BaseException) -> None:
-    """Say in the test's reports that the experiment ``name`` is a second attempt, and what ended the first."""
-    text = f"run a second time, because the harness failed before the first fault ({to_error(error).summary})"
-    add_notes(item, Note(REPEATED, clean(text), (name,)))
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -83,7 +76,7 @@ def _restart(item: pytest.Item, error: HarnessError) -> bool:
         return False
 
     item.stash[_IS_REPEATED] = True
-    note_repetition(item, item.name, error)
+    add_notes(item, describe_repetition(item.name, error))
     item.config.stash[STACK].timeline.add(EventKind.NOTE, item.name, "repeated after an error of the harness")
     _forget_attempt(item)
     random.seed(item.config.stash[SETTINGS].seed_of(item.nodeid))
@@ -93,7 +86,10 @@ def _restart(item: pytest.Item, error: HarnessError) -> bool:
 
 
 def _may_repeat(item: pytest.Item, error: HarnessError) -> bool:
-    if not is_scenario(item) or WANTS_LEASE not in item.stash or _IS_REPEATED in item.stash:
+    if not is_scenario(item) or _IS_REPEATED in item.stash:
+        return False
+    # A test without a lease may look back on the faults of the whole run, unless it precedes them all.
+    if WANTS_LEASE not in item.stash and not item.stash[MARKS].has(Trait.BEFORE_FAULTS):
         return False
     if OBSERVED_SAFETY in item.stash:  # it has also observed an experiment, whose faults are over
         return False

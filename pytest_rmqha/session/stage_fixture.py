@@ -39,12 +39,12 @@ from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.mirroring import may_mirror
-from pytest_rmqha.session.notes import CAMPAIGN, note_untested_power_cuts
+from pytest_rmqha.session.notes import CAMPAIGN, add_notes, describe_repetition, note_untested_power_cuts
 from pytest_rmqha.session.observations import OBSERVED, judge_stated_load, report_observation
 from pytest_rmqha.session.output import allure_view, failure_evidence
 from pytest_rmqha.session.own_lease import LEASE, STAGE, WANTS_LEASE, end_lease_afterwards, end_lease_if_uncalled
 from pytest_rmqha.session.recorder import is_scenario, save_failures
-from pytest_rmqha.session.repetition import allows_repetition, note_repetition
+from pytest_rmqha.session.repetition import allows_repetition
 from pytest_rmqha.session.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
@@ -146,7 +146,7 @@ def rmq_observe(
         lease = partial(_lease_for, play, play.__name__, request, rmq_stack)
         observed = _rmq_observations.of(play, lease, variant, may_repeat=partial(allows_repetition, request.node))
         if observed.first_error:
-            note_repetition(request.node, observed.name, observed.first_error)
+            add_notes(request.node, describe_repetition(observed.name, observed.first_error))
         request.node.stash[OBSERVED] = observed
         request.node.stash.setdefault(OBSERVED_SAFETY, []).extend(observed.safety)
         report_observation(request.node, observed)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -28,9 +29,17 @@ def ended(command: Sequence[str], *, cwd: Path, output: Path, within: float, gra
     file: children that outlive it and hold a pipe would keep us waiting.
     """
     gave_up = ""
+    # With PYTHONPATH, a program of the installed wheel could import the checkout instead.
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     with output.open("wb") as said, defer_signals() as obey_signals:
         process = subprocess.Popen(
-            command, cwd=cwd, stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT, start_new_session=True
+            command,
+            cwd=cwd,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=said,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
         )
         try:
             obey_signals()

@@ -12,8 +12,9 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.procedures.upgrade.findings import STEP_RAN
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.untested import list_untested_lines
+from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.report.upgrade import format_finding
 from pytest_rmqha.results.model import FAILED, Manifest, Problem, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
@@ -147,7 +148,7 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
         text = _format_text(groups[key])
         annotations.append(Annotation(level=key.level, title=title, text=text, file=key.file, line=key.line))
 
-    untested = "\n".join(sanitise(line) for line in list_untested_lines(ENGLISH, manifest.untested))
+    untested = "\n".join(sanitise(line) for line in list_untested_lines(ENGLISH, manifest.untested, MOST_NAMES))
     return [*annotations, Annotation(level=AnnotationLevel.NOTICE, title=NOT_TESTED, text=untested)]
 
 
@@ -157,7 +158,7 @@ def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:
     for problem in manifest.problems:
         if problem.source == "refusal":
             yield _describe_refusal(problem, checkout)
-        elif problem.source != "upgrade":  # each of its findings has an annotation
+        elif problem.source != "upgrade" or problem.name == STEP_RAN:  # each finding has an annotation already
             yield from _describe_problem(problem, checkout)
 
 

@@ -322,7 +322,7 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
     notes += [f"unverified messages: {reason}" for reason in dict.fromkeys(reasons)]
     notes += _list_preflight(manifest.preflight, verbose)
     if format_final_lines(manifest):  # otherwise there is no result to qualify
-        notes += list_note_lines(manifest)
+        notes += list_note_lines(manifest, is_short=not verbose)
     if verbose:
         costs = [cost for record in manifest.scenarios for cost in record.costs]
         notes += [f"cost: {cost}" for cost in dict.fromkeys(costs)]

@@ -16,11 +16,16 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.backends.servers.collect import write_folder
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from pytest_rmqha.results.model import Check, Manifest
+from pytest_rmqha.results.runs import manifest
 from tests.support.collected_servers import read_fake_servers
 from tests.support.doc_blocks import BLOCK, NAMED
 from tests.support.doc_commands import ROOT, Command, find_contradicted_line, list_pages, read_commands
 from tests.support.installed import find_foreign_lines
 from tests.support.run_folders import old_manifest, write_run
+from tests.support.summaries import make_failed_record
 
 pytestmark = pytest.mark.xdist_group("wheel")
 
@@ -91,6 +96,8 @@ def prepare_folder(page: str, folder: Path) -> None:
     for run in SAMPLE_RUNS:
         write_run(folder / "reports", old_manifest(run))
 
+    if page == "docs/ci.md":
+        write_tutorials_run(folder / "reports" / "RUN")
     if page == "docs/servers.md":
         write_folder(read_fake_servers(), folder / "my-stack")
     if page == "docs/rollouts.md":
@@ -98,6 +105,15 @@ def prepare_folder(page: str, folder: Path) -> None:
         shutil.copytree(folder / "my-config", folder / "deployed")
         for file in folder.glob("deployed/*/keepalived.conf"):
             file.write_text(file.read_text().replace("nopreempt", ""))
+
+
+def write_tutorials_run(folder: Path) -> None:
+    """Replace the sample with a run that has the failure of the tutorial, and the fix of the present rule."""
+    fix = next(rule.fix for rule in ALL_RULES if rule.fix.startswith("Add nopreempt"))
+    message = "the return of lb1 caused 1 interruption in 12 s (limit 0); a returning balancer must not take the VIP"
+    check = Check("the_return_interrupts_nobody", "failed", message, locations=(Location("keepalived.conf", fix=fix),))
+    result = Manifest(run="RUN", settings={}, scenarios=[make_failed_record("G8", check)], left_out=[])
+    manifest.write(folder, result.as_dict())
 
 
 def check_command(command: Command, programs: Path, folder: Path) -> list[str]:
@@ -112,7 +128,7 @@ def check_command(command: Command, programs: Path, folder: Path) -> list[str]:
     if is_one_of(command, HAVE_A_PLAN) and "--plan" not in words:
         words.append("--plan")
         command = Command(command.line)  # the page describes the run, not its plan
-    elif not set(SAMPLE_RUNS).isdisjoint(words):
+    elif not set(SAMPLE_RUNS).isdisjoint(words) and not is_one_of(command, ["report summary"]):
         command = Command(command.line)  # the page describes a real run, not the sample
     if words == USUAL_PLAN and command == Command(command.line):
         return []

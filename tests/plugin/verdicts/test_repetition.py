@@ -75,6 +75,13 @@ def fail(stage, case):
             broken()
     if case == "loss":
         publish(stage, lost=10)
+    if case == "failed-clean-up":
+        try:
+            raise AssertionError("the queue did not empty")
+        finally:
+            raise NoAnswer("DELETE shovel: ReadTimeout")
+    if case == "disturbed":
+        stage.begin_disturbance()
     if case == "broker-down":
         stage.timeline.add(EventKind.PEER, "rmq1/rmq2", "down")
     error = {"undecided": NoVerdict, "unhealthy": StackNotUp, "bug": KeyError}.get(case, NoAnswer)
@@ -130,6 +137,27 @@ def test_companion(rmq_observe):
     rmq_observe(alone)
     holds()
 """
+WITHOUT_LEASE = """
+@pytest.fixture
+def case(): return ""
+
+def ask_once(name):
+    ATTEMPTS.append(name)
+    if ATTEMPTS.count(name) == 1:
+        raise NoAnswer("GET definitions: ReadTimeout")
+    holds()
+
+@pytest.mark.rmq_scenario("G10")
+def test_first(rmq_stack): ask_once("first")
+
+@pytest.mark.rmq_scenario("G11")
+def test_last(rmq_stack): ask_once("last")
+
+def test_discarded_check(rmq_stage, rmq_stack):
+    ATTEMPTS.append("discarded")
+    rmq_stack.blind = ("the VIP",)
+    broken()
+"""
 REPEATED = {"once": "passed", "lease": "passed", "then-fails": "failed", "always": "harness"}
 NOT_REPEATED = {
     "after-fault": "harness",
@@ -137,6 +165,8 @@ NOT_REPEATED = {
     "loss": "failed",
     "failed-check": "failed",
     "broker-down": "harness",
+    "failed-clean-up": "harness",
+    "disturbed": "harness",
     "undecided": "undecided",
     "unhealthy": "harness",
     "bug": "harness",
@@ -199,3 +229,10 @@ def test_companion_that_failed_early_runs_alone_and_its_lead_is_not_repeated(ses
     ]
     assert attempts == {"companion": 2}
     assert faults == {"lead": 1, "companion": 1}
+
+
+def test_test_without_a_lease_is_repeated_only_before_all_faults_and_a_discarded_check_never(session):
+    session(BODY + WITHOUT_LEASE)
+
+    _, attempts, _ = read_run()
+    assert attempts == {"first": 2, "last": 1, "discarded": 1}

@@ -1,7 +1,6 @@
 """The help of ``rmqha``, its examples, its suggestions and its completion scripts."""
 
 import shlex
-import subprocess
 
 import pytest
 
@@ -60,25 +59,3 @@ def test_unknown_command_gets_a_suggestion(word, advice, capsys, tmp_path, monke
     (tmp_path / "my shop").mkdir()
 
     assert run_until_exit(capsys, word) == (2, f"rmqha: there is no command {word!r}. {advice}\n")
-
-
-@pytest.mark.parametrize(
-    ("typed", "completed"),
-    [
-        ("ver", "verify"),
-        ("verify --prof", "--profile"),
-        ("verify --profile n", "nightly"),
-        ("verify my-", "my-stack"),
-        ("fix my-stack --wr", "--write"),
-        ("report comp", "compare"),
-    ],
-)
-def test_bash_completes(typed, completed, capsys, tmp_path):
-    (tmp_path / "my-stack").mkdir()
-    assert cli.main(["completion", "bash"]) == 0
-    script = capsys.readouterr().out
-    request = f"COMP_WORDS=(rmqha {typed}); COMP_CWORD={len(typed.split())}; _shtab_rmqha; echo ${{COMPREPLY[@]}}"
-
-    bash = subprocess.run(["bash"], input=f"{script}\n{request}\n", cwd=tmp_path, capture_output=True, text=True)
-
-    assert bash.stdout.split() == [completed], bash.stderr

@@ -27,7 +27,9 @@ from tests.support.summaries import LOSS, make_failed_record, make_record
 
 OLD_RUNS = Path(__file__).parents[1] / "results" / "runs" / "old_runs"
 UNMEASURED = Check("stalls", "undecided", "the stall was not measured")
-PORTS = Note(NOT_TESTED, "no scenario connects to it", ("port 5552 (haproxy.cfg:30)", "port 1883 (haproxy.cfg:40)"))
+PORTS = Note(
+    NOT_TESTED, "no scenario connects to it", tuple(f"port {port} (haproxy.cfg:30)" for port in range(5550, 5570))
+)
 DEPLOYMENT = Description(
     folder="shop",
     rows=(("mq1", "198.18.0.1", "eth0", "RabbitMQ"),),
@@ -48,7 +50,11 @@ def leave_out(name, reason):
 
 SAMPLES = {
     "exceptions": make_manifest(
-        make_failed_record("N1", UNMEASURED, exception=Error("InvariantNotUpheld", "rmq2 did not rejoin")),
+        make_failed_record(
+            "N1",
+            UNMEASURED,
+            exception=Error("InvariantNotUpheld", "rmq2 did not rejoin", further_errors=("Also: rmq3 crashed",)),
+        ),
         make_failed_record("N2", UNMEASURED, exception=Error("AssertionError", "")),
         replace(make_record("N3"), outcome="harness", exception=Error("TimeoutError", "")),
         make_failed_record("N4", LOSS, exception=Error("InvariantNotUpheld", "BROKEN loss", repeats_check=True)),
@@ -81,6 +87,7 @@ EXPECTED_PROBLEMS = {
         "the stall was not measured",
         "TimeoutError was raised without a message",
         "no loss was seen",
+        "Also: rmq3 crashed",
     ],
     "gaps": ["failed already in run-1"],
     "refused": ["haproxy.cfg:3: error: unknown keyword 3", "haproxy.cfg:4: error: unknown keyword 4"],
@@ -111,7 +118,7 @@ def render_gitlab(manifest, folder):
 
 
 FORMATS = {
-    "terminal": lambda manifest, folder: " ".join(format_summary(manifest, None, width=1000)),
+    "terminal": lambda manifest, folder: " ".join(format_summary(manifest, None, width=1000, verbose=True)),
     "json": render_json,
     "html": render_html,
     "markdown": lambda manifest, folder: format_markdown(build_document(manifest, folder, "en")).replace("\\", ""),

@@ -11,6 +11,7 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.upgrade.findings import (
     CHECK_NAMES,
+    STEP_RAN,
     ReleaseNote,
     UpgradeFinding,
     UpgradeImpact,
@@ -241,3 +242,11 @@ def test_page_shows_the_script_as_text(tmp_path):
     page.write(make_manifest(make_step(1, replaced_functions=("ask",)), SECOND), tmp_path)
 
     assert "&lt;/pre&gt;&lt;b&gt;" in (tmp_path / "verdict.html").read_text()
+
+
+def test_step_that_did_not_run_has_an_annotation_although_it_has_no_finding(tmp_path):
+    unreached = replace(UNREACHED, checks=(Check(STEP_RAN, "undecided", "the step was not reached"),))
+
+    warning, _untested = build_annotations(make_manifest(FIRST, unreached), Checkout("", tmp_path))
+
+    assert (warning.level, warning.text) == ("warning", "the step was not reached")

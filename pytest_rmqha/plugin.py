@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.base.plain_text import to_plain
 from pytest_rmqha.session import activation, hookspecs
 from pytest_rmqha.settings.options import OPTIONS
 
@@ -98,3 +99,11 @@ def pytest_deselected(items: list[pytest.Item]) -> None:
         from pytest_rmqha.session import collecting
 
         collecting.note_not_chosen(items)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Make our messages fit for the output of a pytest-xdist worker, even if the activation has failed."""
+    output = getattr(session.config, "workeroutput", {})
+    for key in output.keys() & {"usage_error", "shouldstop", "shouldfail"}:
+        output[key] = to_plain(output[key])

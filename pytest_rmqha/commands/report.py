@@ -176,7 +176,7 @@ def run_merge(arguments: argparse.Namespace) -> int:
     folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
     merged = merge([read_unaltered(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
     with _keep_private(bool(merged.cluster), [into, into / DOCUMENT, into / manifest.SUMS]):
-        manifest.write(into, merged.as_dict())
+        manifest.write(into, manifest.serialise(merged))
         page.write(merged, into)
     print(f"merged: {format_count(len(merged.merged), 'run')}")
     print("\n".join(format_summary(merged, into / DOCUMENT, get_width())))

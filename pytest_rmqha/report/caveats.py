@@ -19,7 +19,7 @@ from pytest_rmqha.model.notes import (
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.results.untested import collect_notes
+from pytest_rmqha.results.untested import collect_notes, collect_untested
 
 SUBSTITUTION = "substitution"
 COUNTED = (KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
@@ -45,7 +45,7 @@ def count_caveats(manifest: Manifest) -> dict[str, int]:
 def list_note_lines(manifest: Manifest, *, is_short: bool = False) -> list[str]:
     """Return a line for each note that qualifies the result, and then those for what was not tested."""
     lines = summarise_notes(note for note in collect_notes(manifest) if note.kind != NOT_TESTED)
-    untested = list_untested_lines(ENGLISH, manifest.untested, NAMES_IN_SUMMARY if is_short else MOST_NAMES)
+    untested = list_untested_lines(ENGLISH, collect_untested(manifest), NAMES_IN_SUMMARY if is_short else MOST_NAMES)
     return lines + [f"not tested: {line}" for line in untested]
 
 
@@ -63,7 +63,7 @@ def list_substitutions(manifest: Manifest) -> list[str]:
 
 def _omit_untested(manifest: Manifest, texts: Sequence[str]) -> list[str]:
     """Return the texts that the list of untested things does not have too."""
-    untested = {item.text for item in manifest.untested}
+    untested = {item.text for item in collect_untested(manifest)}
     return [text for text in texts if text not in untested]
 
 
@@ -83,7 +83,7 @@ def describe_audit(words: Words, manifest: Manifest) -> str:
 def describe_scope(words: Words, manifest: Manifest) -> list[str]:
     """Return the sentences that limit what the result is about, and the one that counts repeated experiments."""
     sentences = []
-    for item in manifest.untested:
+    for item in collect_untested(manifest):
         if item.code in SENTENCES:
             sentences.append(words(SENTENCES[item.code], **item.details))
     repeated = [note for note in merge_notes(collect_notes(manifest)) if note.kind == REPEATED]

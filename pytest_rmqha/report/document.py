@@ -26,13 +26,15 @@ from pytest_rmqha.results.model import (
     Check,
     Error,
     Manifest,
-    Problem,
+    RunProblem,
     ScenarioRecord,
+    Untested,
     name_outcome,
 )
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunState, RunVerdict, overall_result
+from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
-from pytest_rmqha.results.untested import collect_notes
+from pytest_rmqha.results.untested import collect_notes, collect_untested
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios import catalogue
 
@@ -100,21 +102,25 @@ class Document:
         return SIGNS[self.verdict]
 
     @cached_property
-    def problems(self) -> list[Problem]:
+    def problems(self) -> list[RunProblem]:
         """The manifest's problems, without those that the section on an upgrade shows."""
-        return [problem for problem in self.manifest.problems if problem.source != "upgrade"]
+        return [problem for problem in collect_problems(self.manifest) if problem.source != "upgrade"]
 
     @property
-    def unaccepted_problems(self) -> list[Problem]:
+    def unaccepted_problems(self) -> list[RunProblem]:
         """Those of ``problems`` that no deviation of this document covers."""
         accepted = {record.nodeid for record in self.manifest.scenarios if self.result(record) == ACCEPTED}
         return [problem for problem in self.problems if problem.nodeid not in accepted]
 
+    @cached_property
+    def untested(self) -> list[Untested]:
+        return collect_untested(self.manifest)
+
     @property
     def has_power_cuts(self) -> bool:
-        return all(item.code != "power_cuts" for item in self.manifest.untested)
+        return all(item.code != "power_cuts" for item in self.untested)
 
-    def list_problems(self, record: ScenarioRecord) -> Sequence[Problem | Check | Error]:
+    def list_problems(self, record: ScenarioRecord) -> Sequence[RunProblem | Check | Error]:
         """Return the problems of a test or, if the agreement accepts it, its failed checks."""
         if record.outcome == ACCEPTED:
             return record.problems

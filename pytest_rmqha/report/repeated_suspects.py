@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.results.model import Check, Error, Problem
+from pytest_rmqha.results.model import Check, Error, RunProblem
 
 
 class Repetition(NamedTuple):
@@ -51,7 +51,7 @@ class ExplainedSuspects:
         return DividedSuspects(repetitions, new_locations)
 
 
-def list_suspects(problems: Iterable[Problem | Check | Error]) -> tuple[Location, ...]:
+def list_suspects(problems: Iterable[RunProblem | Check | Error]) -> tuple[Location, ...]:
     """Return the suspect lines of the problems, each once."""
     locations: list[Location] = []
     for problem in problems:

@@ -14,7 +14,7 @@ from pytest_rmqha.results.model import (
     UNDECIDED,
     Deselected,
     Measured,
-    Problem,
+    RunProblem,
     ScenarioRecord,
     worst,
 )
@@ -167,7 +167,7 @@ def is_demonstration(record: ScenarioRecord) -> bool:
     return record.kind == catalogue.DEMONSTRATION
 
 
-def list_ids(records: Iterable[ScenarioRecord | Deselected | Problem]) -> list[str]:
+def list_ids(records: Iterable[ScenarioRecord | Deselected | RunProblem]) -> list[str]:
     """Return the scenario ids of these tests, each once, in catalogue order."""
     ids: set[str] = set()
     for record in records:

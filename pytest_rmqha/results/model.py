@@ -2,7 +2,7 @@
 
 Start at ``Manifest``, near the end. It has a ``ScenarioRecord`` for each test that ran, with that test's ``Check``
 results, and a ``Deselected`` for each that did not. Field names are the keys of stored runs, so they cannot be renamed.
-Its lists ``problems`` and ``untested`` follow from the rest. They are what every report shows under these headings.
+The stored lists ``problems`` and ``untested`` follow from the rest, by ``collect_problems`` and ``collect_untested``.
 
 Fields that hold a sentence (``message``, ``reason``, ``verdicts``, ``error``, ``lacking``) are for display. No code
 parses them. The parts are plain dataclasses; pydantic validates them as fields of ``Manifest``.
@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, computed_field, model_validator
+from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validator
 
 from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.deployment.describe import Description
@@ -373,7 +373,7 @@ class Deselected:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Problem:
+class RunProblem:
     """One reason why a test did not pass, or why the stack was not started. Accepted failures are not among them."""
 
     source: Literal["check", "exception", "upgrade", "earlier_run", "refusal"]
@@ -677,24 +677,10 @@ class Manifest(StackIdentity):
     @model_validator(mode="before")
     @classmethod
     def _drop_derived_lists(cls, data: Any) -> Any:
-        """Derive these lists again, so that they cannot contradict the records after a merge or a migration."""
+        """Drop the stored copies of these lists, which could contradict the records after a merge or a migration."""
         if not isinstance(data, dict):
             return data
         return {key: value for key, value in data.items() if key not in DERIVED_LISTS}
-
-    @computed_field(description="Why tests did not pass, or the stack was not started; the most serious first")  # type: ignore[prop-decorator]
-    @property
-    def problems(self) -> list[Problem]:
-        from pytest_rmqha.results.problems import collect_problems  # it imports this module
-
-        return collect_problems(self)
-
-    @computed_field(description="What the result says nothing about; what is particular to this stack first")  # type: ignore[prop-decorator]
-    @property
-    def untested(self) -> list[Untested]:
-        from pytest_rmqha.results.untested import collect_untested  # it imports this module
-
-        return collect_untested(self)
 
     def setting(self, name: str) -> Any:
         """Return the value of a setting. If the run did not have it, return the value that it behaved like, or None."""

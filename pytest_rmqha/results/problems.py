@@ -8,14 +8,14 @@ from itertools import zip_longest
 
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.results.causes import Cause, list_causes, sort_causes
-from pytest_rmqha.results.model import FAILED, Check, Error, Manifest, Problem, ScenarioRecord, name_outcome
+from pytest_rmqha.results.model import FAILED, Check, Error, Manifest, RunProblem, ScenarioRecord, name_outcome
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "LoadNotStarted", "UnsupportedSetting", "")
 """The exception types whose message is shown without the type."""
 
 
-def collect_problems(manifest: Manifest) -> list[Problem]:
+def collect_problems(manifest: Manifest) -> list[RunProblem]:
     """Return the refused lines, the problems of the tests by their severity, and the failures of a resumed run."""
     records = manifest.scenarios
     upgrade_causes = []
@@ -32,16 +32,16 @@ def collect_problems(manifest: Manifest) -> list[Problem]:
     return [*_list_refusals(manifest), *dict.fromkeys(problems), *_list_earlier_failures(manifest)]
 
 
-def collect_test_problems(record: ScenarioRecord) -> list[Problem]:
+def collect_test_problems(record: ScenarioRecord) -> list[RunProblem]:
     """Return the problems of one test in the order of its checks, for reports that are made before the run ends."""
     return list(dict.fromkeys(_to_problem(cause) for cause in list_causes([record])))
 
 
-def _to_problem(cause: Cause) -> Problem:
+def _to_problem(cause: Cause) -> RunProblem:
     record = cause.record
     reported = cause.problem
     is_check = isinstance(reported, Check)
-    return Problem(
+    return RunProblem(
         source="check" if is_check else "exception",
         result=name_outcome(record.outcome),
         severity=cause.severity,
@@ -67,14 +67,14 @@ def describe_problem(problem: Check | Error) -> str:
     return f"{problem.type}: {problem.message}"
 
 
-def _list_further_errors(record: ScenarioRecord) -> list[Problem]:
+def _list_further_errors(record: ScenarioRecord) -> list[RunProblem]:
     texts = record.exception.further_errors if record.exception else ()
     return [_to_problem(Cause(record, Error("", text))) for text in texts]
 
 
-def _list_refusals(manifest: Manifest) -> Iterator[Problem]:
+def _list_refusals(manifest: Manifest) -> Iterator[RunProblem]:
     for line, location in zip_longest(manifest.refused, manifest.refused_locations):
-        yield Problem(
+        yield RunProblem(
             source="refusal",
             result=FAILED,
             severity=Severity.NO_START,
@@ -83,10 +83,10 @@ def _list_refusals(manifest: Manifest) -> Iterator[Problem]:
         )
 
 
-def _list_earlier_failures(manifest: Manifest) -> Iterator[Problem]:
+def _list_earlier_failures(manifest: Manifest) -> Iterator[RunProblem]:
     for test in manifest.left_out:
         if test.has_failed:
-            yield Problem(
+            yield RunProblem(
                 source="earlier_run",
                 result=FAILED,
                 severity=Severity.OTHER,

@@ -86,7 +86,7 @@ def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
 def _write_manifest(session: pytest.Session) -> None:
     config = session.config
     run = config.stash[RUN]
-    data = config.stash[MANIFEST].as_dict()
+    data = manifest.serialise(config.stash[MANIFEST])
     config.hook.pytest_rmqha_manifest(config=config, manifest=data)
     try:
         complete_script(run.folder, config.stash[MANIFEST])

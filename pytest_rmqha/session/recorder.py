@@ -333,7 +333,8 @@ def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: 
 def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: int | None = None) -> None:
     """Write the manifest so far. A write error is ignored here and reported at the end of the session."""
     with contextlib.suppress(OSError):
-        manifest.write_running(config.stash[RUN].folder, build_manifest(config, selected, exit_status).as_dict())
+        data = manifest.serialise(build_manifest(config, selected, exit_status))
+        manifest.write_running(config.stash[RUN].folder, data)
 
 
 def classify(error: BaseException | None) -> str:

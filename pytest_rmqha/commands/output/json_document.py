@@ -19,10 +19,12 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines, name_res
 from pytest_rmqha.results.causes import list_changes
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
-from pytest_rmqha.results.model import Deselected, Manifest, Problem, Untested, name_outcome, worst
+from pytest_rmqha.results.model import Deselected, Manifest, RunProblem, Untested, name_outcome, worst
 from pytest_rmqha.results.overall import RunVerdict, overall_result
+from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import DOCUMENT
+from pytest_rmqha.results.untested import collect_untested
 from pytest_rmqha.session.output.summary import predict_problems
 from pytest_rmqha.session.stash import FINDINGS, RUN
 
@@ -76,8 +78,8 @@ def describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
         "report": str(report) if report.is_file() else None,
         "manifest": str(folder / MANIFEST),
         "experiments": [_describe_experiment(experiment) for experiment in group_experiments(records)],
-        "problems": _describe_problems(manifest.problems),
-        "untested": [_describe_untested(item) for item in manifest.untested],
+        "problems": _describe_problems(collect_problems(manifest)),
+        "untested": [_describe_untested(item) for item in collect_untested(manifest)],
         "changes": changes,
     }
 
@@ -93,9 +95,9 @@ def _describe_experiment(experiment: Experiment) -> Document:
     }
 
 
-def _describe_problems(problems: Sequence[Problem]) -> list[Document]:
+def _describe_problems(problems: Sequence[RunProblem]) -> list[Document]:
     """Return an entry for each test. Refused lines have no test, and share one without ids."""
-    problems_by_test: dict[str, list[Problem]] = {}
+    problems_by_test: dict[str, list[RunProblem]] = {}
     for problem in problems:
         problems_by_test.setdefault(problem.nodeid, []).append(problem)
 

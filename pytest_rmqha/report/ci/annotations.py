@@ -16,7 +16,9 @@ from pytest_rmqha.procedures.upgrade.findings import STEP_RAN
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.report.upgrade import format_finding
-from pytest_rmqha.results.model import FAILED, Manifest, Problem, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, Manifest, RunProblem, ScenarioRecord
+from pytest_rmqha.results.problems import collect_problems
+from pytest_rmqha.results.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
 
@@ -148,14 +150,15 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
         text = _format_text(groups[key])
         annotations.append(Annotation(level=key.level, title=title, text=text, file=key.file, line=key.line))
 
-    untested = "\n".join(sanitise(line) for line in list_untested_lines(ENGLISH, manifest.untested, MOST_NAMES))
+    lines = list_untested_lines(ENGLISH, collect_untested(manifest), MOST_NAMES)
+    untested = "\n".join(sanitise(line) for line in lines)
     return [*annotations, Annotation(level=AnnotationLevel.NOTICE, title=NOT_TESTED, text=untested)]
 
 
 def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:
     for record in manifest.scenarios:
         yield from _describe_upgrade_findings(record, checkout)
-    for problem in manifest.problems:
+    for problem in collect_problems(manifest):
         if problem.source == "refusal":
             yield _describe_refusal(problem, checkout)
         elif problem.source != "upgrade" or problem.name == STEP_RAN:  # each finding has an annotation already
@@ -172,8 +175,11 @@ def _describe_upgrade_findings(record: ScenarioRecord, checkout: Checkout) -> It
         yield _Entry(key=key, rank=0, ids=record.ids, text=format_finding(record.upgrade, finding))
 
 
-def _describe_refusal(problem: Problem, checkout: Checkout) -> _Entry:
-    location = problem.locations[0] if problem.locations else Location("", text=problem.message)
+def _describe_refusal(problem: RunProblem, checkout: Checkout) -> _Entry:
+    if not problem.locations:
+        key = _AnnotationKey(AnnotationLevel.ERROR)
+        return _Entry(key=key, rank=REFUSAL_RANK, ids=(), text=sanitise(problem.message))
+    location = problem.locations[0]
     file = checkout.find(location.file)
     is_outside_checkout = location.file and not file
     text = str(location) if is_outside_checkout else _quote(location)
@@ -181,7 +187,7 @@ def _describe_refusal(problem: Problem, checkout: Checkout) -> _Entry:
     return _Entry(key=key, rank=REFUSAL_RANK, ids=(), text=sanitise(text))
 
 
-def _describe_problem(problem: Problem, checkout: Checkout) -> list[_Entry]:
+def _describe_problem(problem: RunProblem, checkout: Checkout) -> list[_Entry]:
     """Return an entry for each suspect line in the checkout or, if there is none, one entry without a file."""
     is_failed_promise = problem.result == FAILED and problem.kind == PROMISE
     level = AnnotationLevel.ERROR if is_failed_promise else AnnotationLevel.WARNING
@@ -198,7 +204,7 @@ def _describe_problem(problem: Problem, checkout: Checkout) -> list[_Entry]:
     return [_Entry(key=_AnnotationKey(level), rank=0, ids=problem.ids, text=_format_message(problem, suspects))]
 
 
-def _format_message(problem: Problem, suspects: str) -> str:
+def _format_message(problem: RunProblem, suspects: str) -> str:
     text = f"{problem.summary}. Look at: {suspects}" if suspects else problem.summary
     return sanitise(" ".join(text.split()))
 

@@ -15,7 +15,7 @@ from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects, list_suspects
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView
-from pytest_rmqha.results.model import ACCEPTED, FAILED, Check, Error, FileChange, Manifest, Problem, RunbookStep
+from pytest_rmqha.results.model import ACCEPTED, FAILED, Check, Error, FileChange, Manifest, RunbookStep, RunProblem
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
@@ -158,7 +158,7 @@ def _format_failures(doc: Document) -> str:
 
 def _list_failure_rows(doc: Document) -> Iterator[tuple[Sequence[str], _FailureCells]]:
     """Yield the ids and the cells of each test with problems, the most serious first, and then of accepted ones."""
-    problems_by_test: dict[str, list[Problem]] = {}
+    problems_by_test: dict[str, list[RunProblem]] = {}
     for problem in doc.unaccepted_problems:
         if problem.nodeid:
             problems_by_test.setdefault(problem.nodeid, []).append(problem)
@@ -174,7 +174,7 @@ def _list_failure_rows(doc: Document) -> Iterator[tuple[Sequence[str], _FailureC
             yield record.ids, _build_cells(doc.words(ACCEPTED), doc.list_problems(record))
 
 
-def _build_cells(result: str, problems: Sequence[Problem | Check | Error]) -> _FailureCells:
+def _build_cells(result: str, problems: Sequence[RunProblem | Check | Error]) -> _FailureCells:
     messages = dict.fromkeys(_escape(problem.summary) for problem in problems)
     return _FailureCells(result=result, what_happened="<br>".join(messages), where_to_look=list_suspects(problems))
 

@@ -21,7 +21,7 @@ from pytest_rmqha.results.model import (
     Error,
     FaultOutage,
     Manifest,
-    Problem,
+    RunProblem,
     ScenarioRecord,
     ServerHost,
 )
@@ -171,7 +171,7 @@ def pair_with_suspects(
         yield records, explained.add(list_ids(records), list_suspects(doc.list_problems(records[0])))
 
 
-def divide_suspects(problems: Sequence[Problem | Check | Error]) -> DividedSuspects:
+def divide_suspects(problems: Sequence[RunProblem | Check | Error]) -> DividedSuspects:
     """Return the suspect lines of a failure that refers to no other."""
     return DividedSuspects(repetitions=[], new=list(list_suspects(problems)))
 

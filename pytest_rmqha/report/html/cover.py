@@ -19,7 +19,7 @@ from pytest_rmqha.report.load import describe_load, find_lowest_load
 from pytest_rmqha.report.text_width import count_columns
 from pytest_rmqha.report.untested import describe_general_limits, describe_untested
 from pytest_rmqha.results.experiments import list_ids
-from pytest_rmqha.results.model import ACCEPTED, Problem
+from pytest_rmqha.results.model import ACCEPTED, RunProblem
 from pytest_rmqha.results.overall import OpenItem, OpenReason
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 
@@ -229,7 +229,7 @@ def _list_upgrade_findings(doc: Document) -> list[str]:
 
 def _list_causes(doc: Document) -> list[str]:
     """Return each problem once, the most serious first, with its scenarios and its first suspect line."""
-    problems_by_text: dict[str, list[Problem]] = {}
+    problems_by_text: dict[str, list[RunProblem]] = {}
     for problem in doc.unaccepted_problems:
         text = problem.message.partition("\n")[0]
         if problem.locations and problem.source != "refusal":  # a refusal begins with its line
@@ -272,7 +272,7 @@ def _list_accepted(doc: Document) -> list[str]:
 
 def _list_not_tested(doc: Document) -> list[str]:
     """Return the general limits in one text, and then each item that has no sentence under the verdict."""
-    items = doc.manifest.untested
+    items = doc.untested
     texts = [describe_general_limits(doc.words, items)]
     for item in items:
         if not item.is_general and item.code not in SENTENCES:

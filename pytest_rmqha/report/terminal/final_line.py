@@ -22,8 +22,9 @@ from pytest_rmqha.report.repeated_suspects import list_suspects
 from pytest_rmqha.report.upgrade import view_upgrade
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
-from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, Problem, ScenarioRecord
+from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
+from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
@@ -325,7 +326,7 @@ def _describe_failure(manifest: Manifest, failed: Sequence[ScenarioRecord]) -> l
         text = f"{summary}{_format_reason(cause.message)}."
 
     # The suspects of another failure would not explain this one.
-    same_test = [problem for problem in manifest.problems if problem.nodeid == cause.nodeid]
+    same_test = [problem for problem in collect_problems(manifest) if problem.nodeid == cause.nodeid]
     suspects = cause.locations or list_suspects(same_test)
     return [text, *_refer_to(suspects)]
 
@@ -342,13 +343,13 @@ def _select_tests(records: Sequence[ScenarioRecord], experiment: Experiment) -> 
 
 def _find_main_cause(
     manifest: Manifest, failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]
-) -> Problem:
+) -> RunProblem:
     """Return the most serious problem. If messages were lost, it is one of the experiment that lost most."""
     if lossy_experiments:
         worst = max(lossy_experiments, key=lambda experiment: experiment.lost or 0)
         failed = _select_tests(failed, worst)
     nodeids = {record.nodeid for record in failed}
-    return next(problem for problem in manifest.problems if problem.nodeid in nodeids)
+    return next(problem for problem in collect_problems(manifest) if problem.nodeid in nodeids)
 
 
 def _describe_loss(failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]) -> str:

@@ -31,11 +31,12 @@ from pytest_rmqha.results.model import (
     UNDECIDED,
     Deselected,
     Manifest,
-    Problem,
+    RunProblem,
     ScenarioRecord,
     name_outcome,
     worst,
 )
+from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, DEMONSTRATION, place
 
@@ -189,7 +190,7 @@ def _format_campaign(manifest: Manifest, width: int) -> list[str]:
 
 def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[list[str]]:
     """Yield a block for each problem, with all the tests that have it. Each suspect line is explained once."""
-    problems = manifest.problems
+    problems = collect_problems(manifest)
     yield wrap_all([f"refused: {problem.message}" for problem in problems if problem.source == "refusal"], width)
 
     explained = ExplainedSuspects()
@@ -219,12 +220,12 @@ def _name_test(nodeid: str, manifest: Manifest) -> str:
     return nodeid
 
 
-def _group_by_problem(problems: Sequence[Problem]) -> dict[_SharedProblem, list[Problem]]:
+def _group_by_problem(problems: Sequence[RunProblem]) -> dict[_SharedProblem, list[RunProblem]]:
     """Group the same problem of several tests: failures before undecided tests, and both in catalogue order."""
     of_tests = [problem for problem in problems if problem.source not in ("refusal", "upgrade")]
     of_tests.sort(key=lambda problem: (problem.result != FAILED, min(place(name) for name in problem.ids)))
 
-    groups: dict[_SharedProblem, list[Problem]] = {}
+    groups: dict[_SharedProblem, list[RunProblem]] = {}
     for problem in of_tests:
         diagnosis = Diagnosis(problem.locations, problem.findings)
         group = groups.setdefault(_SharedProblem(problem.result, problem.message, diagnosis), [])
@@ -247,7 +248,7 @@ def _format_suspects(suspects: DividedSuspects, width: int, verbose: bool) -> li
     return lines
 
 
-def _list_headings(tests: Sequence[Problem], result: str, manifest: Manifest) -> Iterator[str]:
+def _list_headings(tests: Sequence[RunProblem], result: str, manifest: Manifest) -> Iterator[str]:
     """Yield a heading for each scenario or, if there are many, one for all."""
     ids = list_ids(tests)
     if len(ids) > MAX_TITLES:
@@ -263,7 +264,7 @@ def _list_headings(tests: Sequence[Problem], result: str, manifest: Manifest) ->
         yield f"{name}{kind} {predicate}: {title}"
 
 
-def _find_scenario_title(name: str, test: Problem, manifest: Manifest) -> str:
+def _find_scenario_title(name: str, test: RunProblem, manifest: Manifest) -> str:
     """Return the title of a shipped or user-defined scenario. Without one, derive it from the name of its test."""
     title = CATALOGUE[name].title if name in CATALOGUE else manifest.own_scenarios.get(name)
     return title or describe_test(test.nodeid)

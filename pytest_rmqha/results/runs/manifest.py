@@ -16,14 +16,16 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pydantic import ConfigDict, ValidationError
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results import former_names, late_waits, legacy
-from pytest_rmqha.results.model import DERIVED_LISTS, FORMAT, Deselected, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, RunProblem, ScenarioRecord, Untested
+from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.records import Run
+from pytest_rmqha.results.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import list_promises
 from pytest_rmqha.settings.parsers import EXPECTED_RUN
 from pytest_rmqha.settings.settings import Settings
@@ -107,6 +109,23 @@ def build(
 
 def _format_utc(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
+
+
+class DerivedLists(BaseModel):
+    """The keys of a stored manifest that follow from its other keys."""
+
+    problems: list[RunProblem] = Field(
+        [], description="Why tests did not pass, or the stack was not started; the most serious first"
+    )
+    untested: list[Untested] = Field(
+        [], description="What the result says nothing about; what is particular to this stack first"
+    )
+
+
+def serialise(manifest: Manifest) -> dict[str, Any]:
+    """Return the manifest as it is stored, with the lists that every report shows."""
+    lists = DerivedLists(problems=collect_problems(manifest), untested=collect_untested(manifest))
+    return manifest.as_dict() | lists.model_dump()
 
 
 def write(folder: Path, data: Mapping[str, Any]) -> None:
@@ -240,12 +259,11 @@ def format_schema() -> str:
     """Return the JSON schema of the manifest, with one line for each property and definition."""
 
     # Pydantic parses the source to find the docstrings of fields, which only the schema needs.
-    class DocumentedManifest(Manifest):
+    class DocumentedManifest(DerivedLists, Manifest):
         __doc__ = Manifest.__doc__
         model_config = ConfigDict(title="Manifest", use_attribute_docstrings=True)
 
-    schema = DocumentedManifest.model_json_schema(mode="serialization")
-    schema["required"] = [key for key in schema["required"] if key not in DERIVED_LISTS]
+    schema = DocumentedManifest.model_json_schema()
     return _format_json({"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}, levels=2)
 
 

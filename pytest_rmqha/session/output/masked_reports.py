@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 import pytest
 
 from pytest_rmqha.base.masking.known import learn_environment, mask_within, masked
+from pytest_rmqha.base.plain_text import to_plain
 from pytest_rmqha.report import allure
 
 PYTEST_MODULES = "_pytest."
@@ -61,5 +62,6 @@ def _mask_report(report: Report) -> Report:
     report.longrepr = mask_within(report.longrepr, PYTEST_MODULES)
     report.sections = [(name, masked(text)) for name, text in report.sections]
     if isinstance(report, pytest.TestReport):
-        report.user_properties = [(name, mask_within(value, PYTEST_MODULES)) for name, value in report.user_properties]
+        properties = [(name, mask_within(value, PYTEST_MODULES)) for name, value in report.user_properties]
+        report.user_properties = to_plain(properties)
     return report

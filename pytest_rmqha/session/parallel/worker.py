@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.base.masking.known import clean, list_known, masked_data
+from pytest_rmqha.base.plain_text import to_plain
 from pytest_rmqha.results.runs import mirror
 from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.session import ending, recorder
@@ -65,7 +66,7 @@ class Worker:
 
     def _send(self, kind: WorkerMessage, *arguments: object) -> None:
         with contextlib.suppress(OSError):  # without a controller, the stack must still be removed
-            self._orders["channel"].send((kind.value, *arguments))
+            self._orders["channel"].send(to_plain((kind.value, *arguments)))
 
     def send_evidence(self) -> None:
         self._send(WorkerMessage.SECRETS, list_known())

@@ -21,6 +21,7 @@ from pytest_rmqha.results.runs.estimates import Estimates
 from pytest_rmqha.results.runs.identity import compare_stacks
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.results.untested import collect_untested
 from pytest_rmqha.settings.settings import resolve
 from tests.plugin.conftest import Session
 from tests.support.manifests import validate
@@ -82,7 +83,7 @@ def test_what_the_header_calls_untested_is_in_the_manifest_and_on_the_first_page
 
     manifest, folder = run(session, shop)
 
-    port, files = [item for item in manifest.untested if item.code == "note"]
+    port, files = [item for item in collect_untested(manifest) if item.code == "note"]
     assert port.names[0].startswith("port 1883 (") and port.names[0].endswith("haproxy.cfg:7)")
     assert "old/rabbitmq.conf" in files.text
     first_page, _, _ = (folder / "verdict.html").read_text().partition("<nav")

@@ -39,9 +39,11 @@ def test_the_refused_line_is_annotated(
     capsys.readouterr()
 
     assert cli.main(["report", "annotations", str(folder)]) == 0
-    assert capsys.readouterr().out == (
+    error, notice = capsys.readouterr().out.splitlines()
+    assert notice.startswith("::notice title=not tested::")
+    assert error == (
         "::error file=theirs/haproxy.cfg,line=3,title=invalid configuration::unknown keyword 'blance' [haproxy]"
-        ". Fix: Correct what the message names, and check the files again with 'rmqha config check'.\n"
+        ". Fix: Correct what the message names, and check the files again with 'rmqha config check'."
     )
     assert cli.main(["report", "summary", str(folder)]) == 0
     assert "haproxy.cfg:3: error: unknown keyword 'blance' [haproxy]`" in capsys.readouterr().out

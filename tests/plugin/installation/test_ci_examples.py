@@ -189,7 +189,8 @@ def test_gitlab_pipeline_runs_job_by_job(checkout: Path) -> None:
 
     assert result.returncode == 1, result.stderr
     assert "RabbitMQ: NOT SAFE" in result.stdout
-    [issue] = json.loads((checkout / "codequality.json").read_text())
+    issue, notice = json.loads((checkout / "codequality.json").read_text())
+    assert notice["description"].startswith("not tested: ")
     assert issue["location"] == {"path": "config/rabbitmq.conf", "lines": {"begin": 2}}
     artifacts = pipeline["verdict"]["artifacts"]
     assert all((checkout / path).exists() for path in (*artifacts["paths"], *artifacts["reports"].values()))

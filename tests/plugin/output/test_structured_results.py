@@ -32,7 +32,9 @@ def test_two_lines_in_a_folder_with_a_space_are_kept_apart(session, pytester, bo
     session(SCENARIO + body)
 
     (folder,) = (pytester.path / "reports").iterdir()
-    annotations = build_annotations(read_manifest(folder, asked_by="a test"), Checkout(str(config), pytester.path))
+    *annotations, _untested = build_annotations(
+        read_manifest(folder, asked_by="a test"), Checkout(str(config), pytester.path)
+    )
     assert [(annotation.file, annotation.line) for annotation in annotations] == [
         ("my stack/rabbitmq.conf", 2),
         ("my stack/haproxy.cfg", 7),

@@ -86,7 +86,10 @@ def test_plan_predicts_no_value_that_is_read_from_the_users_stack(session: Sessi
     ("options", "message"),
     [
         (["--rmq-version=3.13", "--rmq-store=khepri"], "ERROR: --rmq-store: got khepri with RabbitMQ 3.13*"),
-        (["--rmq-version=4.1", "--rmq-upgrade-to=4.0"], "ERROR: --rmq-upgrade-to: got 4.0, from 4.1; expected 4.2.*"),
+        (
+            ["--rmq-version=4.1", "--rmq-upgrade-to=4.0"],
+            "ERROR: --rmq-upgrade-to: got 4.0, from 4.1; expected 4.2 or 4.3.*",
+        ),
     ],
 )
 def test_refused_options_give_no_plan(session: Session, options: list[str], message: str) -> None:

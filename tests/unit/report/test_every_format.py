@@ -20,7 +20,9 @@ from pytest_rmqha.report.html.cover import build_cover
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, Reason, requires_profile
+from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs import manifest as manifests
+from pytest_rmqha.results.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.manifests import validate
 from tests.support.summaries import LOSS, make_failed_record, make_record
@@ -128,8 +130,8 @@ FORMATS = {
 
 
 def list_wanted_texts(manifest):
-    texts = [problem.message for problem in manifest.problems]
-    for item in manifest.untested:
+    texts = [problem.message for problem in collect_problems(manifest)]
+    for item in collect_untested(manifest):
         texts += [item.text, *item.names]
         if not item.is_general:
             texts += item.ids
@@ -143,17 +145,17 @@ def test_format_shows_every_item(tmp_path, render, sample):
 
     text = " ".join(render(manifest, tmp_path).split())
 
-    assert manifest.untested
+    assert collect_untested(manifest)
     assert [wanted for wanted in list_wanted_texts(manifest) if wanted not in text] == []
 
 
 @pytest.mark.parametrize("sample", SAMPLES)
 def test_problems_are_listed_once_and_by_severity(sample):
-    assert [problem.message for problem in SAMPLES[sample].problems] == EXPECTED_PROBLEMS[sample]
+    assert [problem.message for problem in collect_problems(SAMPLES[sample])] == EXPECTED_PROBLEMS[sample]
 
 
 def test_what_is_untested_about_the_stack_comes_before_the_general_limits():
-    codes = [item.code for item in SAMPLES["gaps"].untested]
+    codes = [item.code for item in collect_untested(SAMPLES["gaps"])]
 
     assert codes[:6] == ["orchestrator", "missing_part", "note", "not_reached", "not_selected", "withheld"]
     assert codes[6:] == ["servers", "power_cuts", "application", "profile"]
@@ -161,13 +163,13 @@ def test_what_is_untested_about_the_stack_comes_before_the_general_limits():
 
 @pytest.mark.parametrize("sample", SAMPLES)
 def test_stored_manifest_has_both_lists(tmp_path, sample):
-    manifests.write(tmp_path, SAMPLES[sample].as_dict())
+    manifests.write(tmp_path, manifests.serialise(SAMPLES[sample]))
 
     stored = json.loads((tmp_path / "manifest.json").read_text(encoding="utf-8"))
 
     validate(stored)
     assert [problem["message"] for problem in stored["problems"]] == EXPECTED_PROBLEMS[sample]
-    assert [item["text"] for item in stored["untested"]] == [item.text for item in SAMPLES[sample].untested]
+    assert [item["text"] for item in stored["untested"]] == [item.text for item in collect_untested(SAMPLES[sample])]
 
 
 def test_stored_lists_cannot_hide_a_problem_of_the_records():
@@ -175,8 +177,8 @@ def test_stored_lists_cannot_hide_a_problem_of_the_records():
 
     manifest = manifests.parse_manifest(stored)
 
-    assert len(manifest.problems) == len(EXPECTED_PROBLEMS["exceptions"])
-    assert manifest.as_dict()["untested"][0]["code"] == "servers"
+    assert len(collect_problems(manifest)) == len(EXPECTED_PROBLEMS["exceptions"])
+    assert manifests.serialise(manifest)["untested"][0]["code"] == "servers"
 
 
 def test_first_page_prefers_what_is_untested_to_substitutions(tmp_path):

@@ -17,6 +17,7 @@ from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import RESULTS, Deselected, Manifest, Reason, requires_profile
 from pytest_rmqha.results.overall import OpenReason
 from pytest_rmqha.results.runs import records, shards
+from pytest_rmqha.results.untested import collect_untested
 from pytest_rmqha.results.worst_outages import Disruption
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.settings.settings import LANGUAGES as SETTING
@@ -82,7 +83,9 @@ def test_built_in_reasons_are_translated() -> None:
         Reason("it would reach mysql", "withheld"),
     ]
     left_out = [Deselected.because(reason, "a", ("N1",)) for reason in reasons]
-    items = [item for item in Manifest(run="r", settings={}, scenarios=[], left_out=left_out).untested if item.ids]
+    items = [
+        item for item in collect_untested(Manifest(run="r", settings={}, scenarios=[], left_out=left_out)) if item.ids
+    ]
 
     wording = [translate_untested(LANGUAGES["zh"], item) for item in items]
 

@@ -18,6 +18,7 @@ from pytest_rmqha.results.causes import (
     rank_causes,
 )
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
+from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.manifest import parse_manifest
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.summaries import make_failed_record, make_record, summarise
@@ -75,7 +76,7 @@ def test_run_that_stored_no_severities_is_ranked_as_before():
 
     manifest = parse_manifest(stored)
 
-    assert [problem.severity for problem in manifest.problems] == ["outage", "risk", "exposure"]
+    assert [problem.severity for problem in collect_problems(manifest)] == ["outage", "risk", "exposure"]
     assert list_changes(manifest.scenarios)[0].fix == "Replicate."
 
 

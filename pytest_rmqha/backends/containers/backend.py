@@ -90,7 +90,7 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
         refuse_unknown_flags(deployment)
     if broker_image.prefers_official_image(settings, topology, deployment):
         settings = replace(settings, uses_official_image=image_store.is_present(official_image(settings.version)))
-    return next_version.resolve_upgrade(settings, version or settings.broker_series)
+    return next_version.resolve_upgrade(settings, version or settings.broker_series, image)
 
 
 def _settle_asked_patch(settings: Settings, stated: str, image_version: str) -> Settings:

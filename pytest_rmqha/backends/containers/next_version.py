@@ -11,11 +11,13 @@ from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import BrokerSoftware
+from pytest_rmqha.deployment.compose.broker_image import is_official, name_management_image
+from pytest_rmqha.deployment.kubernetes.workload import is_private_build
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations import upgrades
 from pytest_rmqha.model.expectations.series import SERIES, Series
 from pytest_rmqha.procedures.upgrade.alert_rules import AlertRule, read_alert_rules
-from pytest_rmqha.procedures.upgrade.steps import UpgradeStep, Waypoint, plan_upgrade, select_broker_steps
+from pytest_rmqha.procedures.upgrade.steps import StepKind, UpgradeStep, Waypoint, plan_upgrade, select_broker_steps
 from pytest_rmqha.settings.image_spec import PACKAGED, ImageSpec, image_specs, official_image
 from pytest_rmqha.settings.settings import Settings
 
@@ -53,9 +55,10 @@ class UpgradePath:
         return list(self.versions.values())[-1]
 
 
-def resolve_upgrade(settings: Settings, running: str) -> Settings:
+def resolve_upgrade(settings: Settings, running: str, image: str | None = None) -> Settings:
     """Return the settings with the steps from the version ``running``. Raise UserInputError if there is no path.
 
+    ``image`` is the one that the brokers start on, if the deployment or an option names it.
     There are no steps yet if the version of an image is unknown, as it may be before the image is pulled.
     """
     target = settings.upgrade_to
@@ -84,7 +87,24 @@ def resolve_upgrade(settings: Settings, running: str) -> Settings:
         previous = waypoint
 
     steps = plan_upgrade(settings.series, waypoints)
+    if image and _has_official_tags(image):
+        steps = tuple(_keep_registry_and_variant(step, image) for step in steps)
     return replace(settings, upgrade_line=steps[-1].after.name, upgrade_steps=steps)
+
+
+def _has_official_tags(image: str) -> bool:
+    """Return whether this is the official image or a mirror, unlike ``registry.example/rabbitmq:latest``."""
+    return is_official(image) and ("management" in image or not is_private_build(image))
+
+
+def _keep_registry_and_variant(step: UpgradeStep, initial_image: str) -> UpgradeStep:
+    """Return the step with an image like the initial one. A Dockerfile for Alpine cannot be built on another."""
+    if step.kind is not StepKind.BROKERS or step.image:
+        return step
+    image = name_management_image(initial_image, step.after.name)
+    if image == official_image(step.after.name):
+        return step
+    return replace(step, image=image)
 
 
 def _refuse_stray_word(option: str, name: str) -> None:

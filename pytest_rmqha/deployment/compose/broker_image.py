@@ -31,9 +31,9 @@ _OFFICIAL_REPOSITORY = re.compile(
 _OFFICIAL_TAG = re.compile(
     r"(?:latest|(?P<number>\d[\d.]*(?:-(?:beta|rc)\.?\d*)?))?"  # latest, 4.2 or 4.3.0-rc.1
     r"-?(?:management)?"
-    r"-?(?P<alpine>alpine)?"
+    r"-?(?:alpine)?"
 )
-"""Matches ``4.2-management-alpine``, in which each part is optional. The groups carry over to a replacement."""
+"""Matches ``4.2-management-alpine``, in which each part is optional."""
 _PINNED_VERSION = re.compile(r"v?(\d+\.\d+(?:\.\d+)?)")
 """Matches the start of the tag ``4.2.5-management``, but not of ``4-management``, which names no release series."""
 
@@ -113,10 +113,18 @@ def choose_management_image(official_image: str, stated_version: str, notes: Not
             f"{official_image} is RabbitMQ {version}. The tag floats; state 'version:' in rmqha.yaml to pin it."
         )
 
-    new_tag = "-".join(part for part in (number, "management", tag_parts["alpine"]) if part)
-    if new_tag == tag:
+    image = name_management_image(official_image, number)
+    if image == f"{repository}:{tag}":
         return BrokerImageChoice(official_image, version)  # with its digest, if it has one
-    return BrokerImageChoice(f"{repository}:{new_tag}", version)
+    return BrokerImageChoice(image, version)
+
+
+def name_management_image(official_image: str, version: str) -> str:
+    """Return the image of that version with the management plugin, from the same registry and of the same variant."""
+    repository, tag = split_image(official_image)
+    variant = "alpine" if tag.endswith("alpine") else ""
+    new_tag = "-".join(part for part in (version, "management", variant) if part)
+    return f"{repository}:{new_tag}"
 
 
 def read_version(image: str) -> str:

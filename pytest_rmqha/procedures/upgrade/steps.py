@@ -38,7 +38,7 @@ class UpgradeStep:
     before: Series
     after: Series
     image: str | None = None
-    """The image to which the brokers are upgraded, if the user has named one."""
+    """The image to which the brokers are upgraded, unless it is the default of its release series."""
 
     @property
     def name(self) -> str:

@@ -16,9 +16,20 @@ date() { echo today; }
 compgen() { true; }
 
 check_host() { true; }
+try_with_apt() { [[ "try $1 $2" != "${FAIL_AT-}" ]]; }
+find_with_apt() { [[ "find $1 $2" != "${FAIL_AT-}" ]]; }
 stop_broker() { fake_change "stop $1" fake_take_down "$1" stopped; }
 back_up_broker() { fake_change "backup $1" fake_is "$1" stopped; }
 install_broker() { fake_change "install $1 $2" fake_install "$1" "$3 $4"; }
+run_with_backup() {
+  case $* in
+    *'tar -x'*) fake_change "restore $1" true ;;
+    *' sha256sum') cat checksum.answer 2>/dev/null || echo 'sum  -' ;;
+    *' wc -c') echo 2097152 ;;
+    *' df '*) printf 'heading\ndisk 0 0 %s\n' "${FREE_KILOBYTES-9000}" ;;
+    *) printf '%064d  /etc/rabbitmq/rabbitmq.conf\n' "${CONFIGURATION-1}" ;;
+  esac
+}
 start_broker() { fake_change "start $1" fake_write "$1.state" running; }
 
 run_on_host() {
@@ -36,6 +47,8 @@ run_on_host() {
     *' drain') fake_change "drain $broker" fake_take_down "$broker" drained ;;
     *await_online_*) [[ $* != *"${FAIL_AT-nothing}"* ]] ;;
     *rebalance*) fake_change rebalance true ;;
+    'rabbitmqctl ping') true ;;
+    *readlink*) echo /data ;;
     'du '*) echo '100 total' ;;
     *) return 127 ;;
   esac
@@ -55,6 +68,7 @@ fake_answer() {
       echo "> rabbit@$1 $version $store shop"
       ;;
     list_data_paths) echo '> /data' ;;
+    count_stored_messages) echo '> 7 messages in queue orders' ;;
     check_space) echo '> 50' ;;
     list_if_up)
       fake_read_input
@@ -95,6 +109,9 @@ fake_die() {
 fake_take_down() {
   local member
   for member in "${BROKERS[@]}"; do
+    if is_remembered cluster-stopped || is_remembered restoring; then
+      break
+    fi
     [[ $member == "$1" ]] || fake_is "$member" running || echo "$1 was $2 while $member was down" >>violations
   done
   fake_write "$1.state" "$2"

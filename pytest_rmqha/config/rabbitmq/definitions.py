@@ -155,7 +155,7 @@ class Definitions:
     @cached_property
     def policies(self) -> list[Entry]:
         """Return the policies, highest priority first."""
-        return sorted(self.list_entries("policies"), key=_get_priority, reverse=True)
+        return sorted(self.list_entries("policies"), key=get_priority, reverse=True)
 
     @cached_property
     def unmirrored(self) -> list[UnmirroredQueue] | None:
@@ -200,7 +200,7 @@ def get_queue_type(queue: Entry) -> object:
     return arguments.get("x-queue-type") if isinstance(arguments, dict) else None
 
 
-def _get_priority(policy: Entry) -> int:
+def get_priority(policy: Entry) -> int:
     priority = policy.get("priority")
     return priority if isinstance(priority, int) else 0
 

@@ -392,7 +392,7 @@ TEXTS: Mapping[str, str] = {
         "In the rehearsal, that took {seconds}. A longer backlog takes longer."
     ),
     "show_script": "Show upgrade.sh. Run the file and not this text, which is masked.",
-    "no_return_of_script": "Each broker has been backed up. RabbitMQ supports no downgrade, so the script asks first.",
+    "no_return_of_script": "RabbitMQ supports no downgrade, so the script asks first. A way back needs --full-backup.",
     "runbook_blocked": (
         "Do not follow this runbook yet. Correct what stops the upgrade or breaks applications, and rehearse again. "
         "The copy may have worked around those findings in ways that are not listed here."

@@ -341,7 +341,7 @@ TEXTS: Mapping[str, str] = {
         "被替换队列的客户端必须暂停，直到脚本提示可以使用新队列。演练中暂停了 {seconds}。积压越多，耗时越长。"
     ),
     "show_script": "显示 upgrade.sh。此处文本已脱敏，请运行文件本身。",
-    "no_return_of_script": "每个节点均已备份。RabbitMQ 不支持降级，因此脚本会先询问。",
+    "no_return_of_script": "RabbitMQ 不支持降级，因此脚本会先询问。只有使用 --full-backup 才能回退。",
     "runbook_blocked": (
         "暂勿按本手册操作。请先修正阻止升级或导致应用故障的问题，然后重新演练。"
         "副本可能绕过了这些问题，而绕过的操作并未在此列出。"

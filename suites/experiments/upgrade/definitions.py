@@ -43,9 +43,9 @@ NO_SUCCESSOR = (
     "no new queue has its name or its bindings, so the script moves none of its messages. "
     "It deletes the queue only once its consumers have emptied it"
 )
-NEW_ROUTING_KEY = (
-    "its moved messages arrive from the default exchange, with the new queue's name as their routing key, "
-    "also when they are dead-lettered. Their TTL starts again, and some may arrive twice"
+MOVED_MESSAGES = (
+    "its moved messages keep their routing key, but arrive from an exchange upgrade-backlog.NAME and lose their BCC "
+    "keys. Their TTL starts again, and some may arrive twice"
 )
 
 
@@ -196,7 +196,7 @@ def _list_notes(procedure: Procedure, sources: Sequence[Target]) -> Iterator[Not
         if replacement.successor is None:
             yield Note(KNOWN_RISK, NO_SUCCESSOR, names)
             continue
-        yield Note(KNOWN_RISK, NEW_ROUTING_KEY, names)
+        yield Note(KNOWN_RISK, MOVED_MESSAGES, names)
         if replacement.description in filled:
             yield Note(TESTED, f"held a backlog, which the script moved to {replacement.successor['name']}", names)
         else:

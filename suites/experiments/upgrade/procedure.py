@@ -29,6 +29,7 @@ from pytest_rmqha.procedures.upgrade.script.plan import (
     COPY_FILES,
     ENABLE_FLAGS,
     MIGRATE,
+    REFUSE_REPLACEMENT,
     UPDATE_PROXIES,
     UPGRADE_BROKER,
     ScriptAction,
@@ -67,6 +68,8 @@ class Procedure:
         self.plan = plan
         self.control = get_upgrade(stage)
         self.application = WatchedApplication(stage)
+        self.hazards = ""
+        """The lines with which the script would first have refused to replace queues. The copy goes on regardless."""
         self._script = script
         self._files = plan.deployed
         """The files that the brokers have before the next step."""
@@ -201,7 +204,9 @@ class Procedure:
             if call.function == "run_on_host":
                 self._run_on_host(call)
                 continue
-            if call.function not in WITHOUT_EFFECT:
+            if call.function == REFUSE_REPLACEMENT:
+                self.hazards = self.hazards or call.arguments[0]
+            elif call.function not in WITHOUT_EFFECT:
                 require(call.function in functions, f"upgrade.sh called {call.function} at the wrong time")
                 functions[call.function](*call.arguments)
             self._script.answer()

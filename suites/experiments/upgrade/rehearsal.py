@@ -36,12 +36,14 @@ from pytest_rmqha.execution.overload import explain_overload
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.size import extend_for_queues
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.procedures.upgrade.script.hazards import explain_hazards
 from pytest_rmqha.procedures.upgrade.script.plan import ENABLE_FLAGS
 from pytest_rmqha.procedures.upgrade.script.rendering import render_script
 from pytest_rmqha.procedures.upgrade.sources import Sources
 from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.testing import (
     ASSUMPTION,
+    NOT_TESTED,
     InvariantNotUpheld,
     Note,
     NoVerdict,
@@ -56,6 +58,7 @@ SCRIPT_WAITS_WITHIN = seconds(120)
 UNREPLICATED = "classic.backlog"
 CHANGE_CHECK = "Use a health check that both versions pass, and rehearse it with --new-config."
 READ_LOGS = "Read the brokers' logs in the run's evidence folder."
+NO_RESTORE = "the way back: the rehearsal runs upgrade.sh without --full-backup and --restore"
 WORKED_AROUND = "where it could, the copy left out what stops the upgrade, in order to rehearse the later steps"
 
 
@@ -104,18 +107,20 @@ def _run_script(stage: Stage, control: UpgradeControl, rehearsal: Rehearsal) -> 
     plan = preparation.plan_script(stage, control)
     rehearsal.script = render_script(plan)
     rehearsal.replaced_functions = plan.site_functions
+    rehearsal.notes.append(Note(NOT_TESTED, NO_RESTORE))
     cluster_name = stage.cluster.nodes[0].api.get("cluster-name")["name"]
     waits_within = extend_for_queues(SCRIPT_WAITS_WITHIN, plan.tested.queue_count)
 
     stage.request_rebuild()
     with start_script(rehearsal.script, plan, cluster_name, waits_within) as script:
+        procedure = Procedure(stage, plan, script)
         try:
-            procedure = Procedure(stage, plan, script)
             procedure.pass_checks()
             correct_definitions(procedure, rehearsal)
             _upgrade_under_load(procedure, rehearsal)
         finally:
             rehearsal.script_output = script.read_output()
+            rehearsal.records[0].findings[:0] = explain_hazards(procedure.hazards, plan)
 
 
 def _upgrade_under_load(procedure: Procedure, rehearsal: Rehearsal) -> None:

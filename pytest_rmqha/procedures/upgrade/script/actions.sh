@@ -48,6 +48,7 @@ restart_broker() {
 
   start_broker "$broker"
   wait_for "$broker to boot" read_broker "$broker"
+  check_return "$broker"
   if [[ -n $installs ]]; then
     read_broker "$broker"
     has_release "$release" || fail "$broker runs RabbitMQ $RUNNING_RABBITMQ with Erlang $RUNNING_ERLANG, which are not" \
@@ -133,8 +134,32 @@ confirm_point_of_no_return() {
   for broker in "${BROKERS[@]}"; do
     say "$broker was backed up on $(recall "backup-$broker-before-upgrade")."
   done
-  ask "This is the point of no return: RabbitMQ supports no downgrade, and a feature flag cannot be disabled."
+  ask_early_questions
+  if [[ -n ${REPLACED_QUEUES-} ]]; then
+    check_replacement
+    say "The clients of these queues will have to pause next:" "$QUEUE_CHANGES"
+    describe_pause
+  fi
+  if is_remembered unverified-backup; then
+    wait_until_replicas_agree
+    verify_full_backup
+  elif $WANTS_FULL_BACKUP; then
+    back_up_cluster
+  fi
+
+  print_warnings
+  ask "This is the point of no return: RabbitMQ supports no downgrade, and a feature flag cannot be disabled." \
+    "$(describe_way_back)"
   remember point-of-no-return
+}
+
+describe_way_back() {
+  if is_remembered full-backup; then
+    echo "The only way back is --restore, which returns to the backup $(recall full-backup)."
+  elif ! $WANTS_FULL_BACKUP; then
+    echo "This upgrade has no tested way back, because backups that are taken in turn cannot be restored safely." \
+      "To have one, run the script with --full-backup before the point of no return. That stops the whole cluster."
+  fi
 }
 
 # The flags are named, because on 4.2 "enable_feature_flag all" would also start the migration to Khepri.
@@ -152,6 +177,10 @@ enable_stable_flags() {
 
 migrate_to_khepri() {
   local broker
+  # A restart follows the migration, and an earlier run may have left that broker stopped.
+  if is_remembered restarting; then
+    return
+  fi
   wait_until_flags_are_safe
   enable_flag khepri_db
   for broker in "${BROKERS[@]}"; do
@@ -185,12 +214,32 @@ require_no_mirroring() {
 }
 
 confirm_transient_queues() {
-  local queues
   if ! is_remembered restarting && ! is_remembered "backup-${BROKERS[0]}-before-$1"; then
-    queues=$(list_transient_queues "${BROKERS[0]}")
-    if [[ -n $queues ]]; then
-      ask "RabbitMQ $1 does not boot while these transient queues exist, unless its settings permit them:" "$queues."
-    fi
+    ask_about_transient_queues "$1"
+  fi
+}
+
+# The operator is asked before the point of no return, and later only if there are further queues.
+ask_about_transient_queues() {
+  local queues further
+  queues=$(list_transient_queues "${BROKERS[0]}")
+  further=$(grep -vxF -e "$(recall transient-queues)" <<<"$queues") || true
+  if [[ -n $further ]]; then
+    ask "RabbitMQ $1 does not boot while these transient queues exist, unless its settings permit them:" "$queues."
+    remember transient-queues "$queues"
+  fi
+}
+
+ask_about_delayed_messages() {
+  ask "The migration to Khepri deletes the tables of rabbitmq_delayed_message_exchange. Before it, the script waits" \
+    "until that plugin holds no message, so your applications must stop delaying messages by then. The plugin works" \
+    "again once each broker has been restarted."
+}
+
+wait_for_delayed_messages() {
+  read_broker "$(get_peer "$(recall restarting)")"
+  if [[ $RUNNING_STORE == mnesia ]]; then
+    wait_for "the delayed messages to be delivered" list_delayed_messages
   fi
 }
 

@@ -78,8 +78,12 @@ check_space() {
   kilobytes=$(run_on_host "$broker" du -Lskc "${DATA_PATHS[@]}" 2>/dev/null | awk 'END {print $1}') || true
   [[ $kilobytes =~ ^[1-9][0-9]*$ ]] || fail "du could not measure ${DATA_PATHS[*]} on $broker."
   limit=$(evaluate "$broker" '[integer_to_list(rabbit_disk_monitor:get_disk_free_limit() div 1024)]')
-  copies=$(find "$WORK_DIR/progress" -name "backup-$broker-before-*" | wc -l)
-  check_host "$broker" $((kilobytes * (BACKUP_COUNT - copies) + limit)) "${DATA_PATHS[@]}"
+  remember "disk-limit-$broker" "$limit"
+  copies=$((BACKUP_COUNT - $(find "$WORK_DIR/progress" -name "backup-$broker-before-*" | wc -l)))
+  if $WANTS_FULL_BACKUP; then
+    copies=$((copies + 1))
+  fi
+  check_host "$broker" $((kilobytes * copies + limit)) "${DATA_PATHS[@]}"
 }
 
 # Sets DATA_PATHS. A broker that this script has stopped cannot be asked, so its last answer counts.
@@ -97,12 +101,34 @@ read_data_paths() {
   done <<<"$paths"
 }
 
-# Sets CLUSTER_NAME. A cluster without a name has that of the broker that is asked, so each broker's is remembered.
-check_cluster() {
-  local broker restarting peer has_begun=false
+# Each host tries each installation now, while a failure costs nothing.
+check_installations() {
+  local release broker
+  for release in $(printf '%s\n' "${RELEASE_AFTER_STEP[@]}" | uniq | grep -vx original); do
+    for broker in "${BROKERS[@]}"; do
+      check_installation "$broker" "$release" "$(get_setting RABBITMQ "$release")" "$(get_setting ERLANG "$release")"
+    done
+  done
+}
+
+check_progress() {
   if [[ $(recall procedure "$PROCEDURE_ID") != "$PROCEDURE_ID" ]]; then
     fail "$WORK_DIR has the progress of another script. Finish that one, or use another WORK_DIR."
   fi
+  if ! $WANTS_RESTORE && is_remembered restoring; then
+    fail "A restore has begun. Finish it with --restore."
+  fi
+  if ! $WANTS_RESTORE && is_remembered restored; then
+    fail "The cluster has been restored, so the progress in $WORK_DIR no longer holds. Use another WORK_DIR."
+  fi
+  if $WANTS_FULL_BACKUP && is_remembered point-of-no-return && ! is_remembered full-backup; then
+    fail "The point of no return has been passed, so it is too late for --full-backup. Leave that option out."
+  fi
+}
+
+# Sets CLUSTER_NAME. A cluster without a name has that of the broker that is asked, so each broker's is remembered.
+check_cluster() {
+  local broker restarting peer has_begun=false
   restarting=$(recall restarting)
   CLUSTER_NAME=$(recall "name-${BROKERS[0]}")
   for broker in "${BROKERS[@]}"; do
@@ -132,6 +158,7 @@ check_cluster() {
     fi
     if [[ -n ${REPLACED_QUEUES-} && -z $restarting ]] && ! $has_begun; then
       require "The queues cannot be replaced until then." list_obstacles_to_replacement
+      check_replacement
     fi
   fi
 }

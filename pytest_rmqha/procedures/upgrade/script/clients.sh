@@ -1,9 +1,10 @@
 # The clients of the replaced queues must be disconnected from pause_clients until resume_clients.
 pause_clients() {
   ask "Stop the publishers and consumers of these queues, including shovels:" "$QUEUE_CHANGES" \
-    "Moved messages lose their exchange and routing key. If consumers need those, let them empty the queues first."
+    "A moved message keeps its routing key. It loses the name of its exchange, and its TTL starts again."
 }
 
 resume_clients() {
-  ask "The messages have arrived. Start the clients, which must declare and use the new queues:" "$QUEUE_CHANGES"
+  ask "The messages have been moved and counted. Start the clients, which must declare and use the new queues:" \
+    "$QUEUE_CHANGES"
 }

@@ -18,6 +18,7 @@ back_up_broker() {
   local archive=$WORK_DIR/$2.tar container image
   container=$(compose ps --all --quiet "$1")
   image=$(docker inspect --format '{{.Image}}' "$container")
+  remember "image-of-$2" "$image"
   shift 2
   docker run --rm --network none --log-driver none --volumes-from "$container:ro" --user 0 --entrypoint tar \
     "$image" -chf - -C / "${@#/}" >"$archive.$$" || {
@@ -27,10 +28,30 @@ back_up_broker() {
   mv "$archive.$$" "$archive"
 }
 
+# run_with_backup BROKER NAME COMMAND... runs a command on the broker's files, with that archive as its standard input.
+run_with_backup() {
+  local archive=$WORK_DIR/$2.tar program=$3 container image
+  container=$(compose ps --all --quiet "$1")
+  [[ -n $container ]] || fail "$1 has no container. Create it with: docker compose up --no-start --no-deps $1"
+  image=$(recall "image-of-$2")
+  shift 3
+  docker run --rm --interactive --network none --log-driver none --volumes-from "$container" --user 0 \
+    --entrypoint "$program" "$image" "$@" <"$archive"
+}
+
+# get_image BROKER RELEASE. In a restore, RELEASE is "original".
+get_image() {
+  if [[ $2 == original ]]; then
+    recall "image-of-$1-$(recall full-backup)"
+  else
+    get_setting IMAGE "$2"
+  fi
+}
+
 # install_broker BROKER RELEASE RABBITMQ_VERSION ERLANG_VERSION. check_version has compared the image with the versions.
 install_broker() {
   local override=$PROJECT_DIR/$OVERRIDE_FILE broker
-  remember "image-$1" "$(get_setting IMAGE "$2")"
+  remember "image-$1" "$(get_image "$1" "$2")"
   {
     echo "$OVERRIDE_HEADING"
     echo 'services:'
@@ -49,15 +70,30 @@ start_broker() {
   compose up --detach --no-deps --no-recreate --no-build "$1"
 }
 
+# check_return BROKER runs when a broker has booted. Docker may have given it another address.
+check_return() {
+  local before addresses
+  before=$(recall "addresses-$1")
+  addresses=$(list_addresses "$1")
+  if [[ -n $PROXIES && $addresses != "$before" ]]; then
+    ask "$1 has moved from $before to $addresses. A proxy that resolves names only when it starts, such as HAProxy" \
+      "without resolvers, has lost it. Reload or restart $PROXIES, one at a time, before the next broker stops."
+  fi
+  remember "addresses-$1" "$addresses"
+}
+
+list_addresses() {
+  docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}' "$(compose ps --quiet "$1")" | xargs
+}
+
 # check_host BROKER KILOBYTES PATH... runs before the first change. The broker's backups need so much space.
 check_host() {
-  local broker=$1 kilobytes=$2 override=$PROJECT_DIR/$OVERRIDE_FILE container mounts path plan
+  local broker=$1 kilobytes=$2 container mounts path plan
   shift 2
   df -Pk "$WORK_DIR" | require_space "$WORK_DIR" $((kilobytes * ${#BROKERS[@]}))
-  if [[ -e $override && $(head -n 1 "$override") != "$OVERRIDE_HEADING" ]]; then
-    fail "$override exists, and is not this script's. Add it to COMPOSE_FILES, and choose another OVERRIDE_FILE."
-  fi
+  check_override_file
 
+  is_remembered "addresses-$broker" || remember "addresses-$broker" "$(list_addresses "$broker")"
   container=$(compose ps --quiet "$broker")
   mounts=$(docker inspect --format '{{range .Mounts}}{{if ne .Type "tmpfs"}}{{println .Destination}}{{end}}{{end}}' \
     "$container")
@@ -72,19 +108,46 @@ check_host() {
   fi
 }
 
-# check_version RELEASE RABBITMQ_VERSION ERLANG_VERSION runs before the first change.
-check_version() {
-  local image versions
-  image=$(get_setting IMAGE "$1")
-  versions=$(docker run --rm --network none --entrypoint sh "$image" -c "$PRINT_VERSIONS")
-  if [[ $versions != "$2 $3" ]]; then
-    fail "$image has RabbitMQ and Erlang $versions, but the settings say $2 $3. Correct the image or the versions."
+check_override_file() {
+  local override=$PROJECT_DIR/$OVERRIDE_FILE
+  if [[ -e $override && $(head -n 1 "$override") != "$OVERRIDE_HEADING" ]]; then
+    fail "$override exists, and is not this script's. Add it to COMPOSE_FILES, and choose another OVERRIDE_FILE."
   fi
 }
 
+# check_version RELEASE RABBITMQ_VERSION ERLANG_VERSION runs before the first change.
+check_version() {
+  check_image "$(get_setting IMAGE "$1")" "$2" "$3"
+}
+
+# check_installation BROKER RELEASE RABBITMQ_VERSION ERLANG_VERSION runs before the first change. RELEASE is "running"
+# before a full backup, and "original" before a restore.
+check_installation() {
+  if [[ $2 == running ]]; then
+    say "A restore of $1 will need its present image. Do not prune that after the upgrade."
+  elif [[ $2 == original ]]; then
+    check_override_file
+    check_image "$(get_image "$1" "$2")" "$3" "$4"
+  fi
+}
+
+check_image() {
+  local versions
+  versions=$(docker run --rm --network none --entrypoint sh "$1" -c "$PRINT_VERSIONS") ||
+    fail "The image $1 cannot be run. Pull, build or load it."
+  if [[ $versions != "$2 $3" ]]; then
+    fail "$1 has RabbitMQ and Erlang $versions, but the settings say $2 $3. Correct the image or the versions."
+  fi
+}
+
+# print_last_advice [original]
 print_last_advice() {
-  say "The new images are named in $OVERRIDE_FILE. Move them to your own Compose file or Dockerfile now, and then" \
-    "delete that file. Until then, build nothing: a broker of the old version cannot read its data."
+  if [[ ${1-} == original ]]; then
+    say "The old images are named in $OVERRIDE_FILE. Keep that file until your own Compose file names the old version."
+  else
+    say "The new images are named in $OVERRIDE_FILE. Move them to your own Compose file or Dockerfile now, and then" \
+      "delete that file. Until then, build nothing: a broker of the old version cannot read its data."
+  fi
 }
 
 compose() {

@@ -40,14 +40,22 @@ read_arguments() {
       [[ $MODE == check ]] || MODE=upgrade
       CONFIRMED_NAME=$2
       shift
+    elif [[ $1 == --full-backup ]]; then
+      WANTS_FULL_BACKUP=true
+    elif [[ $1 == --restore ]]; then
+      WANTS_RESTORE=true
     elif [[ $1 == --settings && -f ${2-} ]]; then
       SETTINGS_FILE=$(dirname -- "$2")/$(basename -- "$2")
       shift
     else
-      fail "Got \"$*\". Usage: upgrade.sh [--settings EXISTING_FILE] [--check | --confirm CLUSTER_NAME]"
+      fail "Got \"$*\". Usage: upgrade.sh [--settings EXISTING_FILE] [--full-backup | --restore]" \
+        "[--check | --confirm CLUSTER_NAME]"
     fi
     shift
   done
+  if $WANTS_RESTORE && { $WANTS_FULL_BACKUP || [[ $MODE == print ]]; }; then
+    fail "Use --restore with --check or --confirm CLUSTER_NAME, and without --full-backup."
+  fi
 }
 
 # Two runs at once could stop two brokers at once. A run that was killed leaves its lock, which then counts for nothing.
@@ -63,18 +71,33 @@ take_lock() {
   LOCK=$lock
 }
 
+describe_state() {
+  if is_remembered restoring; then
+    echo "A restore is unfinished. Start no broker by hand: --restore begins again, and keeps all data."
+  elif is_remembered cluster-stopped; then
+    echo "The whole cluster may be stopped, or accept no clients. With --confirm, the script starts it again."
+  elif is_remembered restarting; then
+    echo "$(recall restarting) may be drained or stopped. Do not stop another broker."
+  elif is_remembered clients-paused; then
+    echo "Keep the clients of the replaced queues stopped. Their messages may be in the queues upgrade-backlog.*."
+  fi
+}
+
 on_exit() {
   local status=$?
+  if $MAY_HAVE_CHANGED && ! $WANTS_RESTORE && is_remembered shovels; then
+    # A second Ctrl-C must not cut this short. The subshell keeps a failure from ending the script here.
+    trap '' INT TERM HUP PIPE
+    (remove_shovels) || true
+    if is_remembered shovels; then
+      echo "The shovels upgrade-backlog.* could not be removed. Each ends by itself after its present messages."
+    fi
+  fi
   [[ -z $LOCK ]] || rm -f "$LOCK"
   if $IS_FINISHED; then
     exit 0
   fi
-  if is_remembered restarting; then
-    echo "$(recall restarting) may be drained or stopped. Do not stop another broker."
-  fi
-  if is_remembered clients-paused; then
-    echo "Keep the clients of the replaced queues stopped. Their messages may be in the queues upgrade-backlog.*."
-  fi
+  describe_state
   if ! $MAY_HAVE_CHANGED; then
     echo "This run has changed nothing in the cluster."
     exit 2
@@ -87,25 +110,36 @@ on_exit() {
   ((status == 3 || status == 4)) || exit 1
 }
 
-main() {
-  if [[ $MODE == print ]]; then
-    procedure
-    echo "While a broker is stopped, its unreplicated queues are unavailable. They lose their transient messages."
-    echo "${REFUSAL:-Nothing was changed. Fill in the settings, and run this script with --check.}"
-    return
-  fi
-  [[ -z $REFUSAL ]] || fail "$REFUSAL"
-  [[ -z $WARNING ]] || say "$WARNING"
-  check_settings
-  mkdir -p "$WORK_DIR/progress"
-  take_lock
+print_warnings() {
+  local warning
+  for warning in ${WARNINGS[@]+"${WARNINGS[@]}"}; do
+    say "Warning: $warning"
+  done
+}
+
+require_confirmed_name() {
+  [[ $CONFIRMED_NAME == "$CLUSTER_NAME" ]] || fail "The cluster is called $CLUSTER_NAME, not $CONFIRMED_NAME."
+}
+
+upgrade() {
   check_releases
+  if is_remembered cluster-stopped && [[ $MODE == upgrade ]]; then
+    CLUSTER_NAME=$(recall "name-${BROKERS[0]}")
+    require_confirmed_name
+    MAY_HAVE_CHANGED=true
+    recover_from_full_backup
+  fi
   check_cluster
+  if ! is_remembered point-of-no-return; then
+    check_installations
+  fi
   if [[ $MODE == check ]]; then
+    print_warnings
+    describe_way_back
     say "All checks have passed. To upgrade, run this script with --confirm $(printf %q "$CLUSTER_NAME")"
     return
   fi
-  [[ $CONFIRMED_NAME == "$CLUSTER_NAME" ]] || fail "The cluster is called $CLUSTER_NAME, not $CONFIRMED_NAME."
+  require_confirmed_name
 
   MAY_HAVE_CHANGED=true
   remember procedure "$PROCEDURE_ID"
@@ -114,7 +148,42 @@ main() {
   print_last_advice
 }
 
+restore() {
+  check_restore
+  print_warnings
+  if [[ $MODE == check ]]; then
+    say "All checks have passed. To restore, run this script with --restore --confirm $(printf %q "$CLUSTER_NAME")"
+    return
+  fi
+  require_confirmed_name
+  restore_cluster
+}
+
+main() {
+  if [[ $MODE == print ]]; then
+    procedure
+    echo "While a broker is stopped, its unreplicated queues are unavailable. They lose their transient messages."
+    echo "With --full-backup, the whole cluster stops for a backup. Without it, there is no tested way back."
+    echo "${REFUSAL:-Nothing was changed. Fill in the settings, and run this script with --check.}"
+    return
+  fi
+  [[ -z $REFUSAL ]] || fail "$REFUSAL"
+  [[ -z $WARNING ]] || say "$WARNING"
+  check_settings
+  mkdir -p "$WORK_DIR/progress"
+  take_lock
+  check_progress
+  if $WANTS_RESTORE; then
+    restore
+  else
+    upgrade
+  fi
+}
+
 MODE=print
+WANTS_FULL_BACKUP=false
+WANTS_RESTORE=false
+WARNINGS=()
 SETTINGS_FILE=''
 LOCK=''
 MAY_HAVE_CHANGED=false

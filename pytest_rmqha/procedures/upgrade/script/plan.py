@@ -25,11 +25,13 @@ ENABLE_FLAGS = "enable_stable_flags"
 UPGRADE_BROKER = "upgrade_broker"
 COPY_FILES = "copy_files"
 MIGRATE = "migrate_to_khepri"
+REFUSE_REPLACEMENT = "refuse_replacement"
 
 HOST_FUNCTIONS = ("run_on_host", "stop_broker", "back_up_broker", "install_broker", "start_broker")
-CHECK_FUNCTIONS = ("check_host", "check_version")
+CHECK_FUNCTIONS = ("check_host", "check_version", "check_installation", "check_return")
 OPERATOR_FUNCTIONS = ("ask", "before_action", "print_last_advice")
-CLIENT_FUNCTIONS = ("pause_clients", "resume_clients")
+CLIENT_FUNCTIONS = ("pause_clients", "resume_clients", REFUSE_REPLACEMENT)
+DELAY_PLUGIN = "rabbitmq_delayed_message_exchange"
 NOT_IN_VARIABLE_NAME = re.compile(r"[^0-9A-Za-z]")  # the dot of 4.2
 
 
@@ -122,7 +124,7 @@ class ScriptPlan:
         elif step.kind is StepKind.BROKERS:
             actions = list(self._upgrade_brokers(step))
         else:
-            actions = [ScriptAction("migrate the metadata to Khepri", MIGRATE)]
+            actions = list(self._migrate())
         if step == self.steps[-1]:
             actions.append(ScriptAction("rebalance the leaders of quorum queues", "rebalance"))
         return actions
@@ -131,6 +133,8 @@ class ScriptPlan:
         corrections = self.corrections
         open_tasks = self.list_open_tasks()
         yield ScriptAction("export the definitions", "export_definitions")
+        if corrections.replacements:
+            yield ScriptAction("enable the shovel plugin", "enable_shovel_plugin", runs_once=True)
         for broker in self.deployed.brokers:
             yield ScriptAction(f"stop, back up and start {broker}", BACK_UP, (broker,))
         yield ScriptAction("ask whether to pass the point of no return", CONFIRM)
@@ -147,10 +151,9 @@ class ScriptPlan:
 
     def _upgrade_brokers(self, step: UpgradeStep) -> Iterator[ScriptAction]:
         release = step.after.version
-        refusal = releases.TRANSIENT_QUEUES_REFUSED
         if step.ends_mirroring:
             yield ScriptAction("check that nothing is mirrored", "require_no_mirroring", (release,))
-        if refusal.is_missing_from(step.before.name) and refusal.is_in(step.after.name):
+        if _ends_transient_queues(step):
             yield ScriptAction("look for transient queues", "confirm_transient_queues", (release,))
         if self._needs_restart_before(step):
             for broker in self.deployed.brokers:
@@ -158,6 +161,29 @@ class ScriptPlan:
         for broker in self.deployed.brokers:
             yield ScriptAction(f"upgrade {broker} to {release}", UPGRADE_BROKER, (broker, release))
         yield ScriptAction("enable the new stable feature flags", ENABLE_FLAGS)
+
+    def _migrate(self) -> Iterator[ScriptAction]:
+        if self._migrates_with_delay_plugin:
+            yield ScriptAction("wait until no message is delayed", "wait_for_delayed_messages")
+        yield ScriptAction("migrate the metadata to Khepri", MIGRATE)
+        if self._migrates_with_delay_plugin:
+            for broker in self.deployed.brokers:
+                yield ScriptAction(f"restart {broker} for its delayed messages", BACK_UP, (broker, "delay-restart"))
+
+    @property
+    def _migrates_with_delay_plugin(self) -> bool:
+        """Whether the migration deletes the plugin's Mnesia tables, which only a restart creates again."""
+        migrates = any(step.kind is StepKind.KHEPRI for step in self.steps)
+        return migrates and any(Sources(files).find_setting(DELAY_PLUGIN, "") for files in (self.deployed, self.tested))
+
+    def list_early_questions(self) -> list[tuple[str, ...]]:
+        """Return the calls that ask about later steps before the point of no return."""
+        calls: list[tuple[str, ...]] = []
+        if self._migrates_with_delay_plugin:
+            calls.append(("ask_about_delayed_messages",))
+        for step in filter(_ends_transient_queues, self.installations):
+            calls.append(("ask_about_transient_queues", step.after.version))
+        return calls
 
     def _needs_restart_before(self, step: UpgradeStep) -> bool:
         removal = releases.AMQP_1_0_PROXY_REMOVED
@@ -167,7 +193,14 @@ class ScriptPlan:
 
     def count_backups(self) -> int:
         """Count the copies that the script makes of each broker's data."""
-        return 1 + len(self.installations) + sum(map(self._needs_restart_before, self.installations))
+        actions = [action for step in self.steps for action in self.list_actions(step)]
+        restarts = [action for action in actions if action.function in (BACK_UP, UPGRADE_BROKER)]
+        return len(restarts) // len(self.deployed.brokers)
+
+
+def _ends_transient_queues(step: UpgradeStep) -> bool:
+    refusal = releases.TRANSIENT_QUEUES_REFUSED
+    return refusal.is_missing_from(step.before.name) and refusal.is_in(step.after.name)
 
 
 def name_setting(prefix: str, step: UpgradeStep) -> str:

@@ -119,3 +119,17 @@ list_transient_queues() {
     [rabbit_misc:rs(amqqueue:get_name(Queue))
       || Queue <- rabbit_amqqueue:list(), not amqqueue:is_durable(Queue), amqqueue:get_exclusive_owner(Queue) =:= none]'
 }
+
+# Each broker keeps its delayed messages in a Mnesia table of its own.
+list_delayed_messages() {
+  evaluate "${BROKERS[0]}" '
+    Count = fun(Node) ->
+      case lists:member(rabbitmq_delayed_message_exchange, rpc:call(Node, rabbit_plugins, active, [])) of
+        true -> rpc:call(Node, mnesia, table_info, [rpc:call(Node, rabbit_delayed_message, table_name, []), size]);
+        false -> 0
+      end
+    end,
+    [io_lib:format("~s holds ~w delayed messages", [Node, Messages])
+      || Name <- string:lexemes(Input, " "), Node <- [binary_to_atom(Name, utf8)], Messages <- [Count(Node)], Messages =/= 0]' \
+    "\"${NODES[*]}\""
+}

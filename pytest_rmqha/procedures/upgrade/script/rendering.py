@@ -28,6 +28,8 @@ from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.stack.features import list_pending
 
 FILE_NAME = "upgrade.sh"
+COMMON_FILES = ("tools.sh", "questions.sh", "checks.sh", "actions.sh", "full_backup.sh", "restore.sh")
+QUEUE_FILES = ("queue_terms.sh", "queue_obstacles.sh", "queue_counts.sh", "queues.sh")
 UNFINISHED = "The rehearsal of this script did not finish. Rehearse again, and use the new script."
 PRINT_VERSIONS = """\
 root=$(erl -noshell -eval "io:put_chars(code:root_dir()), halt().")
@@ -46,16 +48,17 @@ def render_script(plan: ScriptPlan) -> str:
     """Return a script that refuses to run until ``set_result`` has given it the result of its rehearsal."""
     corrections = plan.corrections
     parts = [_read("header.sh"), _format_settings(plan)]
-    parts.append(_read("compose.sh" if plan.is_compose_project else "servers.sh"))
+    site_files = ["compose.sh"] if plan.is_compose_project else ["servers.sh", "packages.sh"]
+    parts += map(_read, site_files)
     parts.append(_read("operator.sh"))
     if corrections.replacements:
         parts.append(_read("clients.sh"))
     parts += [_format_open_tasks(plan), _format_procedure(plan), _format_facts(plan)]
-    parts += [_read(name) for name in ("tools.sh", "questions.sh", "checks.sh", "actions.sh")]
+    parts += map(_read, COMMON_FILES)
     if corrections.imports or corrections.removed_parameters or corrections.replacements:
         parts += [_format_corrections(plan), _read("definitions.sh")]
     if corrections.replacements:
-        parts.append(_read("queues.sh"))
+        parts += map(_read, QUEUE_FILES)
     parts.append(_read("main.sh"))
     return "\n\n".join("\n".join(lines) for lines in parts) + "\n"
 
@@ -140,6 +143,11 @@ def _format_procedure(plan: ScriptPlan) -> Iterator[str]:
             yield "  " + shlex.join([verb, action.description, action.function, *action.arguments])
     yield "}"
     yield ""
+    yield "ask_early_questions() {"
+    for call in plan.list_early_questions() or [("true",)]:
+        yield "  " + shlex.join(call)
+    yield "}"
+    yield ""
     yield "check_releases() {"
     for step, installation in plan.installations.items():
         release = RELEASES[step.after.name]
@@ -177,7 +185,7 @@ def _format_facts(plan: ScriptPlan) -> Iterator[str]:
     yield textwrap.indent(textwrap.fill(shlex.join(enabled_flags), 110, break_on_hyphens=False), "  ")
     yield ")"
     yield assign("PENDING_FLAGS", " ".join(list_pending(plan.flags)))
-    yield from _assign_users_text("KNOWN_MIRRORING", _format_rows(plan.mirroring) if ends_mirroring else "")
+    yield assign("KNOWN_MIRRORING", _format_rows(plan.mirroring) if ends_mirroring else "")
     yield "# The first entry is the state before step 1."
     yield _assign_array("RELEASE_AFTER_STEP", releases)
     yield _assign_array("STORE_AFTER_STEP", stores)
@@ -186,7 +194,7 @@ def _format_facts(plan: ScriptPlan) -> Iterator[str]:
     yield assign("BALANCER_SECONDS", math.ceil(time_health_checks(deployed, plan.tested)))
     yield _assign_array("REQUIRED_SETTINGS", [*plan.rehearsed_versions, *plan.site_settings])
     if plan.is_compose_project:
-        yield "# shellcheck disable=SC2016"
+        yield assign("PROXIES", ", ".join(proxy.service for proxy in deployed.topology.balancers))
         yield assign("PRINT_VERSIONS", PRINT_VERSIONS)
 
 
@@ -194,22 +202,14 @@ def _format_corrections(plan: ScriptPlan) -> Iterator[str]:
     corrections = plan.corrections
     sections = [f'"{section}": {_format_rows(entries)}' for section, entries in corrections.imports.items()]
     yield "# What your corrected definitions change."
-    yield from _assign_users_text("CHANGED_DEFINITIONS", "{" + ", ".join(sections) + "}")
-    yield from _assign_users_text("REMOVED_PARAMETERS", _format_rows(corrections.removed_parameters))
+    yield assign("CHANGED_DEFINITIONS", "{" + ", ".join(sections) + "}")
+    yield assign("REMOVED_PARAMETERS", _format_rows(corrections.removed_parameters))
     if corrections.replacements:
-        yield from _assign_users_text(
-            "REPLACED_QUEUES", _format_rows(map(_describe_replacement, corrections.replacements))
-        )
+        yield assign("REPLACED_QUEUES", _format_rows(map(_describe_replacement, corrections.replacements)))
         lines = "".join(f"  {_to_line(str(replacement))}\n" for replacement in corrections.replacements)
-        yield from _assign_users_text("QUEUE_CHANGES", f"\n{lines}")
+        yield assign("QUEUE_CHANGES", f"\n{lines}")
         yield "# An emptied queue is deleted only if it stays empty so long. Some publishers connect only briefly."
         yield assign("QUIET_SECONDS", 5)
-
-
-def _assign_users_text(name: str, text: str) -> Iterator[str]:
-    if "$" in text or "`" in text:
-        yield "# shellcheck disable=SC2016"
-    yield assign(name, text)
 
 
 def _format_rows(rows: Iterable[object]) -> str:

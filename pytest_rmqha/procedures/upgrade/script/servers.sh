@@ -22,7 +22,12 @@ run_on_host() {
 }
 
 stop_broker() {
+  extend_unit_limit "$1"
   run_on_host "$1" systemctl stop "$UNIT"
+  if is_remembered restoring; then
+    # Nothing may start the broker until all have their old data and versions, but a package would.
+    run_on_host "$1" systemctl mask --runtime "$UNIT"
+  fi
 }
 
 # back_up_broker BROKER NAME PATH... copies the data of a stopped broker.
@@ -37,32 +42,43 @@ back_up_broker() {
   run_on_host "$broker" mv "$archive.$$" "$archive"
 }
 
-# install_broker BROKER RELEASE RABBITMQ_VERSION ERLANG_VERSION
+# run_with_backup BROKER NAME COMMAND... runs a command on the broker's files, with that archive as its standard input.
+run_with_backup() {
+  local broker=$1 archive=$BACKUP_DIR/$2.tar
+  shift 2
+  run_on_host "$broker" sh -c 'exec "$@" <"$0"' "$archive" "$@"
+}
+
+# install_broker BROKER RELEASE RABBITMQ_VERSION ERLANG_VERSION. In a restore, RELEASE is "original".
 install_broker() {
   "install_with_$INSTALL_WITH" "$1" "$3" "$4"
 }
 
-# UNPROVED: this function has never run against RabbitMQ's repositories, which the hosts need. Try it on a spare host.
-install_with_apt() {
-  local erlang_packages package packages=(rabbitmq-server) versions=("rabbitmq-server=$2-*")
-  erlang_packages=$(run_on_host "$1" dpkg --get-selections 'erlang*' | awk '$2 == "install" || $2 == "hold" {print $1}')
-  for package in $erlang_packages; do
-    packages+=("$package")
-    versions+=("$package=1:$3[-+]*")
-  done
-  run_on_host "$1" apt-get update
-  run_on_host "$1" env DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-remove --allow-change-held-packages \
-    --option Dpkg::Options::=--force-confold "${versions[@]}"
-  run_on_host "$1" apt-mark hold "${packages[@]}"
-}
-
-# UNPROVED: this function has never run against RabbitMQ's repositories, which the hosts need. Try it on a spare host.
-install_with_dnf() {
-  run_on_host "$1" dnf install --assumeyes "rabbitmq-server-$2" "erlang-$3"
-}
-
 start_broker() {
+  if is_remembered restoring; then
+    run_on_host "$1" systemctl unmask --runtime "$UNIT"
+  fi
+  extend_unit_limit "$1"
   run_on_host "$1" systemctl start "$UNIT"
+  run_on_host "$1" sh -ec 'rm -f "$1"; systemctl daemon-reload' sh "$(name_limit_file)"
+}
+
+# systemd kills a broker that outlasts its unit's limit. WAIT_SECONDS stands in for that from the stop to the next
+# start, which a package may cause too. The file does not survive a reboot.
+extend_unit_limit() {
+  run_on_host "$1" sh -ec 'umask 022
+    mkdir -p "${1%/*}"
+    printf "[Service]\nTimeoutSec=%s\n" "$2" >"$1"
+    systemctl daemon-reload' sh "$(name_limit_file)" "$WAIT_SECONDS"
+}
+
+name_limit_file() {
+  echo "/run/systemd/system/${UNIT%.service}.service.d/zz-upgrade.conf"
+}
+
+# check_return BROKER runs when a broker has booted.
+check_return() {
+  true
 }
 
 # check_host BROKER KILOBYTES PATH... runs before the first change. The broker's backups need so much space.
@@ -79,6 +95,20 @@ check_version() {
   fi
 }
 
+# check_installation BROKER RELEASE RABBITMQ_VERSION ERLANG_VERSION runs before the first change. RELEASE is "running"
+# before a full backup, and "original" before a restore.
+check_installation() {
+  check_version "$2" "$3" "$4"
+  if ! declare -F "try_with_$INSTALL_WITH" >/dev/null; then
+    WARNINGS+=("Installing RabbitMQ $3 on $1 has not been tried, because there is no function try_with_$INSTALL_WITH.")
+  elif ! "try_with_$INSTALL_WITH" "$1" "$3" "$4"; then
+    fail "RabbitMQ $3 with Erlang $4 cannot be installed on $1. Correct its repositories, or the versions."
+  elif [[ $2 == running ]] && declare -F "find_with_$INSTALL_WITH" >/dev/null && ! "find_with_$INSTALL_WITH" "$1" "$3" "$4"; then
+    fail "No repository of $1 has the running RabbitMQ $3 and Erlang $4, so a restore could not install them. Add one."
+  fi
+}
+
+# print_last_advice [original]
 print_last_advice() {
-  say "Pin the new versions in your configuration management. The backups are in $BACKUP_DIR on each host."
+  say "Pin the installed versions in your configuration management. The backups are in $BACKUP_DIR on each host."
 }

@@ -55,11 +55,20 @@ is_below() {
   return 1
 }
 
+# read_lines TEXT sets the array LINES_READ.
+read_lines() {
+  local line
+  LINES_READ=()
+  while read -r line; do
+    [[ -z $line ]] || LINES_READ+=("$line")
+  done <<<"$1"
+}
+
 # require_space PLACE KILOBYTES reads the output of df -Pk.
 require_space() {
   local free
   free=$(awk 'NR == 2 {print $4}')
-  ((free >= $2)) || fail "$1 has $((free / 1024)) MiB free, but the backups need $(($2 / 1024)) MiB. Free some space."
+  ((free >= $2)) || fail "$1 has $((free / 1024)) MiB free, but $(($2 / 1024)) MiB are needed. Free some space."
 }
 
 # The script remembers only what the cluster cannot tell it, such as which broker it has stopped itself.

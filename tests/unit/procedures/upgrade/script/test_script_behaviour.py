@@ -226,3 +226,45 @@ def test_interrupted_restart_does_not_go_on_while_another_broker_is_down(cluster
 
     assert "mq3 is not running" in result.stderr
     assert cluster.read("mq1.state") == ["running"]
+
+
+def test_installation_that_would_fail_is_refused_before_any_change(tmp_path, deployed):
+    cluster = ScriptedCluster(tmp_path, make_plan(deployed))
+
+    assert_refused(cluster, cluster.upgrade("FAIL_AT='try mq3 4.3.5'"), "cannot be installed on mq3")
+
+
+def test_installation_that_cannot_be_tried_is_named_before_the_point_of_no_return(cluster):
+    result = cluster.upgrade("INSTALL_WITH=own\ninstall_with_own() { true; }", answers="no\n")
+
+    before_question, _, _ = result.stdout.partition("This is the point of no return")
+    assert "Installing RabbitMQ 4.3.5 on mq1 has not been tried" in before_question
+
+
+def test_transient_queues_are_asked_about_once_and_before_the_point_of_no_return(cluster):
+    cluster.write("list_transient_queues.answer", "queue replies")
+
+    result = cluster.upgrade(answers="yes\nyes\n")
+
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.count("queue replies") == 1
+    assert result.stdout.index("queue replies") < result.stdout.index("This is the point of no return")
+
+
+def test_migration_waits_for_delayed_messages_and_restarts_their_plugin(tmp_path):
+    folder = write_cluster(tmp_path / "deployed")
+    (folder / "enabled_plugins").write_text("[rabbitmq_management,rabbitmq_delayed_message_exchange].\n")
+    cluster = ScriptedCluster(tmp_path, make_plan(load_files(folder), target="4.2"))
+    cluster.write("list_delayed_messages.answer", "mq2 holds 3 delayed messages")
+
+    waiting = cluster.upgrade(answers="yes\nyes\n")
+    assert waiting.returncode == TIMED_OUT
+    assert waiting.stdout.index("deletes the tables") < waiting.stdout.index("This is the point of no return")
+    assert "enable khepri_db" not in cluster.read("changes")
+
+    (tmp_path / "list_delayed_messages.answer").unlink()
+    cluster.upgrade("KILL_AFTER='stop mq1'")
+    assert cluster.upgrade().returncode == 0
+    changes = cluster.read("changes")
+    assert changes[changes.index("enable khepri_db") :].count("start mq1") == 1
+    assert changes[-5:] == [*list_restarts()[-4:], "rebalance"]

@@ -12,6 +12,7 @@ from pytest_rmqha.settings.image_spec import image_specs
 
 CLIENT = Path(__file__).with_name("client.py")
 INCOMPLETE = 3  # the exit code of a rehearsal without the gate
+STOPPED = 1
 REFUSED = 2
 KILLED = -signal.SIGKILL
 QUESTION = "Type yes to continue."
@@ -50,12 +51,17 @@ class Operator:
     def has_done(self, name):
         return (self.work / "progress" / name).exists()
 
-    def run(self, kill_when=lambda: False, delay=0):
+    def run(self, kill_when=lambda: False, delay=0, *, options=(), kill_with=signal.SIGKILL):
         """Return the exit code. ``delay`` seconds after ``kill_when`` holds, the script and its children are killed."""
         answered = 0
         with self._log.open("w") as log:
             process = subprocess.Popen(
-                self._command, stdin=subprocess.PIPE, stdout=log, stderr=log, bufsize=0, start_new_session=True
+                [*self._command, *options],
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+                bufsize=0,
+                start_new_session=True,
             )
         with process:
             try:
@@ -68,7 +74,8 @@ class Operator:
                 time.sleep(delay)
             finally:
                 if process.poll() is None:
-                    os.killpg(process.pid, signal.SIGKILL)
+                    os.killpg(process.pid, kill_with)
+                    process.wait()
                 sys.stdout.write(f"\n{self.output}")
         return process.returncode
 

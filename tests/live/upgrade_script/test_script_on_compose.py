@@ -5,63 +5,16 @@ This needs the official images of 3.13, 4.2 and 4.3, or their imitations under t
 
 import json
 import re
-import secrets
-import shutil
-import subprocess
-from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.engine import Engine
-from tests.contract.small_run import free_subnet, owned
 from tests.live.upgrade_script import operator_tools
-from tests.live.upgrade_script.operator_tools import KILLED, REFUSED, Clients, Operator, read_messages, wait_until
+from tests.live.upgrade_script.operator_tools import KILLED, REFUSED, Operator, read_messages, wait_until
+from tests.live.upgrade_script.project import EXAMPLE, start_project
 
 pytestmark = pytest.mark.timeout(2400)
 
-EXAMPLE = Path(__file__).parents[3] / "examples/upgrade"
-BROKERS = ("mq1", "mq2", "mq3")
 REHEARSED = re.compile(r"# The rehearsal used RabbitMQ ((\d+)\.(\d+)\S+) with Erlang (\S+)\.")
-# On an internal network, looking up a stopped container otherwise takes 20 s (docs/known-behaviour.md).
-SHORT_DNS_TIMEOUT = "  dns_opt: ['timeout:1', 'attempts:1']\n"
-NETWORK = "networks: {default: {internal: true, ipam: {config: [{subnet: %s}]}}}\n"
-
-
-class Project:
-    def __init__(self, parent):
-        self.engine = Engine(f"script-{secrets.token_hex(3)}")
-        self.folder = parent / self.engine.run
-        shutil.copytree(EXAMPLE / "mirrored", self.folder)
-        file = self.folder / "compose.yaml"
-        services = file.read_text().replace("&broker\n", f"&broker\n{SHORT_DNS_TIMEOUT}")
-        file.write_text(services + NETWORK % free_subnet(self.engine))
-        access = (",".join(BROKERS), "shop", "example-only", "shop")
-        self.clients = Clients(self.engine, f"{self.folder.name}_default", owned(self.engine.run), access)
-
-    def compose(self, *arguments):
-        command = ["docker", "compose", *arguments]
-        return subprocess.run(command, cwd=self.folder, input="", stdout=subprocess.PIPE, text=True, check=True).stdout
-
-    def control(self, *arguments):
-        return self.compose("exec", "-T", "mq1", "rabbitmqctl", *arguments)
-
-    def start(self):
-        self.compose("up", "--detach")
-        wait_until(lambda: self.compose("logs").count("Server startup complete") >= len(BROKERS))
-        self.control("await_online_nodes", "3")
-        self.compose("cp", "definitions.json", "mq1:/tmp/")
-        self.control("import_definitions", "/tmp/definitions.json")
-        wait_until(lambda: "mail" in self.control("eval", "rabbit_binding:list_explicit()."))
-        self.control("add_user", "shop", "example-only")
-        self.control("set_permissions", "-p", "shop", "shop", ".*", ".*", ".*")
-
-    def read_state(self):
-        containers = [self.engine.client.containers.get(name) for name in self.compose("ps", "-aq").split()]
-        return [container.attrs["State"] for container in containers]
-
-    def read_metadata(self):
-        return self.control("eval", "{maps:keys(rabbit_feature_flags:list(enabled)), rabbit_policy:list()}.")
 
 
 @pytest.fixture(scope="module")
@@ -72,14 +25,8 @@ def script(tmp_path_factory):
 
 @pytest.fixture
 def project(script, tmp_path):
-    project = Project(tmp_path)
-    try:
-        project.start()
-        yield project
-    finally:
-        (tmp_path / "brokers.log").write_text(project.compose("logs"))
-        leftovers.take_down(project.engine.run)
-        project.compose("down", "--volumes", "--timeout=0")
+    with start_project(tmp_path) as running:
+        yield running
 
 
 @pytest.fixture
@@ -162,3 +109,30 @@ def test_script_upgrades_under_load_although_it_is_killed(project, operator):
     assert operator.run() == 0
     project.compose("up", "--detach")
     assert project.read_state() == upgraded
+
+
+def test_restore_returns_from_the_finished_upgrade(project, operator):
+    backlogs = [project.clients.start("publish", "events", key) for key in ("orders", "audit")]
+    wait_until(lambda: all(len(read_messages(publisher)) > 200 for publisher in backlogs))
+    for publisher in backlogs:
+        publisher.kill()
+    queues = project.control("--silent", "list_queues", "-p", "shop", "name", "type")
+
+    assert operator.run(options=["--full-backup"]) == 0
+    later = project.clients.start("publish", "events", "audit")
+    wait_until(lambda: read_messages(later))
+    later.kill()
+    assert operator.run(lambda: "Restoring the data of mq2" in operator.output, options=["--restore"]) == KILLED
+    assert operator.run() == REFUSED
+    assert operator.run(options=["--restore"]) == 0
+
+    assert "every durable queue has as many messages as at the backup" in operator.output
+    status = json.loads(project.control("cluster_status", "--formatter=json"))
+    assert [versions["rabbitmq_version"][:5] for versions in status["versions"].values()] == ["3.13."] * 3
+    assert sorted(project.control("--silent", "list_queues", "-p", "shop", "name", "type").splitlines()) == sorted(
+        queues.splitlines()
+    )
+    assert "rabbit@mq1.before-restore-" in project.compose("exec", "-T", "mq1", "ls", "/var/lib/rabbitmq/mnesia")
+    consumers = [project.clients.start("consume", name) for name in ("orders", "audit")]
+    wait_until(lambda: read_messages(*backlogs) <= read_messages(*consumers))
+    assert read_messages(later).isdisjoint(read_messages(*consumers))

@@ -19,10 +19,11 @@ INSTALL = """
 BACKUP_DIR=/var/backups
 INSTALL_WITH=conda
 install_with_conda() { run_on_host "$1" sh /opt/builds/install-build "$2-$3"; }
+try_with_conda() { run_on_host "$1" test -d "/opt/builds/$2-$3"; }
 """
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def script(tmp_path_factory):
     """Collect the servers and rehearse. They are removed in between, so that the copy has the machine to itself."""
     folder = tmp_path_factory.mktemp("rehearsal")
@@ -38,13 +39,16 @@ def servers(script, tmp_path):
         yield running
 
 
-def test_script_upgrades_servers_under_load_although_it_is_killed(script, servers, tmp_path):
+@pytest.fixture
+def operator(script, servers, tmp_path):
     settings = [INSTALL, f"SSH+=(-F {servers.config})"]
     for series, (rabbitmq, erlang) in list_builds().items():
         suffix = series.replace(".", "_")
         settings += [f"RABBITMQ_{suffix}={rabbitmq}", f"ERLANG_{suffix}={erlang}"]
-    operator = Operator(script, tmp_path, CLUSTER, "\n".join(settings))
+    return Operator(script, tmp_path, CLUSTER, "\n".join(settings))
 
+
+def test_script_upgrades_servers_under_load_although_it_is_killed(servers, operator):
     servers.run("mq2", "systemctl stop rabbitmq-server")
     assert operator.run() == REFUSED
     assert "mq2 is not running" in operator.output
@@ -72,3 +76,28 @@ def test_script_upgrades_servers_under_load_although_it_is_killed(script, server
         assert f"rabbit@{broker}-feature_flags" in archive
     clients.require_no_loss(live, consumer)
     clients.require_no_loss(backlog, clients.start("consume", "work.b"))
+
+
+def test_restore_returns_from_mixed_versions(servers, operator):
+    clients = Clients(
+        servers.engine, servers.engine.run, servers.labels, (servers.vip, "orders-app", PASSWORD, "orders")
+    )
+    backlog = clients.start("publish", "", "work.b")
+    wait_until(lambda: len(read_messages(backlog)) > 200)
+    backlog.kill()
+    # No broker boots within this limit, so the script must lift it.
+    limit = "/etc/systemd/system/rabbitmq-server.service.d/limit.conf"
+    servers.run("mq1", f"mkdir -p $(dirname {limit}); printf '[Service]\\nTimeoutStartSec=1\\n' >{limit}")
+
+    # mq1 runs 4.2, mq2 is stopped, and mq3 runs 3.13.
+    assert operator.run(lambda: operator.has_done("backup-mq2-before-4.2"), options=["--full-backup"]) == KILLED
+    assert servers.run("mq1", "rabbitmq-diagnostics -q server_version").startswith("4.2.")
+    assert operator.run(options=["--restore"]) == 0
+
+    assert "every durable queue has as many messages as at the backup" in operator.output
+    for broker in BROKERS:
+        assert servers.run(broker, "rabbitmq-diagnostics -q server_version").startswith("3.13.")
+        assert f"rabbit@{broker}.before-restore-" in servers.run(broker, "ls /var/lib/rabbitmq/mnesia")
+        assert "/run/" not in servers.run(broker, "systemctl show -p DropInPaths,FragmentPath rabbitmq-server")
+    consumer = clients.start("consume", "work.b")
+    wait_until(lambda: read_messages(backlog) <= read_messages(consumer))

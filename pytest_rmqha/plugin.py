@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.base.plain_text import to_plain
 from pytest_rmqha.session import activation, hookspecs
 from pytest_rmqha.settings.options import OPTIONS
 
@@ -105,5 +104,8 @@ def pytest_deselected(items: list[pytest.Item]) -> None:
 def pytest_sessionfinish(session: pytest.Session) -> None:
     """Make our messages fit for the output of a pytest-xdist worker, even if the activation has failed."""
     output = getattr(session.config, "workeroutput", {})
-    for key in output.keys() & {"usage_error", "shouldstop", "shouldfail"}:
-        output[key] = to_plain(output[key])
+    keys = [key for key in ("usage_error", "shouldstop", "shouldfail") if output.get(key)]
+    if keys:
+        from pytest_rmqha.base.plain_text import to_plain
+
+        output.update({key: to_plain(output[key]) for key in keys})

@@ -15,7 +15,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import FaultNotInjected, NoVerdict, ToolFailed
 from pytest_rmqha.execution import leasing, overload, stated_load
 from pytest_rmqha.scenarios.experiment import experiment
-from pytest_rmqha.session import repetition, stage_fixture
+from pytest_rmqha.session import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.session.stash import RUN
 from pytest_rmqha.base.waiting import seconds
@@ -46,7 +46,7 @@ def stack(request, monkeypatch, case):
     monkeypatch.setattr(stated_load, "LoadGenerator", generate)
     monkeypatch.setattr(leasing, "STEADY_AFTER", seconds(0))
     monkeypatch.setattr(overload.CpuMonitor, "describe_overload", lambda _: "starved" * ("starved" in case))
-    monkeypatch.setattr(repetition, "allows_repetition", lambda _: False)  # that depends on when a check objects
+    monkeypatch.setattr(stage_fixture, "allows_repetition", lambda _: False)  # that depends on when a check objects
     for name in ("make_ready", "reduce_queues"):
         monkeypatch.setattr(stage_fixture, name, Mock())
     yield stack

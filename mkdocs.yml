@@ -27,6 +27,7 @@ nav:
       - campaigns.md
       - agreement.md
       - draining-an-isolated-node.md
+      - empty-disk.md
       - writing-a-scenario.md
   - Reference:
       - commands.md

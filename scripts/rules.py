@@ -68,6 +68,9 @@ def format_prediction(prediction: Prediction) -> str:
 
 def format_occasions(rule: Rule) -> str:
     """Say when the rule reports its defect."""
+    if rule.risk:
+        promise = f"[{rule.risk.promise}](scenarios.md#{rule.risk.promise})"
+        return f"As a known risk where {promise} is expected to fail, and after a failure."
     if not rule.warns and not rule.predicts:
         return "Only after a failure."
 

@@ -1,25 +1,25 @@
 """Chapter 7, balancers and VIP: a reload of HAProxy, and an outage of every proxy at once."""
 
 import math
-from collections.abc import Sequence
 from functools import partial
 
 import pytest
+from experiments.balancers.reload import NO_MASTER, Reload, reload_haproxy
 from experiments.maintenance.rolling_upgrade import await_healthy
 from experiments.waits import time_match
 
+from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
-    PROBER,
     Balancer,
-    Connect,
     Count,
+    Diagnoser,
     EventKind,
     InvariantNotUpheld,
-    NoVerdict,
     PortState,
     Stage,
+    Symptom,
     Verdict,
     Workload,
     await_match,
@@ -33,14 +33,13 @@ from pytest_rmqha.testing import (
     experiment,
     format_count,
     format_names,
-    haproxy_reloaded,
     judge,
+    observes,
     proxy_killed,
     require,
     seconds,
     together,
     verify,
-    watch_for,
     with_grace,
 )
 
@@ -50,7 +49,6 @@ pytestmark = [
     pytest.mark.rmq_profile("nightly"),
 ]
 
-WATCH = 5.0  # seconds for keepalived's check to fail twice; a longer hard-stop-after ends the sessions unobserved
 CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
 
@@ -58,39 +56,28 @@ CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its mi
     "V10", title="reloading HAProxy keeps the established sessions and the VIP", situation="HAProxy reloaded"
 )
 @pytest.mark.rmq_requires("haproxy")
-@experiment(seconds=9)
-def test_reloading_haproxy_keeps_the_established_sessions(rmq_stage, rmq_budget, rmq_diagnose):
+@observes(reload_haproxy)
+def test_reloading_haproxy_keeps_the_established_sessions(request, rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
     """On SIGUSR2, the old worker must keep its sessions and a new worker accept new ones. The VIP must stay."""
-    holder = rmq_stage.find_vip_holder()
-    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"))
+    reload = rmq_observe(reload_haproxy)
 
-    with workload.running():
-        balancers = rmq_stage.find_serving_balancers()
-        reload = together(*(haproxy_reloaded(balancer) for balancer in balancers))
-        reloaded_at = clock.now()
-        with rmq_stage.chaos.inject(reload), rmq_stage.timeline.waiting("the effects of the reload"):
-            watch_for(WATCH, "the effects of the reload")
-            if not reload.in_effect():  # from 3.1 on, a worker is forked before it reads the configuration
-                raise NoVerdict("the new HAProxy worker has exited, so the reload failed; see the balancer's log")
-            workload.await_progress(within=seconds(15))
-
-    vip_stays = check_vip_stays((holder, rmq_stage.find_vip_holder()), rmq_stage.count_vip_moves())
-    judge(check_sessions(workload.history.connects, reloaded_at), *vip_stays)
-    verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+    if reload is None:
+        deselect(request.node, NO_MASTER)
+    rmq_note(*reload.list_risks())
+    judge(check_sessions(reload, rmq_diagnose), *check_vip_stays(reload.holders, reload.vip_moves))
+    verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
 
 
-def check_sessions(connects: Sequence[Connect], reloaded_at: float) -> Verdict:
+def check_sessions(reload: Reload, diagnose: Diagnoser) -> Verdict:
     """Check that no client that was connected at the reload had to connect again."""
-    established = {connect.role for connect in connects if connect.ok and connect.at + connect.seconds < reloaded_at}
-    established.discard(PROBER)
-    require(established, "no client was connected when HAProxy was reloaded")
-
-    ended = established & {connect.role for connect in connects if connect.at >= reloaded_at}
-    sessions = format_count(len(established), "session")
-    reason = f"{len(ended)} of {sessions} ended in the {WATCH:g} s after the reload (limit 0)"
+    ended = reload.sessions.ended
+    sessions = format_count(len(reload.sessions.established), "session")
+    reason = f"{len(ended)} of {sessions} ended in the {reload.watched:g} s after the reload (limit 0)"
+    diagnosis = None
     if ended:
-        reason += f": {format_names(ended)}; look for hard-stop-after in haproxy.cfg"
-    return check("sessions_survive_a_reload", not ended, reason, count=Count(len(ended), "clients"), timed=True)
+        reason += f": {format_names(ended)}"
+        diagnosis = diagnose(Symptom.RELOAD)
+    return check("sessions_survive_a_reload", not ended, reason, diagnosis, Count(len(ended), "clients"), timed=True)
 
 
 @ALLOW_FAILED_BOOT

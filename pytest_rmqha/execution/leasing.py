@@ -199,7 +199,8 @@ def _audit(stack: ManagedStack, stage: Stage) -> None:
         began = now()
         failures += _collect_failures(guard.after_heal)
         limit = max(STEADY_AFTER.minus(round(now() - began)), STATISTICS_WITHIN)
-    failures += _collect_failures(lambda: _await_steady(stack, stage, limit))
+    if not stage.is_discarded:
+        failures += _collect_failures(lambda: _await_steady(stack, stage, limit))
     stack.needs_rebuild = bool(failures) or stage.is_rebuild_requested
     if guard:
         failures += _collect_failures(guard.after_scenario)

@@ -156,6 +156,12 @@ def haproxy_reloaded(balancer: Balancer) -> Fault:
     )
 
 
+def list_haproxy_workers(balancer: Balancer) -> list[str]:
+    """Return the process ids of HAProxy's workers. There are none unless it runs in master-worker mode."""
+    processes = _list_processes(balancer, "haproxy")
+    return [pid for pid, parent in processes.items() if parent in processes]
+
+
 def keepalived_reloaded(balancer: Balancer) -> Fault:
     """Send SIGHUP to keepalived's parent process, as ``systemctl reload`` does. Its log confirms the reload."""
 

@@ -152,6 +152,8 @@ UNMEASURED_MIRROR_SYNC = SeriesChange("3.11")
 KHEPRI_PREVIEW = SeriesChange("3.13")
 """Brokers can run on Khepri, although ``--rmq-store`` offers it only with ``KHEPRI_SUPPORTED``."""
 LONG_PEER_DISCOVERY = SeriesChange("3.13")
+BLANK_MEMBER_REJECTED = SeriesChange("3.13")
+"""Peer discovery cannot rejoin a member that has lost its data, until ``BLANK_MEMBER_REJOINS``."""
 READABLE_DELIVERY_LIMITS = SeriesChange("3.13")
 QUOTE_STRIPPING = SeriesChange("3.13")
 """Single quotes in rabbitmq.conf are stripped since 3.13.7, which ships cuttlefish 3.4.0 (release notes)."""
@@ -172,6 +174,8 @@ FASTER_BOOT = SeriesChange("4.0")
 
 KUBERNETES_WITHOUT_API = SeriesChange("4.1")
 """The plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
+BLANK_MEMBER_REJOINS = SeriesChange("4.1")
+"""Such a member asks its peers to forget it, and joins again (rabbitmq-server 13643)."""
 
 KHEPRI_STABLE = SeriesChange("4.2")
 """Khepri is the default, and enabling all stable feature flags moves a cluster to it."""

@@ -96,6 +96,8 @@ class Stage:
     """Whether it observes another experiment's fault. It then has its own clients, and answers only for its queues."""
     is_disturbed: bool = False
     """Whether ``begin_disturbance`` has been called."""
+    is_discarded: bool = False
+    """Whether ``discard_stack`` has been called."""
 
     @property
     def wire(self) -> ClientWire | None:
@@ -140,6 +142,12 @@ class Stage:
     def cancel_rebuild(self) -> None:
         """Withdraw ``request_rebuild``. An unhealthy stack is rebuilt all the same."""
         self.is_used_up = False
+
+    def discard_stack(self) -> None:
+        """Declare that the scenario damages the copy for good. It is rebuilt, and not expected to recover."""
+        require_disposable(self.stack.disposable)
+        self.request_rebuild()
+        self.is_discarded = True
 
     def report_no_recovery(self) -> None:
         """Tell the lease that the scenario has waited in vain for the stack to recover. The stack is not reused."""

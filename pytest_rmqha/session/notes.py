@@ -26,6 +26,7 @@ from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.session.config_base import list_rollout_notes
+from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks, list_member_user_assumptions
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
 from pytest_rmqha.settings.settings import Settings
@@ -99,6 +100,7 @@ def _list_patch_notes(config: pytest.Config) -> list[Note]:
 def _list_run_notes(settings: Settings, configuration: Configuration) -> list[Note]:
     return [
         *known_risks(load_gate_files(settings, configuration), derive_gate_settings(settings).series),
+        *(list_member_user_assumptions(configuration) if is_disposable(settings) else ()),
         *list_series_notes(settings, datetime.now(UTC).date()),
         *list_image_notes(settings, configuration),
         *list_rollout_notes(settings, configuration),
@@ -157,8 +159,8 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
 
 
 def known_risks(configuration: Configuration, series: Series) -> list[Note]:
-    """Return the risks that no scenario of the gate covers: skipped set-up steps, and the races of mirrored queues."""
-    risks = []
+    """Return the risks that no scenario of the gate covers: an empty disk, skipped steps, and the races of mirrors."""
+    risks = list_empty_disk_risks(configuration, series)
     if configuration.deployment.skipped_setup:
         risks.append(Note(KNOWN_RISK, NOT_APPLIED, configuration.deployment.skipped_setup))
     if configuration.deployment.orchestration:

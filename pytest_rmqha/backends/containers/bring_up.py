@@ -39,6 +39,7 @@ from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import Budget, await_match, format_value, seconds
 from pytest_rmqha.checkers.logs import ENDED
+from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
@@ -248,14 +249,19 @@ def add_admin(stack: Parts) -> None:
         raise ToolFailed(f"{stack.nodes[0]} did not add the user {ADMIN}: {answer}")
 
 
-def add_check_user(stack: Parts) -> None:
-    """Create the user for HAProxy's health check if a haproxy.cfg refers to ``${BROKER_CHECK}``."""
-    balancers = [*stack.configuration.balancers.values(), *stack.tested.configuration.balancers.values()]
+def add_check_users(stack: Parts) -> None:
+    """Create the users of HAProxy's health checks that an operator creates by hand, if a haproxy.cfg needs them."""
+    configurations = [stack.configuration, stack.tested.configuration]
     if stack.upgrade_path is not None:
-        balancers += stack.upgrade_path.target.files.balancers.values()
-    files = itertools.chain.from_iterable(balancers)
-    if any(CHECK_VARIABLE in file.content for file in files):
-        stack.nodes[0].api.put_user(CHECK_USER, stack.secrets.check, tags="policymaker")
+        configurations.append(stack.upgrade_path.target.files)
+
+    api = stack.nodes[0].api
+    for configuration in configurations:
+        files = itertools.chain.from_iterable(configuration.balancers.values())
+        if any(CHECK_VARIABLE in file.content for file in files):
+            api.put_user(CHECK_USER, stack.secrets.check, tags="policymaker")
+        if login := configuration.undeclared_member_login:
+            api.put_user(login.user, login.password, tags=MEMBER_TAG)
 
 
 def _await(probe: Callable[[], T], matches: Callable[[T], bool], what: str, within: Budget = seconds(60)) -> T:

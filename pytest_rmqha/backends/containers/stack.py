@@ -260,7 +260,7 @@ class Stack(Parts):
             bring_up.record_restarts(self)
             bring_up.add_admin(self)
             bring_up.await_statistics(self)
-            bring_up.add_check_user(self)
+            bring_up.add_check_users(self)
         with self._timed("queues of the configuration"):
             bring_up.import_topology(self, exits.check)
         with self._timed("steady state"):

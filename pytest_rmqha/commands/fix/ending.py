@@ -37,6 +37,8 @@ def describe_outcome(request: Request, outcome: SearchResult) -> dict[str, objec
     decisions = []
     for decision in outcome.decisions:
         repaired = outcome.decision_effect.list_repaired_labels(decision.rule.id)
+        if decision.rule.risk and decision.rule.risk.promise in outcome.decision_effect.averted_risks:
+            repaired.append(decision.rule.risk.promise)
         decisions.append(_describe_decision(decision) | {"repairs": repaired})
     report = outcome.gate.folder.absolute() / DOCUMENT
     return {

@@ -107,12 +107,13 @@ def refuses_clients_for_long(match: Match) -> bool:
 
 
 def misses_isolated_broker(match: Match) -> bool:
-    """Return whether an isolated broker keeps listening, and the check asks at most for an AMQP greeting."""
+    """Return whether an isolated broker keeps listening, and the check asks at most for a greeting or a login."""
     series = match.context.stack.series
     if series is None or not series.metadata_needs_majority or not leaves_failed_broker_to_check(match):
         return False
     for _, line in match.context.haproxy_amqp_lines:
-        sends_more = line.startswith("tcp-check send") and not line.lower().endswith(_AMQP_HEADER)
+        is_greeting = line.lower().endswith(_AMQP_HEADER) or "/api/whoami" in line
+        sends_more = line.startswith("tcp-check send") and not is_greeting
         if sends_more or "quorum" in line:  # a publish, or a health endpoint about the queues' leaders
             return False
     return True

@@ -153,6 +153,17 @@ class Prediction:
     is_race: bool = False  # it fails only in some runs, so the plan names the defect and expects no failure
 
 
+@dataclass(frozen=True)
+class Risk:
+    """A promise outside the gate that a defect is expected to break, for the matches that ``when`` accepts.
+
+    No gate fails because of it, so ``rmqha fix`` drafts the rule's decision unasked, and tests it with that promise.
+    """
+
+    promise: str
+    when: Callable[[Match], bool]
+
+
 @dataclass(frozen=True, kw_only=True)
 class Rule:
     """Reports each line that matches ``pattern``, and a file in which no line matches ``required``.
@@ -173,6 +184,7 @@ class Rule:
     # To report the defect before anything has failed.
     warns: bool = False  # the files alone prove the defect, so ``rmqha config check`` and the preflight report it
     predicts: Prediction | None = None  # the plan reports it, with the promise that is expected to fail
+    risk: Risk | None = None
     source: str = ""  # the manual or source file that the warning cites
 
     # Where to search.

@@ -18,7 +18,7 @@ from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, normalise_address, read_vrrp
 from pytest_rmqha.config.lint.peers import find_node_name
 from pytest_rmqha.config.loading.endpoints import find_services
-from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
+from pytest_rmqha.config.loading.origin import Files, find_boot_definitions, find_imported_definitions
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
@@ -229,6 +229,17 @@ class StackContext:
         """Whether a broker may have the user guest."""
         is_defined = any(user.get("name") == GUEST for user in self.definitions.list_entries("users"))
         return is_defined or any(_find_default_user(files) == GUEST for files in self._broker_files)
+
+    @cached_property
+    def boot_users(self) -> frozenset[str]:
+        """The users that a broker has after a boot with an empty disk, without any peer."""
+        names = set()
+        for files in self._broker_files:
+            for file in find_boot_definitions(files):
+                names.update(str(user.get("name")) for user in read_definitions(file).get("users", ()))
+            if default_user := _find_default_user(files):
+                names.add(default_user)
+        return frozenset(names)
 
     @cached_property
     def definitions(self) -> Definitions:

@@ -16,6 +16,7 @@ BACKEND = "cluster_formation.peer_discovery_backend"
 NODES = "cluster_formation.classic_config.nodes."
 CLASSIC = ("classic_config", "classic", "config")
 """The names of the backend that reads a static list of nodes (rabbit.schema)."""
+KUBERNETES_BACKENDS = ("k8s", "kubernetes")
 FORMATION_MANUAL = "rabbitmq.com/docs/cluster-formation"
 PAUSE_NODES_PREFIX = "cluster_partition_handling.pause_if_all_down.nodes."
 STRATEGY_KEY = "cluster_partition_handling"

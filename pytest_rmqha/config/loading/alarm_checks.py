@@ -40,6 +40,8 @@ ASSUMED_REACTION = 10.0
 _AMQP_HEADER = "414d5150"
 _PARAMETER_WRITE = "PUT /api/global-parameters/"
 """An alarm blocks only publishers, so this write of the reference configuration succeeds during one."""
+_LOGIN_ONLY = re.compile(r"GET \S*/api/whoami\s")
+"""Matches the request of the membership check, which only logs in."""
 _SERVER_CHECKS = ("agent-check", "healthcheck")
 _BLIND_PORTS = (5671, 5672, 15672)
 """A broker accepts connections on these ports during an alarm."""
@@ -152,7 +154,7 @@ def _find_in_section(haproxy: ConfigFile, section: Section) -> Iterator[AlarmChe
         is_request = get_word(directive.words, 1).startswith("send")
         content = get_word(directive.words, 2)
         is_blind = content.lower().startswith(_AMQP_HEADER) or content.startswith(("AMQP", _PARAMETER_WRITE))
-        if is_request and not is_blind:
+        if is_request and not is_blind and not _LOGIN_ONLY.match(content):
             lines.append(directive.number)
     for server in section.servers:
         # Another port may belong to an agent that closes it during an alarm.

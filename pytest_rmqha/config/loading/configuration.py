@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
+from pytest_rmqha.config.haproxy.check_logins import CheckLogin, find_member_login
 from pytest_rmqha.config.keepalived.vrrp import find_other_vips
 from pytest_rmqha.config.loading.endpoints import (
     EntryPort,
@@ -130,6 +131,14 @@ class Configuration:
             for section, kind in NAMED_SECTIONS.items():
                 names |= {(kind, str(entry.get("name"))) for entry in definitions.get(section, ())}
         return names
+
+    @cached_property
+    def undeclared_member_login(self) -> CheckLogin | None:
+        """Return the login of HAProxy's membership check, unless the definitions create its user."""
+        login = find_member_login(self.balancers.values())
+        if login is None or ("user", login.user) in self.names:
+            return None
+        return login
 
     @property
     def export(self) -> ConfigFile | None:

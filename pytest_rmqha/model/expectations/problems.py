@@ -31,6 +31,8 @@ class Symptom(StrEnum):
     SESSIONS = "sessions"  # clients are not moved away from a failed broker
     PARTITION = "partition"  # the brokers react to a partition wrongly or too late
     ISOLATED_BROKER = "isolated broker"  # HAProxy keeps using a broker that has lost its peers
+    SECOND_CLUSTER = "second cluster"  # HAProxy sends clients to a broker that has returned with an empty disk
+    RELOAD = "reload"  # a reload of HAProxy ends established sessions
     STALL = "stall"  # clients wait too long for confirms or deliveries
     OPEN_ENDPOINTS = "open doors"  # an endpoint needs no login, or accepts the default one
     LOGINS = "logins"  # no user of the application has permissions

@@ -1,4 +1,7 @@
-"""Tests the drafted decisions with the promises that the patched files still fail."""
+"""Tests the drafted decisions with the promises that the patched files still fail.
+
+A decision against a *risk* is meant for a promise outside the gate. It needs that promise, and the whole gate too.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +33,12 @@ class DecisionEffect:
     undecided: tuple[Failure, ...] = ()
     caused: tuple[Failure, ...] = ()
     """The failures of checks that pass without the decisions."""
+    risks: tuple[str, ...] = ()
+    """The promises outside the gate that were run, together with all of the gate's."""
+    averted_risks: tuple[str, ...] = ()
+    """Those of them that have passed."""
+    unproven: tuple[str, ...] = ()
+    """The promises of such a run that have no result."""
 
     def list_repaired_labels(self, rule: str = "") -> list[str]:
         """Return the promises of which every failed test passes now: all, or those whose failures name this rule."""
@@ -53,12 +62,19 @@ def try_decisions(
     """Run the promises of these failures with the decisions applied. ``gate`` is the run without them."""
     if not decisions:
         return DecisionEffect()
+    risks = tuple(dict.fromkeys(decision.rule.risk.promise for decision in decisions if decision.rule.risk))
+    ids = select_scenarios(failures)
+    if not gate.has_started or not gate.is_finished:  # its result does not list all of its promises
+        risks = ()
+    elif risks:
+        ids = (*gate.list_ids(), *risks)
+
     revision = workspace.revision
     workspace.check_out(decisions[-1].after)
     try:
-        trial = run_scenarios(select_scenarios(failures), WITH_DECISIONS)
+        trial = run_scenarios(ids, WITH_DECISIONS)
     except HarnessError:  # the patch has its verdict all the same
-        return DecisionEffect(undecided=tuple(failures))
+        return DecisionEffect(undecided=tuple(failures), risks=risks, unproven=ids if risks else ())
     finally:
         workspace.check_out(revision)
 
@@ -79,4 +95,7 @@ def try_decisions(
         remaining=(*still_failing, *uncovered),
         undecided=tuple(undecided),
         caused=tuple(caused),
+        risks=risks,
+        averted_risks=tuple(promise for promise in risks if trial.has_passed(promise)),
+        unproven=tuple(promise for promise in ids if risks and trial.is_open(promise)),
     )

@@ -317,7 +317,7 @@ class Search:
         remaining = [*gate.failures, *contradicted]
         comparison = compare(remaining, gate, self._run_original(remaining)) if self.repairs else PatchEffect()
         named_rules = {rule: Basis.FAILURE for failure in remaining for rule in failure.rules}
-        decisions = self._draft_decisions(named_rules) if remaining else ()
+        decisions = self._draft_decisions(named_rules) if remaining else self._draft_risk_decisions()
         if not remaining:  # nothing calls for a decision, but the files still show these defects
             for rule, doubtful in self._doubtful.items():
                 if doubtful.basis is Basis.FILES:
@@ -366,12 +366,27 @@ class Search:
         for rule in ALL_RULES:
             if rule.id in self._doubtful:
                 drafts.append(self._try(rule, self._doubtful[rule.id].basis))
+            elif self._is_at_risk(rule):
+                drafts.append(self._try(rule, Basis.FAILURE))
             elif rule.edit and rule.edit.question:
                 drafts.append(self._try(rule, bases.get(rule.id, Basis.FILES)))
         if any(drafts):
             drafts += [self._try(applied.rule, applied.basis) for applied in self.repairs]
         self.workspace.check_out(revision)
         return tuple(draft for draft in drafts if draft is not None)
+
+    def _draft_risk_decisions(self) -> tuple[Repair, ...]:
+        """Return the only decisions that a stack needs which passes the gate."""
+        revision = self.workspace.revision
+        drafts = [self._try(rule, Basis.FAILURE) for rule in ALL_RULES if self._is_at_risk(rule)]
+        self.workspace.check_out(revision)
+        return tuple(draft for draft in drafts if draft is not None)
+
+    def _is_at_risk(self, rule: Rule) -> bool:
+        """Return whether the rule's defect is expected to break a promise outside the gate."""
+        if rule.risk is None:
+            return False
+        return any(map(rule.risk.when, match_configuration([rule], self.workspace.files, self.series)))
 
     def _list_settled_rules(self, remaining: Iterable[Failure], decisions: Sequence[Repair]) -> tuple[Rule, ...]:
         if not decisions:

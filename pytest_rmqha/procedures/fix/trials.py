@@ -8,6 +8,7 @@ from enum import Enum, auto
 from pathlib import Path
 
 from pytest_rmqha.config.source.findings import START as START
+from pytest_rmqha.scenarios.catalogue import order
 
 WHOLE_GATE: tuple[str, ...] = ()
 
@@ -69,6 +70,18 @@ class Trial:
         if promise == START:
             return self.has_started or self.has_failed_to_start
         return promise in self.decided_ids
+
+    def is_open(self, promise: str) -> bool:
+        """Return whether the promise was not run, or has a test without a result."""
+        return promise not in self.decided_ids or any(promise in test.ids for test in self.undecided)
+
+    def has_passed(self, promise: str) -> bool:
+        return not self.is_open(promise) and not any(promise in failure.ids for failure in self.failures)
+
+    def list_ids(self) -> list[str]:
+        """Return the promises that have run, with or without a result."""
+        undecided_ids = [promise for test in self.undecided for promise in test.ids]
+        return sorted({*self.decided_ids, *undecided_ids}, key=order)
 
     def has_failed(self, test: str) -> bool:
         return any(failure.test == test for failure in self.failures)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.haproxy.check_logins import MEMBER_USER
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile, Service
@@ -29,6 +30,7 @@ DEFINITIONS = RolloutPhase.DEFINITIONS
 PROXIES = RolloutPhase.PROXIES
 BROKERS = RolloutPhase.BROKERS
 
+CREATE_MEMBER_USER = f"First create the user {MEMBER_USER} (docs/empty-disk.md), or every broker goes out of service."
 REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a maintenance window instead of under load."
 
 
@@ -199,7 +201,15 @@ def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec, pla
     readers: tuple[str, ...] = ()
     if proxy.program == HAPROXY:
         readers = _find_programs_to_reload(step, [*old.members[proxy.service], *new.members[proxy.service]])
-    return _add_instructions(step, platform.change_proxy(_describe_change(step, readers)))
+    step = _add_instructions(step, platform.change_proxy(_describe_change(step, readers)))
+    if needs_member_user(old, new):
+        step = replace(step, notes=(CREATE_MEMBER_USER, *step.notes))
+    return step
+
+
+def needs_member_user(old: Configuration, new: Configuration) -> bool:
+    """Return whether the new health check logs in as a user that no step creates."""
+    return new.undeclared_member_login not in (None, old.undeclared_member_login)
 
 
 def _describe_change(step: RolloutStep, readers: tuple[str, ...] = ()) -> MemberChange:

@@ -7,9 +7,10 @@ from pathlib import Path
 from pytest_rmqha.base.advice import quote_path
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.procedures.rollout.steps import PROXIES, RolloutStep, choose_platform, plan_steps
+from pytest_rmqha.procedures.rollout.steps import PROXIES, RolloutStep, choose_platform, needs_member_user, plan_steps
 
 STANDBY_FIRST = "# Of the balancers, change the one that holds the VIP last."
+COMMENTED_OUT = "# The commands are commented out, because they do harm until you have created a user by hand."
 
 
 def format_deployment(before: Configuration, after: Configuration, copy: Path, folder: Path) -> list[str]:
@@ -25,6 +26,8 @@ def format_deployment(before: Configuration, after: Configuration, copy: Path, f
         if after.topology.vip and len(proxy_steps) > 1 and step is proxy_steps[0]:
             lines.append(STANDBY_FIRST)
         lines += _format_step(step, after)
+    if needs_member_user(before, after):
+        lines = [COMMENTED_OUT, *(line if line.startswith("#") else f"#   {line}" for line in lines)]
 
     working_folder = choose_platform(after).working_folder
     if not lines or working_folder is None:

@@ -53,11 +53,21 @@ def describe_question(decision: Repair) -> str:
 def describe_decision(decision: Repair, effect: DecisionEffect) -> str:
     """Return the question, and what the run with all decisions has shown about the failures that name this one."""
     own_effect = _describe_effect(effect, decision.rule.id)
+    risk = decision.rule.risk
+    if risk and risk.promise in effect.averted_risks:
+        own_effect = f"{risk.promise} is expected to fail without it, and has passed with it. {own_effect}".strip()
     return f"{describe_question(decision)} {own_effect or 'No run shows that it helps.'}"
 
 
 def describe_decisions(effect: DecisionEffect) -> str:
-    return f"Only the failed promises were run with the decisions. {_describe_effect(effect)}"
+    if not effect.risks:
+        return f"Only the failed promises were run with the decisions. {_describe_effect(effect)}"
+    sentences = [f"The whole gate and {', '.join(effect.risks)} were run with the decisions.", _describe_effect(effect)]
+    if effect.unproven:
+        sentences.append(f"No run has shown that the decisions do not harm: {format_list(effect.unproven, MAX_NAMES)}.")
+    elif not effect.remaining and not effect.caused:
+        sentences.append("Every promise has passed.")
+    return " ".join(filter(None, sentences))
 
 
 def _describe_effect(effect: DecisionEffect, rule: str = "") -> str:

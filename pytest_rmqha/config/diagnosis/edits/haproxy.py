@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.passwords import draft_password
+from pytest_rmqha.config.diagnosis.empty_disk import WRITING_USER
 from pytest_rmqha.config.diagnosis.rule import Match, edit
 from pytest_rmqha.config.editing.blocks import add_to_section
 from pytest_rmqha.config.editing.changes import Change, NotEditable
@@ -25,6 +26,7 @@ from pytest_rmqha.config.editing.lines import (
     replace_words,
 )
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, list_bind_addresses
+from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, MEMBER_USER
 from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.config.haproxy.parser import (
     PROXIES,
@@ -40,6 +42,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.objectives import HEARTBEAT
+from pytest_rmqha.model.topology import ServiceEndpoint
 
 AMQP_TLS_PORT = "5671"
 AMQP_HANDSHAKE = ("tcp-check send-binary 414d515000000901", "tcp-check expect binary 01")
@@ -49,7 +52,6 @@ MAXCONN = 1000
 CHECK_INTERVAL_SECONDS = 2
 CHECK_COUNTS = {"fall": 3, "rise": 2}
 FIRST_MONITOR_PORT = 8405
-CHECK_USER = "balancer-check"
 CHECK_TIMEOUT = "2s"
 WRITING_CHECK_TIMING = {"inter": "1s", "fall": "4"}
 
@@ -238,42 +240,96 @@ def _require_plain_port(section: Section) -> str:
 
 
 @edit(
-    f"Make the health check write to the metadata store as the new user {CHECK_USER}, which an isolated broker fails.",
+    f"Make the health check write to the metadata store as the new user {WRITING_USER}, "
+    "which an isolated broker fails.",
     caution="Create the user before you reload HAProxy, or the check takes every broker out of service.",
     question="May the balancers hold that user's random password, with which they can set policies and parameters?",
 )
 def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
     """Draft the check of docs/draining-an-isolated-node.md. Four failures outlast an election of the store's leader."""
     config = _get_config(match.context)
-    management = files.services.management
-    if management.tls:
-        raise NotEditable("it needs the management API without TLS")
-    password = draft_password(CHECK_USER)
+    management = _require_plain_management(files)
+    password = draft_password(WRITING_USER)
     for file in _find_files_for_user(files):
-        yield from append_entries(file, "users", [{"name": CHECK_USER, "password": password, "tags": "policymaker"}])
+        yield from append_entries(file, "users", [{"name": WRITING_USER, "password": password, "tags": "policymaker"}])
 
-    login = base64.b64encode(f"{CHECK_USER}:{password}".encode()).decode()
     request = (
-        rf"PUT {management.prefix}/api/global-parameters/{CHECK_USER} HTTP/1.0\r\nAuthorization: Basic {login}\r\n"
+        rf"PUT {management.prefix}/api/global-parameters/{WRITING_USER} HTTP/1.0\r\n{_draft_login(WRITING_USER)}\r\n"
         r"Content-Type: application/json\r\nContent-Length: 11\r\n\r\n{\"value\":1}"
     )
     for section in _list_amqp_backends(match.context):
-        if section.find_last("option", "httpchk"):
-            raise NotEditable(f"{section.name} has an HTTP check, which it would replace")
-        lines = [] if section.find_last("option", "tcp-check") else ["option tcp-check"]
-        steps = [line for line in section.lines if line.starts_with("tcp-check")]
-        if not steps:
-            lines += [_draft_amqp_connect(section), *AMQP_HANDSHAKE]
-        elif not section.find_last("tcp-check", "connect"):  # a check with several connections must begin with one
-            yield insert_before(config, steps[0].number, [_draft_amqp_connect(section)])
-        lines += [
-            f"tcp-check connect port {management.port}",
-            f'tcp-check send "{request}"',
-            'tcp-check expect rstring "^HTTP/1.[01] 20[14]"',
-        ]
+        changes, lines = _draft_request_step(config, section, management.port, request, statuses="20[14]")
+        yield from changes
         if not section.find_last("timeout", "check"):  # otherwise the whole check must end within inter
             lines.append(f"timeout check {CHECK_TIMEOUT}")
         yield from _time_writing_check(config, section, lines)
+
+
+@edit(
+    f"Make the health check log in as the new user {MEMBER_USER}, which a broker with an empty disk does not know.",
+    caution=(
+        f"Create the user by hand, with the tag {MEMBER_TAG}, before you reload HAProxy and whenever you rebuild the "
+        "cluster. Without it, or if the balancers cannot reach the management port, the check takes every broker out "
+        "of service. Follow docs/empty-disk.md."
+    ),
+    question="May the health of the brokers depend on their management API, and on a user that no file creates?",
+)
+def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
+    """Draft the check of docs/empty-disk.md. It involves no other node, so it also passes during a partition."""
+    config = _get_config(match.context)
+    section, _heading = _find_line(match)
+    management = _require_plain_management(files)
+    if ("user", MEMBER_USER) in files.names or MEMBER_USER in match.context.stack.boot_users:
+        raise NotEditable(f"your files already create the user {MEMBER_USER}")
+    if any(server.find_last("check", "no-check") != "check" for server in section.servers):
+        raise NotEditable(f"a server of {section.name} has no health check of its own")
+
+    request = rf"GET {management.prefix}/api/whoami HTTP/1.0\r\n{_draft_login(MEMBER_USER)}\r\n\r\n"
+    changes, lines = _draft_request_step(config, section, management.port, request, statuses="200")
+    yield from changes
+    yield insert_before(config, section.servers[0].line, lines)
+
+
+def _require_plain_management(files: Configuration) -> ServiceEndpoint:
+    if files.services.management.tls:
+        raise NotEditable("it needs the management API without TLS")
+    return files.services.management
+
+
+def _draft_login(user: str) -> str:
+    encoded = base64.b64encode(f"{user}:{draft_password(user)}".encode()).decode()
+    return f"Authorization: Basic {encoded}"
+
+
+def _draft_request_step(
+    config: ConfigFile, section: Section, port: int, request: str, *, statuses: str
+) -> tuple[list[Change], list[str]]:
+    """Add an HTTP request to the end of a section's check.
+
+    Return the changes to the steps that it has, and the lines to insert above its first server.
+    """
+    if section.find_last("option", "httpchk"):
+        raise NotEditable(f"{section.name} has an HTTP check, which it would replace")
+    if section.find_last("option", "external-check"):
+        raise NotEditable(f"{section.name} has an external check, which it would replace")
+    steps = [line for line in section.lines if line.starts_with("tcp-check")]
+    if not steps and section.find_last("tcp-check"):
+        raise NotEditable(f"{section.name} inherits the steps of its check, which it would replace")
+    if steps and steps[-1].number > section.servers[0].line:
+        raise NotEditable(f"the check of {section.name} has steps below a server")
+
+    changes: list[Change] = []
+    lines = [] if section.find_last("option", "tcp-check") else ["option tcp-check"]
+    if not steps:
+        lines += [_draft_amqp_connect(section), *AMQP_HANDSHAKE]
+    elif not section.find_last("tcp-check", "connect"):  # a check with several connections must begin with one
+        changes.append(insert_before(config, steps[0].number, [_draft_amqp_connect(section)]))
+    lines += [
+        f"tcp-check connect port {port}",
+        f'tcp-check send "{request}"',
+        f'tcp-check expect rstring "^HTTP/1.[01] {statuses}"',
+    ]
+    return changes, lines
 
 
 def _find_files_for_user(files: Configuration) -> list[ConfigFile]:

@@ -6,6 +6,7 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     definitions,
     definitions_import,
     definitions_policies,
+    empty_disk,
     haproxy_checks,
     haproxy_httpchk,
     haproxy_stats,

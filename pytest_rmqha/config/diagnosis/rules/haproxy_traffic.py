@@ -276,6 +276,18 @@ rule(
     example=Example(before=haproxy_cfg("maxconn 5"), after=haproxy_cfg("maxconn 5000")),
 )
 rule(
+    id="haproxy.hard-stop",
+    pattern=r"\s*(hard-stop-after|mworker-max-reloads)\s",
+    all_sections=True,
+    symptoms=[Symptom.RELOAD],
+    message="the sessions that were open at a reload are cut, so their clients must reconnect",
+    fix="Remove the line, so that each old worker runs until its last client has left.",
+    example=Example(
+        before=text_file("haproxy.cfg", "global", "    hard-stop-after 5s", "listen amqp", f"    {SERVER_LINE}"),
+        after=text_file("haproxy.cfg", "global", "listen amqp", f"    {SERVER_LINE}"),
+    ),
+)
+rule(
     id="haproxy.retries-off",
     pattern=r"\s*(retries\s+0|no\s+option\s+redispatch)\b",
     rank=2,

@@ -9,13 +9,19 @@ from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import BROKERS, Example, changed_setting, rabbitmq_conf
 from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule
 from pytest_rmqha.config.diagnosis.rules.release_series import get_version
-from pytest_rmqha.config.lint.peers import BACKEND, FORMATION_MANUAL, NODES, find_node_name, get_backend_name
+from pytest_rmqha.config.lint.peers import (
+    BACKEND,
+    FORMATION_MANUAL,
+    KUBERNETES_BACKENDS,
+    NODES,
+    find_node_name,
+    get_backend_name,
+)
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.series import KHEPRI
 
 NODE_TYPE = "cluster_formation.node_type"
-KUBERNETES_BACKENDS = ("k8s", "kubernetes")
 _PEER_LINES = [f"{NODES}{number} = rabbit@{host}" for number, host in enumerate(BROKERS, 1)]
 
 

@@ -7,12 +7,14 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
+from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.faults.vip import haproxy_reloaded
+from pytest_rmqha.faults.vip import haproxy_reloaded, list_haproxy_workers
 from pytest_rmqha.workload.history import PROBER, Connect
 from tests.mutation.scenarios import SUITES
 
+HARD_STOP = Location("haproxy.cfg", 5, "hard-stop-after 1h", why="sessions are cut", fix="Remove it.")
 PROBES = (Connect(PROBER, 1, 0.1, True), Connect(PROBER, 11, 0.1, True))
 
 
@@ -22,16 +24,66 @@ def suite(monkeypatch):
     return importlib.import_module("test_7_reload_and_outage")
 
 
-@pytest.mark.parametrize(("times", "outcome"), [((1,), Outcome.HELD), ((1, 12), Outcome.BROKEN)])
-def test_a_client_must_not_connect_again_after_the_reload(suite, times, outcome):
+@pytest.fixture
+def experiment(suite):
+    return importlib.import_module("experiments.balancers.reload")
+
+
+def build_reload(experiment, *, ended=(), cutting_lines=()):
+    return experiment.Reload(
+        history=Mock(),
+        watched=5,
+        sessions=experiment.Sessions(established=frozenset({"idle"}), ended=frozenset(ended)),
+        holders=("lb1", "lb1"),
+        vip_moves=0,
+        cutting_lines=cutting_lines,
+    )
+
+
+@pytest.mark.parametrize(("times", "ended"), [((1,), set()), ((1, 12), {"idle"}), ((1, 16), set())])
+def test_session_has_ended_if_its_client_connects_while_the_reload_is_watched(experiment, times, ended):
     connects = (*PROBES, *(Connect("idle", at, 0.1, True) for at in times))
 
-    assert suite.check_sessions(connects, 10).outcome is outcome
+    assert experiment.follow_sessions(connects, reloaded_at=10, watched_until=15).ended == ended
 
 
-def test_a_reload_without_sessions_is_undecided(suite):
+def test_a_reload_without_sessions_is_undecided(experiment):
     with pytest.raises(NoVerdict, match="no client was connected"):
-        suite.check_sessions(PROBES, 10)
+        experiment.follow_sessions(PROBES, reloaded_at=10, watched_until=15)
+
+
+def test_ended_session_fails_the_nightly_promise_at_the_line_that_cuts_it(suite, experiment):
+    diagnosis = Diagnosis((HARD_STOP,))
+
+    kept = suite.check_sessions(build_reload(experiment), lambda _: diagnosis)
+    cut = suite.check_sessions(build_reload(experiment, ended=["idle"]), lambda _: diagnosis)
+
+    assert kept.outcome is Outcome.HELD
+    assert cut.outcome is Outcome.BROKEN
+    assert cut.locations == (HARD_STOP,)
+
+
+def test_line_that_cuts_sessions_is_a_known_risk_even_if_no_cut_was_seen(experiment):
+    (risk,) = build_reload(experiment, cutting_lines=(HARD_STOP,)).list_risks()
+
+    assert (risk.kind, risk.names) == ("known_risk", ("hard-stop-after 1h (haproxy.cfg:5)",))
+
+
+def test_cut_without_such_a_line_is_a_known_risk_too(experiment):
+    assert build_reload(experiment).list_risks() == []
+    assert len(build_reload(experiment, ended=["idle"]).list_risks()) == 1
+
+
+@pytest.mark.parametrize(("hard_stops", "watched"), [([], 5), ([1], 5), ([5], 7), ([15], 17), ([3600], 5)])
+def test_watch_includes_a_hard_stop_that_comes_soon(experiment, hard_stops, watched):
+    assert experiment.choose_watch(hard_stops) == watched
+
+
+@pytest.mark.parametrize(
+    ("processes", "workers"), [("7 (haproxy) S 1\n9 (haproxy) S 7\n", ["9"]), ("7 (haproxy) S 1\n", [])]
+)
+def test_haproxy_has_workers_only_below_a_master(processes, workers):
+    assert list_haproxy_workers(Mock(**{"run.return_value": processes})) == workers
 
 
 def test_a_reload_is_in_effect_only_with_a_new_process():

@@ -1,0 +1,43 @@
+"""The diagnosis rule for a health check that admits a broker which has lost its cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.edits.haproxy import check_membership
+from pytest_rmqha.config.diagnosis.empty_disk import explain_no_rejoin, list_unguarded_backends
+from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, haproxy_cfg
+from pytest_rmqha.config.diagnosis.rule import Match, Place, Risk, finder_rule
+from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.objectives import USUAL_BROKERS
+
+_SECOND_SERVER = SERVER_LINE.replace("rmq1", "rmq2")
+_MEMBER_LOGIN = "http-check send hdr Authorization 'Basic Y2x1c3Rlci1tZW1iZXI6UEFTU1dPUkQ='"  # cluster-member:PASSWORD
+
+
+def _cannot_rejoin(match: Match) -> bool:
+    """Return whether the failure is expected. With two brokers, its promise cannot be tested."""
+    stack = match.context.stack
+    return len(stack.brokers) >= USUAL_BROKERS and bool(explain_no_rejoin(stack))
+
+
+@finder_rule(
+    id="haproxy.no-membership-check",
+    pattern=r"\s*(tcp-check|http-check|option\s+httpchk)\s",
+    symptoms=[Symptom.SECOND_CLUSTER],
+    risk=Risk("C17", when=_cannot_rejoin),
+    message="its health check passes on a broker that has started as a cluster of one",
+    fix="Make the check log in as a user that no file creates (see docs/empty-disk.md).",
+    edit=check_membership,
+    example=Example(
+        before=haproxy_cfg(_SECOND_SERVER),
+        after=haproxy_cfg("option httpchk GET /api/whoami", _MEMBER_LOGIN, f"{_SECOND_SERVER} port 15672"),
+    ),
+)
+def find_unguarded_backends(context: Context) -> Iterator[Place]:
+    if context.haproxy is None:
+        return
+    for backend in list_unguarded_backends(context):
+        heading = backend.lines[0]
+        yield Place(file=context.haproxy, number=heading.number, text=" ".join(heading.words))

@@ -1,0 +1,61 @@
+"""Finds the users as which HAProxy's health checks log in to the management API."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from pytest_rmqha.config.haproxy.parser import Section, read_sections
+from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member
+
+MEMBER_USER = "cluster-member"
+"""The user of the membership check. No file creates it, so a broker that starts with an empty disk rejects it."""
+MEMBER_TAG = "management"
+"""The least that a user needs to log in to the management API."""
+
+_BASIC_LOGIN = re.compile(r"\bBasic\s+(?P<encoded>[A-Za-z0-9+/]+=*)")
+"""Matches ``Basic Z3Vlc3Q6Z3Vlc3Q=``."""
+
+
+@dataclass(frozen=True)
+class CheckLogin:
+    user: str
+    password: str = field(repr=False)
+
+
+def list_check_lines(section: Section) -> list[str]:
+    """Return the lines of a section that may send a request as part of a health check."""
+    directives = [
+        *section.find_all("tcp-check"),
+        *section.find_all("http-check"),
+        *section.find_all("option", "httpchk"),
+    ]
+    return [" ".join(directive.words) for directive in directives]
+
+
+def list_check_logins(section: Section) -> Iterator[CheckLogin]:
+    """Yield the logins that the section's checks state. One in a variable without a value is left out."""
+    for line in list_check_lines(section):
+        for header in _BASIC_LOGIN.finditer(line):
+            try:
+                user, separator, password = base64.b64decode(header["encoded"]).decode().partition(":")
+            except (binascii.Error, UnicodeDecodeError):
+                continue
+            if separator:
+                yield CheckLogin(user, password)
+
+
+def find_member_login(balancers: Iterable[Sequence[ConfigFile]]) -> CheckLogin | None:
+    """Return the first login as ``MEMBER_USER`` in the files of these balancers."""
+    for files in balancers:
+        config = find_haproxy_config(files)
+        if config is None:
+            continue
+        for section in read_sections(config, get_member(files).environment):
+            for login in list_check_logins(section):
+                if login.user == MEMBER_USER:
+                    return login
+    return None

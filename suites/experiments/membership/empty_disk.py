@@ -1,0 +1,287 @@
+"""Lets a broker return with an empty disk, as after a reinstalled host or a deleted volume.
+
+Nobody has told its peers to forget it. It may rejoin them, never open its ports, or serve clients as a cluster of one.
+The broker is then called *alone*, and what it confirms never reaches the consumers of the real cluster.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum, auto
+from urllib.parse import quote
+
+from experiments.probes.backup_servers import sole_active_broker
+from experiments.waits import poll_for_last_answer, time_match
+from pytest_rmqha.checkers.logs import ENDED
+from pytest_rmqha.faults.membership import running_by_itself
+from pytest_rmqha.faults.node import has_exited
+from pytest_rmqha.scenarios.stage import LOAD_USER
+from pytest_rmqha.stack.cluster import format_ra_name
+from pytest_rmqha.testing import (
+    Fault,
+    HarnessError,
+    Node,
+    NoVerdict,
+    PortState,
+    Replicas,
+    ServiceState,
+    Stage,
+    ToolFailed,
+    Workload,
+    await_match,
+    dialling,
+    format_list,
+    require,
+    seconds,
+)
+
+QueueName = tuple[str, str]  # the vhost and the name
+
+BACKLOG = "quorum.backlog"
+BACKLOG_SIZE = 500
+NEW_CLIENTS = 12
+MESSAGES_PER_CLIENT = 5
+NEW_CLIENT_PREFIX = "new."
+
+BOOTED_WITHIN = seconds(180)  # peer discovery of 3.13 gives up after about a minute
+REPLICAS_WITHIN = seconds(60)
+WATCH_HEALTH_CHECKS = seconds(20)
+
+# The places in which a broker keeps its state. The first ones contain the others, unless the settings move those.
+STATE_PATHS_QUERY = (
+    "[application:get_env(Application, Key) || {Application, Key} <- "
+    "[{mnesia, dir}, {rabbit, data_dir}, {ra, data_dir}, {osiris, data_dir}, {rabbit, feature_flags_file}]]."
+)
+QUOTED_PATH = re.compile(r'"(/[^"]+)"')  # {ok,"/var/lib/rabbitmq/mnesia/rabbit@rmq1"}
+# Deletes each file that is given, and the content of each folder, which may be a mount point.
+EMPTY_SCRIPT = 'for path; do if [ -d "$path" ]; then find "$path" -mindepth 1 -delete; else rm -f "$path"; fi; done'
+MARKER = "rmqha-old-disk"
+LOGINS_FILE = "/tmp/rmqha-logins.json"
+# Counts the messages in the node's own replica of a quorum queue. The placeholder takes the bytes of its Ra name.
+REPLICA_DEPTH_QUERY = (
+    "Member = {{binary_to_atom(<<{}>>, utf8), node()}}, "
+    "{{ok, {{_, Count}}, _}} = ra:local_query(Member, fun rabbit_fifo:query_messages_total/1), Count."
+)
+REJECTED_BY_CHECK = ("L7RSP", "L7STS", "PROCERR")
+"""HAProxy's results for a health check that got the wrong answer, as opposed to none."""
+
+
+class Arrival(Enum):
+    """What the broker does after its boot."""
+
+    REJOINED = auto()
+    ALONE = auto()
+    STAYED_DOWN = auto()
+
+
+@dataclass(frozen=True)
+class SecondCluster:
+    """How far clients get to a broker that is alone."""
+
+    amqp_servers: tuple[str, ...]  # those that HAProxy has UP for it, such as "amqp/rmq1 on lb1"
+    other_servers: tuple[str, ...]  # the same for its other protocols, apart from the management API
+    messages: int  # that it took from the new clients
+
+
+def choose_victim(stage: Stage) -> Node:
+    """Return the broker whose return is the most dangerous: the only active one, or one that the others join."""
+    without_script = [node for node in stage.cluster.nodes if not node.has_start_script]
+    return sole_active_broker(stage) or (without_script or stage.cluster.nodes)[0]
+
+
+def returned_empty(node: Node) -> Fault:
+    """Kill the broker, delete its state, and start it again. There is no heal: the caller discards the stack.
+
+    A file in its data directory shows whether the disk is still the old one.
+    """
+    paths = list(dict.fromkeys(QUOTED_PATH.findall(node.evaluate(STATE_PATHS_QUERY))))
+    require(paths, f"{node} did not report its data directory")
+    marker = f"{paths[0]}/{MARKER}"
+    node.run("touch", marker, user="root")
+
+    def inject() -> None:
+        node.kill()
+        await_match(lambda: has_exited(node), bool, what=f"{node} to exit", within=seconds(20))
+        node.offline("sh", "-ec", EMPTY_SCRIPT, "sh", *paths)
+        node.start()
+
+    return Fault(
+        title=f"{node} killed, and started with an empty disk",
+        inject=inject,
+        heal=lambda: None,
+        in_effect=lambda: node.try_run("test", "!", "-e", marker, user="root").code == 0,
+        is_gone=lambda: True,
+        targets=(node.service,),
+    )
+
+
+def await_arrival(stage: Stage, node: Node) -> Arrival:
+    """Wait for the end of the broker's boot. Raise NoVerdict if it is still booting, because it may yet serve."""
+
+    def accepts_clients() -> bool:
+        is_open = dialling.probe(node.address, node.services.amqp.port) == PortState.OPEN
+        return is_open and not node.runs_start_script()
+
+    what = f"{node} to boot with its empty disk"
+    booted_at = time_match(stage, accepts_clients, bool, what, within=BOOTED_WITHIN, every=0.5, ignore=(HarnessError,))
+    if math.isfinite(booted_at):
+        return Arrival.ALONE if running_by_itself(node) == {node.name} else Arrival.REJOINED
+    if _has_failed_for_good(stage, node):
+        return Arrival.STAYED_DOWN
+    raise NoVerdict(f"{node} was still booting after {BOOTED_WITHIN}, so it is unknown whether it would get clients")
+
+
+def _has_failed_for_good(stage: Stage, node: Node) -> bool:
+    """Return whether the broker has exited, fails one boot after another, or was left stopped by its start script."""
+    failed_boots = [line for line in node.read_log(stage.started) if ENDED.search(line)]
+    if node.state() != ServiceState.RUNNING or len(failed_boots) > 1:
+        return True
+    return node.evaluate("rabbit_boot_state:get().").strip() == "stopped"
+
+
+def count_replicas(via: Node) -> dict[QueueName, int]:
+    """Return the number of synchronised replicas of each queue that has several."""
+    counts = {(str(queue["vhost"]), str(queue["name"])): len(Replicas.of(queue).in_sync) for queue in via.api.queues()}
+    return {queue: count for queue, count in counts.items() if count > 1}
+
+
+def await_replicas(stage: Stage, node: Node, keeper: Node, before: Mapping[QueueName, int]) -> list[str]:
+    """Wait for the replicas of a broker that has rejoined. Return a description of each that is missing.
+
+    The management API calls a quorum queue's replica online as soon as it runs, so its backlog is counted too.
+    """
+
+    def list_missing() -> list[str]:
+        missing = []
+        counts = count_replicas(keeper)
+        for (vhost, name), expected in before.items():
+            if counts.get((vhost, name), 0) < expected:
+                missing.append(f"{name} in {vhost} has fewer than its {expected} replicas")
+        depth = _count_in_replica(stage, node, BACKLOG)
+        if depth != BACKLOG_SIZE:
+            missing.append(f"{node} has {depth} of the {BACKLOG_SIZE} messages of {BACKLOG}")
+        if not _has_same_definitions(stage, node, keeper):
+            missing.append(f"{node} does not have the definitions of {keeper}")
+        return missing
+
+    what = f"the replicas of {node}"
+    with stage.timeline.waiting(what):
+        missing = poll_for_last_answer(
+            list_missing,
+            lambda missing: not missing,
+            default=None,
+            what=what,
+            within=REPLICAS_WITHIN,
+            every=1,
+            ignore=(HarnessError,),
+        )
+    if missing is None:
+        raise NoVerdict(f"{keeper} did not report the replicas of its queues")
+    return missing
+
+
+def _has_same_definitions(stage: Stage, node: Node, keeper: Node) -> bool:
+    expected = stage.cluster.definitions_digest(keeper)
+    try:
+        return stage.cluster.definitions_digest(node) == expected
+    except ToolFailed:  # it may not even know the test's user
+        return False
+
+
+def _count_in_replica(stage: Stage, node: Node, queue: str) -> int:
+    """Return the number of messages in the node's replica of a quorum queue, which is 0 if it has none."""
+    name = format_ra_name(stage.cluster.vhost, queue)
+    try:
+        return int(node.evaluate(REPLICA_DEPTH_QUERY.format(",".join(map(str, name.encode())))))
+    except ToolFailed:
+        return 0
+
+
+def publish_as_new_clients(workload: Workload) -> None:
+    for number in range(NEW_CLIENTS):
+        workload.publish_some(workload.queue, MESSAGES_PER_CLIENT, stream=f"{NEW_CLIENT_PREFIX}{number}")
+
+
+def probe_second_cluster(stage: Stage, workload: Workload, node: Node, keeper: Node) -> SecondCluster:
+    """Publish through the entry point while the broker is alone, and count what arrives there.
+
+    Raise NoVerdict if nothing does, unless HAProxy shows why.
+    """
+    copy_login_and_queue(stage, workload.queue, source=keeper, target=node)
+    amqp_servers = _await_servers_up(stage, node)
+    other_servers = set(_list_servers_up(stage, node)) - set(amqp_servers)
+    other_servers -= set(_list_servers_up(stage, node, node.services.management.port))
+    publish_as_new_clients(workload)
+    messages = stage.cluster.depth(workload.queue, via=node)
+
+    require(running_by_itself(node) == {node.name}, f"{node} joined its peers while it was probed as a cluster of one")
+    if not amqp_servers and not messages:
+        _require_rejection(stage, node)
+    return SecondCluster(amqp_servers=amqp_servers, other_servers=tuple(sorted(other_servers)), messages=messages)
+
+
+def copy_login_and_queue(stage: Stage, queue: str, *, source: Node, target: Node) -> None:
+    """Give the broker what the test's clients need, as definitions or an application would for real ones."""
+    vhost = stage.cluster.vhost
+    names = (source.api.get("whoami")["name"], LOAD_USER)
+    everything = {"configure": ".*", "write": ".*", "read": ".*"}
+    definitions = {
+        "users": [source.api.get(f"users/{quote(name, safe='')}") for name in names],
+        "vhosts": [{"name": vhost}],
+        "permissions": [{"user": name, "vhost": vhost, **everything} for name in names],
+    }
+    target.write_file(LOGINS_FILE, json.dumps(definitions))
+    target.run("rabbitmqctl", "import_definitions", LOGINS_FILE)
+
+    def declare() -> bool:
+        target.api.put_queue(vhost, queue, {"x-queue-type": "classic"}, durable=True, node=None)
+        return stage.cluster.depth(queue, via=target) == 0
+
+    what = f"{target} to accept the test's users and queue"
+    await_match(declare, bool, what=what, within=seconds(30), ignore=(HarnessError, KeyError))
+
+
+def _list_servers_up(stage: Stage, node: Node, port: int | None = None) -> tuple[str, ...]:
+    """Return the broker's servers to which a balancer would send clients. One without a check is always among them."""
+    servers = []
+    for balancer in stage.balancers:
+        states = balancer.in_service()
+        for server in sorted(balancer.servers_of(node, port)):
+            if not states[server].startswith(("DOWN", "NOLB", "MAINT")):
+                servers.append(f"{server} on {balancer}")
+    return tuple(servers)
+
+
+def _list_amqp_ports(node: Node) -> set[int]:
+    listeners = node.api.get("overview")["listeners"]
+    return {int(listener["port"]) for listener in listeners if listener["protocol"] in ("amqp", "amqp/ssl")}
+
+
+def _await_servers_up(stage: Stage, node: Node) -> tuple[str, ...]:
+    """Watch the health checks until a balancer has the broker UP for AMQP. Return those servers."""
+    if not stage.balancers:
+        return ()
+    ports = _list_amqp_ports(node) | {node.services.amqp.port}
+
+    def list_up() -> tuple[str, ...]:
+        return tuple(server for port in sorted(ports) for server in _list_servers_up(stage, node, port))
+
+    time_match(stage, list_up, bool, f"the health checks of {node}", within=WATCH_HEALTH_CHECKS, every=0.2)
+    return list_up()
+
+
+def _require_rejection(stage: Stage, node: Node) -> None:
+    """Raise NoVerdict unless every proxy is an HAProxy whose health check has reached the broker and rejected it."""
+    unclear = [str(proxy) for proxy in stage.entry_proxies if proxy not in stage.balancers]
+    for balancer in stage.balancers:
+        checks = balancer.page.checks()
+        results = [checks[server] for server in balancer.servers_of(node) if checks[server]]
+        if not any(result in REJECTED_BY_CHECK for result in results):
+            unclear.append(str(balancer))
+    if unclear or not stage.balancers:
+        proxies = format_list(unclear) or "the entry point"
+        raise NoVerdict(f"no test client reached {node}, which is alone, but no health check of {proxies} rejects it")

@@ -1,0 +1,42 @@
+"""The promise that a change of HAProxy's configuration can be deployed while clients are connected."""
+
+import pytest
+from experiments.balancers.reload import NO_MASTER, reload_haproxy
+
+from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.session.notes import add_run_notes
+from pytest_rmqha.testing import (
+    BALANCER_FAILOVER,
+    NOT_TESTED,
+    Note,
+    build_checkers,
+    check_vip_stays,
+    judge,
+    observes,
+    verify,
+)
+
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes", "proxy_amqp", "haproxy", "quorum")]
+
+
+@pytest.mark.rmq_scenario(
+    "G23",
+    title="a reload of HAProxy loses no messages and leaves the VIP in place",
+    situation="HAProxy reloaded",
+    runs_with="balancers",
+)
+@observes(reload_haproxy)
+def test_reload_of_haproxy_loses_no_messages_and_keeps_the_vip(
+    request, rmq_observe, rmq_budget, rmq_diagnose, rmq_note
+):
+    """HAProxy's master gets SIGUSR2 under load. The VIP must stay, and clients must be served without a long pause.
+    A setting that cuts the established sessions is a known risk."""
+    reload = rmq_observe(reload_haproxy)
+
+    if reload is None:
+        add_run_notes(request.config, Note(NOT_TESTED, f"a reload of HAProxy, which {NO_MASTER}"))
+        deselect(request.node, NO_MASTER)
+    rmq_note(*reload.list_risks())
+    if vip_checks := check_vip_stays(reload.holders, reload.vip_moves):
+        judge(*vip_checks)
+    verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))

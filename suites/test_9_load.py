@@ -9,7 +9,10 @@ import pytest
 from experiments.balancers.failover import takeover_time
 from experiments.waits import count_confirmed, time_match
 
+from pytest_rmqha.config.diagnosis.capacity.judging import explain_excess, locate_shortfalls
+from pytest_rmqha.config.diagnosis.capacity.stack import ClientLimits
 from pytest_rmqha.execution.overload import excuse_time_limit
+from pytest_rmqha.session.capacity import get_client_limits
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
@@ -21,6 +24,7 @@ from pytest_rmqha.testing import (
     Count,
     HarnessError,
     Node,
+    NoVerdict,
     Stage,
     Verdict,
     Workload,
@@ -51,6 +55,7 @@ LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')  # {<<"Last Log Index">>,102003
 
 ROLE = "storm"  # the name under which the workload runs the reconnecting clients
 CLIENTS = 1000
+OTHER_CLIENTS = 2  # at least the publisher and the consumer of the workload
 COUNT_MATCHES = 'cat /proc/net/tcp* | grep -c -e "$1" || true'
 """Counts the kernel's TCP sockets that match the pattern $1. grep exits with 1 if there is none."""
 
@@ -164,8 +169,9 @@ def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
 )
 @pytest.mark.rmq_requires("vip", "vip_amqp", "two_balancers")
 @experiment(seconds=30)
-def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_thousand_clients_reconnect_after_the_vip_moves(pytestconfig, rmq_stage, rmq_budget, rmq_diagnose):
     """Kill the VIP holder's host, so that all its clients reconnect at once."""
+    limits = get_client_limits(pytestconfig)
     holder = rmq_stage.vip.holder()
     successor = rmq_stage.vip.other(holder)
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"), quiet_clients=False).shorten_heartbeats()
@@ -175,7 +181,7 @@ def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget,
         workload.crowd(ROLE, CLIENTS)
         old_connections = await_clients(workload, stale=frozenset())
         baseline = clock.now() - began
-        require_clients_through(rmq_stage, workload, holder, old_connections)
+        require_clients_through(rmq_stage, workload, holder, old_connections, limits)
         old_connections |= list_connections(workload)  # a client may have reconnected meanwhile
 
         with rmq_stage.chaos.inject(balancer_host_killed(holder, rmq_stage.vip)):
@@ -242,14 +248,23 @@ def await_listed(cluster: Cluster, workload: Workload, *, stale: frozenset[str],
     )
 
 
-def require_clients_through(stage: Stage, workload: Workload, holder: Balancer, connections: frozenset[str]) -> None:
+def require_clients_through(
+    stage: Stage, workload: Workload, holder: Balancer, connections: frozenset[str], limits: ClientLimits
+) -> None:
+    """Raise NoVerdict unless every client is connected. It names the lines that admit too few, if there are any."""
     served = min(count_listed(stage.cluster, connections), count_sessions(stage, holder))
-    _, error = workload.census(ROLE)
-    require(
-        served >= CLIENTS,
-        f"only {served} of {CLIENTS} clients were connected through {holder} before the fault (last error: "
-        f"{error or 'none'}); check maxconn, connection limits and the limits of open files",
+    if served >= CLIENTS:
+        return
+
+    _, last_error = workload.census(ROLE)
+    needed = CLIENTS + OTHER_CLIENTS
+    cause = explain_excess(limits, needed) or "check maxconn, connection limits and the limits of open files"
+    error = NoVerdict(
+        f"precondition not met: only {served} of {CLIENTS} clients were connected through {holder} before the fault "
+        f"(last error: {last_error or 'none'}); {cause}"
     )
+    error.locations = locate_shortfalls(limits.network, needed)
+    raise error
 
 
 def count_sessions(stage: Stage, balancer: Balancer) -> int:

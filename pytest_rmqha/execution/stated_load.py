@@ -39,10 +39,11 @@ class LoadNotStarted(NoVerdict):
 
 
 @contextlib.contextmanager
-def carry_load(stage: Stage, load: Load | None) -> Iterator[None]:
+def carry_load(stage: Stage, load: Load | None, excess: str = "") -> Iterator[None]:
     """Keep the stack under ``load`` during the block, and record the result as ``stage.load``.
 
-    The block runs even if the load falls short, because it may still show a lost message.
+    The block runs even if the load falls short, because it may still show a lost message. ``excess`` names a
+    limit that the load's connections exceed. They are then left out, or they would lock out the experiment's clients.
     """
     if load is None:
         yield
@@ -50,9 +51,11 @@ def carry_load(stage: Stage, load: Load | None) -> Iterator[None]:
 
     run = LoadRun()
     stage.load = run
-    generator = LoadGenerator(stage, load)
+    generator = LoadGenerator(stage, replace(load, connections=0) if excess else load)
     try:
         _start_and_measure(stage, generator, run)
+        if excess:
+            run.problem = f"the stated load ran without its {load.connections:,} connections, because {excess}"
         try:
             yield
         except HarnessError:  # the scenario has no verdict, but a loss must not wait for its repetition

@@ -1,4 +1,4 @@
-"""Notes qualify a verdict without changing it: what was assumed, not tested or repeated, or is at risk."""
+"""Notes qualify a verdict without changing it: what was assumed, not tested or repeated, limited or at risk."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ class NoteKind(StrEnum):
     """The kinds of note as they are stored, the most important first."""
 
     KNOWN_RISK = "known_risk"
+    CLIENT_LIMIT = "client_limit"
     ASSUMPTION = "assumption"
     LOSS_BY_DESIGN = "loss_by_design"
     NOT_TESTED = "not_tested"
@@ -19,6 +20,7 @@ class NoteKind(StrEnum):
 
 
 KNOWN_RISK = NoteKind.KNOWN_RISK
+CLIENT_LIMIT = NoteKind.CLIENT_LIMIT
 ASSUMPTION = NoteKind.ASSUMPTION
 LOSS_BY_DESIGN = NoteKind.LOSS_BY_DESIGN
 NOT_TESTED = NoteKind.NOT_TESTED

@@ -68,6 +68,8 @@ class Trait(StrEnum):
     """It fails a deployment that cannot lose a broker. One scenario has this trait."""
     PODS = auto()
     """It judges the volumes and the start order in Kubernetes resources. One scenario has this trait."""
+    CAPACITY = auto()
+    """It compares the limits on clients with the agreement's connections. One scenario has this trait."""
     SINGLE_BROKER = auto()
     """Its result shows that the stack had only one broker."""
     POWER_CUT = auto()

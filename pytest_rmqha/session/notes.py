@@ -25,6 +25,7 @@ from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, REPEATE
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
+from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks, list_member_user_assumptions
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
@@ -81,7 +82,7 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     """Return the test's notes. They include those of the whole run, so that no selection, shard or merge drops them."""
     stash = item.config.stash
     if _NOTES not in stash and CONFIGURATION in stash:
-        stash[_NOTES] = _list_run_notes(stash[SETTINGS], stash[CONFIGURATION])
+        stash[_NOTES] = [*_list_run_notes(stash[SETTINGS], stash[CONFIGURATION]), state_client_limit(item.config)]
     notes = [*stash.get(_NOTES, []), *stash.get(_STACK_NOTES, []), *item.stash.get(_NOTES, [])]
     return tuple(merge_notes([*notes, *_list_patch_notes(item.config)]))
 

@@ -13,6 +13,7 @@ from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.results.untested import SINGLE_BROKER
 from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
+from pytest_rmqha.session.capacity import check_stated_connections, get_stated_connections
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
 
@@ -37,6 +38,8 @@ def predict_failure(config: pytest.Config) -> str:
     if CONFIGURATION not in config.stash or config.stash[SETTINGS].subject == SINGLE_BROKER:
         return ""
     verdicts = [(Trait.REDUNDANCY, check_session(config)), *((Trait.PODS, verdict) for verdict in check_pods(config))]
+    if get_stated_connections(config):
+        verdicts.append((Trait.CAPACITY, check_stated_connections(config)))
     lines = []
     for trait, verdict in verdicts:
         if verdict.outcome is Outcome.BROKEN:

@@ -34,6 +34,7 @@ from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.agreement import get_objectives
+from pytest_rmqha.session.capacity import explain_excess_connections
 from pytest_rmqha.session.companions import find_companion_test
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.inapplicable import deselect
@@ -212,7 +213,8 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
         stage.rollout = rollout
         if rollout is not None:
             stage.request_rebuild()
-        with carry_load(stage, load):
+        excess = explain_excess_connections(config, load.connections) if load else ""
+        with carry_load(stage, load, excess):
             yield stage
 
 

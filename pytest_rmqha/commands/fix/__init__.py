@@ -26,6 +26,7 @@ from pytest_rmqha.commands.fix.request import (
     make_copy,
     read_earlier_run,
     read_request,
+    read_stated_connections,
     say,
 )
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
@@ -100,7 +101,8 @@ def _fix(request: Request, scratch: Path) -> Ending:
 
     name = f"fix-{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-{os.getpid()}"
     runner = Runner(list_run_arguments(request, copy_settings), shorten(request.settings.reports / name), say)
-    search = Search(workspace, request.settings.series, runner, list_predicting_rules(request))
+    connections = read_stated_connections(request)
+    search = Search(workspace, request.settings.series, runner, list_predicting_rules(request), connections=connections)
     if request.settings.plan:
         plan = search.plan()
         print("\n".join(summary.format_plan(plan, workspace.originals, get_width())))

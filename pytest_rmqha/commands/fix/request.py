@@ -155,9 +155,17 @@ def read_files(settings: Settings) -> Configuration:
 
 
 def list_predicting_rules(request: Request) -> list[Rule]:
+    return select_predicting_rules(_read_terms(request), request.settings.budget_scale)
+
+
+def read_stated_connections(request: Request) -> int:
+    load = _read_terms(request).load
+    return load.connections if load else 0
+
+
+def _read_terms(request: Request) -> AgreementTerms:
     agreement = request.settings.agreement
-    terms = read_agreement(agreement, CATALOGUE) if agreement else AgreementTerms()
-    return select_predicting_rules(terms, request.settings.budget_scale)
+    return read_agreement(agreement, CATALOGUE) if agreement else AgreementTerms()
 
 
 def list_digests(files: Configuration) -> dict[str, dict[str, str]]:

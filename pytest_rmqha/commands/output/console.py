@@ -10,12 +10,14 @@ from collections.abc import Generator, Sequence
 
 import pytest
 
+from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.commands.output.plan import RunPlan, build_plan, describe_size, format_faults
 from pytest_rmqha.commands.output.spelling import VERIFY, spell_options
 from pytest_rmqha.results.model import SUCCESSFUL, name_outcome
 from pytest_rmqha.session import ending, resumed_run
+from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output import live, plan
@@ -164,6 +166,7 @@ def _format_short_plan(config: pytest.Config, planned: RunPlan) -> list[str]:
     if lines:
         lines.append("")
     lines += [*format_faults(planned.experiments, width), ""]
+    lines += wrap_all([escape(f"client limit: {state_client_limit(config).text}")], width)
     lines += wrap_all([describe_size(planned)], width)
     lines += plan.advise_workers(config, group_by_experiment(chosen), ending.load_estimates(config))
     return lines + resumed_run.format_earlier_problems(config)

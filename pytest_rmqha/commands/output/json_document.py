@@ -15,6 +15,7 @@ from pytest_rmqha.commands.output.plan import RunPlan, build_plan
 from pytest_rmqha.commands.output.spelling import spell_options
 from pytest_rmqha.config.source.findings import Finding
 from pytest_rmqha.deployment.describe import COLUMNS
+from pytest_rmqha.model.notes import CLIENT_LIMIT
 from pytest_rmqha.procedures.upgrade.blockers import UpgradeBlocker
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
@@ -26,7 +27,8 @@ from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import DOCUMENT
-from pytest_rmqha.results.untested import collect_untested
+from pytest_rmqha.results.untested import collect_notes, collect_untested
+from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.output.summary import predict_problems
 from pytest_rmqha.session.output.upgrade_blockers import list_blockers
 from pytest_rmqha.session.stash import DEFECTS, FINDINGS, RUN
@@ -46,6 +48,7 @@ def format_document(config: pytest.Config | None, result: Manifest | None, exit_
         document |= _describe_plan(build_plan(config))
         document["findings"] = [str(finding) for finding in config.stash.get(FINDINGS, [])]
         document["defects"] = [_describe_defect(defect) for defect in config.stash.get(DEFECTS, []) if defect.rule]
+        document["client_limit"] = state_client_limit(config).text
         document["obstacles"] = predict_problems(config)
         document["upgrade_blockers"] = [_describe_blocker(blocker) for blocker in list_blockers(config)]
     return json.dumps(masked_data(document), indent=2)
@@ -101,6 +104,7 @@ def describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
         "experiments": [_describe_experiment(experiment) for experiment in group_experiments(records)],
         "problems": _describe_problems(collect_problems(manifest)),
         "untested": [_describe_untested(item) for item in collect_untested(manifest)],
+        "client_limit": next((note.text for note in collect_notes(manifest) if note.kind == CLIENT_LIMIT), None),
         "changes": changes,
     }
 

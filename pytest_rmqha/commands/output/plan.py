@@ -53,7 +53,7 @@ _GROUP_BY_CHAPTER = {
 }
 _GENERAL_CHAPTER = 0
 """Its promises concern every part of a stack, so their traits decide."""
-_TRAITS_OF_CHECKS = frozenset({Trait.NO_FAULT, Trait.REDUNDANCY, Trait.PODS})
+_TRAITS_OF_CHECKS = frozenset({Trait.NO_FAULT, Trait.REDUNDANCY, Trait.PODS, Trait.CAPACITY})
 
 
 @dataclass(frozen=True)

@@ -308,6 +308,44 @@ def list_destinations(frontend: Section, sections: Sequence[Section]) -> list[Se
     return destinations
 
 
+class Listener(NamedTuple):
+    """One address of a ``bind`` line. ``port`` is None for a socket."""
+
+    section: Section
+    line: int
+    port: int | None
+
+
+def find_listener(host: str, port: int, sections: Sequence[Section]) -> Listener | None:
+    """Return the listener that accepts the clients of an address. One that names the host precedes a wildcard."""
+    listeners_by_host: dict[str, Listener] = {}
+    for bind in _list_bind_lines(sections):
+        ports = _parse_port_range(bind.address)
+        bound_host = bind.address.rpartition(":")[0]
+        if ports and ports.includes(port) and not bound_host.startswith(LOOPBACK):
+            listeners_by_host.setdefault(bound_host, Listener(bind.section, bind.line, port))
+    for candidate in (host, *WILDCARD_HOSTS, *listeners_by_host):  # any other may be a name of the host
+        if candidate in listeners_by_host:
+            return listeners_by_host[candidate]
+    return None
+
+
+def find_inner_listener(server: str, sections: Sequence[Section]) -> Listener | None:
+    """Return the listener of the same HAProxy to which a server's address points, if any."""
+    link = _find_link(server, sections)
+    return Listener(link.section, link.line, _parse_port(link.address)) if link else None
+
+
+def list_serving_backends(listener: Listener, sections: Sequence[Section]) -> list[Section]:
+    """Return the sections whose servers may get the test clients of a listener."""
+    frontend = listener.section
+    names = _find_reachable_backends(frontend, listener.port)
+    backends = [section for section in sections if section.is_backend and section.name in names]
+    if frontend.side == "listen" and frontend not in backends:
+        backends.append(frontend)
+    return backends
+
+
 def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
     """Yield "backend/server" for unchecked servers that point to the same HAProxy process, and so need no check."""
     for section in sections:

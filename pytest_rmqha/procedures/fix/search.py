@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from pytest_rmqha.config.diagnosis.capacity.raising import adapt_rule
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
@@ -117,6 +118,8 @@ class Search:
     repairs: list[Repair] = field(default_factory=list)
     dropped: list[JudgedRepair] = field(default_factory=list)
     not_editable: dict[str, str] = field(default_factory=dict)
+    connections: int = field(default=0, kw_only=True)
+    """The connections that the user's agreement states."""
     _doubtful: dict[str, Repair] = field(default_factory=dict)
     """By rule id, each edit that reaches too far to be applied without a decision."""
     _runs: list[_Run] = field(default_factory=list)
@@ -190,7 +193,7 @@ class Search:
 
     def _try(self, rule: Rule, basis: Basis) -> Repair | None:
         try:
-            applied = repair(self.workspace, rule, self.series, basis)
+            applied = repair(self.workspace, adapt_rule(rule, self.connections), self.series, basis)
         except NotEditable as error:
             self.not_editable[rule.id] = str(error)
             return None

@@ -148,6 +148,7 @@ TEXTS: Mapping[str, str] = {
     "until": "Until",
     "costs": "What the settings cost",
     "notes_known_risk": "Known risks",
+    "notes_client_limit": "Limit on clients",
     "notes_assumption": "Assumptions",
     "notes_loss_by_design": "Queues that lose messages by design",
     "notes_repeated": "Experiments that were repeated",

@@ -101,6 +101,15 @@ def test_a_rate_that_is_not_reached_is_undecided_unless_a_message_was_lost(stage
         judge_load(stage.load, [LOSS])
 
 
+def test_connections_beyond_a_limit_are_left_out_and_the_limit_is_named(stage):
+    with carry_load(stage, ASKED, excess="the files allow 4"):
+        pass
+
+    assert stage.load.achieved.connections == 0
+    with pytest.raises(NoVerdict, match="without its 5 connections, because the files allow 4"):
+        judge_load(stage.load, [])
+
+
 def test_without_a_stated_load_the_stage_is_untouched():
     with carry_load(stage := SimpleNamespace(), None):
         assert vars(stage) == {}

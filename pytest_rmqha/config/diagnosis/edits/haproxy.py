@@ -144,6 +144,16 @@ def raise_maxconn(match: Match, _: Configuration) -> Iterator[Change]:
         yield replace_words(_get_config(match.context), match.number, r"\bmaxconn\s+(?P<old>\d+)", str(MAXCONN))
 
 
+def set_connection_limit(match: Match, keyword: str, value: int) -> Iterator[Change]:
+    """Give the matched line's ``maxconn`` or ``minconn`` this value. A default is overridden for AMQP only."""
+    section, line = _find_line(match)
+    if section.kind == "defaults" and line.words[0] == keyword:
+        yield from _override(match, f"{keyword} {value}")
+    else:
+        last_value = rf".*\b{keyword}\s+(?P<old>\d\S*)"
+        yield replace_words(_get_config(match.context), match.number, last_value, str(value))
+
+
 @edit("Stop sending the PROXY protocol, which the brokers do not expect.")
 def stop_sending_proxy(match: Match, _: Configuration) -> Iterator[Change]:
     if any(broker.get_value("proxy_protocol") == "true" for broker in match.context.stack.brokers):

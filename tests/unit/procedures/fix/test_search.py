@@ -9,6 +9,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.fix.search import Proof, Search
 from pytest_rmqha.procedures.fix.trials import START, Failure, OpenTest, Trial
 from tests.mutation.run_mutants import CASES
+from tests.support.client_limits import write_limited_folder
 from tests.support.fix_folders import PREDICTING_RULES, PRINTED, TYPICAL_PAIR, open_workspace, replace_text
 
 GATE = ("G3", "G8", "V12")
@@ -70,6 +71,16 @@ def test_sound_stack_gets_one_gate_and_no_edit(search):
     result, selections = search("control", lambda _: {})
 
     assert (result.revision, selections) == ({}, [()])
+
+
+def test_limit_on_clients_is_raised_for_the_agreed_connections(tmp_path):
+    folder, _ = write_limited_folder(tmp_path, 500)
+    workspace = open_workspace(tmp_path / "copy", "--config", folder, "--version", "4.3")
+    stack = ScriptedStack(workspace, lambda text: {} if "maxconn 3000" in text else {"G8": ("haproxy.low-maxconn",)})
+
+    result = Search(workspace, Series("4.3"), stack, connections=1500).run()
+
+    assert list_proofs(result.repairs) == {"haproxy.low-maxconn": Proof.HELPED}
 
 
 def test_only_the_failed_promise_is_rerun_before_the_final_gate(search):

@@ -12,7 +12,11 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
+from pytest_rmqha.errors import NoVerdict
 from tests.mutation.scenarios import SUITES
+from tests.support.client_limits import write_limited_folder
+from tests.support.fix_folders import open_workspace
 
 
 @pytest.fixture
@@ -50,6 +54,20 @@ def test_only_established_sessions_to_the_vip_are_counted(load_module):
         assert count_sessions(stage, balancer) == 0
         with socket.create_connection(listener.getsockname()), listener.accept()[0]:
             assert count_sessions(stage, balancer) == 1
+
+
+def test_clients_that_a_limit_keeps_out_name_its_line(load_module, monkeypatch, tmp_path):
+    storm = load_module("test_9_load")
+    folder, line = write_limited_folder(tmp_path, 500)
+    limits = read_client_limits(open_workspace(tmp_path / "copy", "--config", folder, "--version", "4.3").files)
+    monkeypatch.setattr(storm, "count_listed", lambda *_: 498)
+    monkeypatch.setattr(storm, "count_sessions", lambda *_: 1000)
+    workload = SimpleNamespace(census=lambda _role: (frozenset(), "timed out"))
+
+    with pytest.raises(NoVerdict, match=rf"only 498 of 1000 .* allow 500 connections .*haproxy.cfg:{line} ") as caught:
+        storm.require_clients_through(SimpleNamespace(cluster=None), workload, "lb1", frozenset(), limits)
+
+    assert [location.line for location in caught.value.locations] == [line]
 
 
 @pytest.mark.parametrize("key", ["Log Index", "Last Log Index"])

@@ -1,0 +1,155 @@
+"""States a stack's limit on clients, and compares it with the connections that are required of it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from dataclasses import replace
+
+from pytest_rmqha.base.location import MAX_SHOWN, Location
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.config.diagnosis.capacity.limits import (
+    Limit,
+    LimitLine,
+    count_clients,
+    iter_decisive_lines,
+    iter_lines,
+    iter_shortfalls,
+)
+from pytest_rmqha.config.diagnosis.capacity.stack import ClientLimits
+from pytest_rmqha.config.diagnosis.suspects import locate
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.severity import Severity
+
+CHECK = "limits_admit_the_stated_connections"
+HAPROXY_RULE = "haproxy.low-maxconn"
+SPARE_CONNECTIONS = 100
+"""The room for other clients, such as those of the scenarios."""
+OPEN_FILES = "HAProxy needs two open files for each connection, and a broker needs one"
+
+
+def describe_limits(limits: ClientLimits) -> str:
+    """Return the statement for the report: the lowest limit with its lines, or that there is none."""
+    clients = count_clients(limits.overall)
+    doubts = _list_doubts(limits.overall)
+    if limits.unread_proxies:
+        doubts.append(f"the limits of {format_list(limits.unread_proxies)} were not read, because only HAProxy's are")
+    lower_limits = _list_lower_limits(limits, clients)
+
+    if math.isfinite(clients):
+        bound = "at most " if doubts else ""
+        statement = f"{bound}{_describe_limit(limits.overall, _describe_situation(limits))}"
+    elif doubts:
+        statement = "not known"
+    else:
+        scope = " for all clients together" if lower_limits else ""
+        statement = f"the files set none{scope} (limits on open files are not read)"
+    return "; ".join([statement, *doubts, *lower_limits])
+
+
+def _describe_situation(limits: ClientLimits) -> str:
+    return "with one broker down" if limits.has_several_brokers else "on the only broker"
+
+
+def _describe_limit(limit: Limit, situation: str) -> str:
+    lines = _format_lines(iter_decisive_lines(limit))
+    return f"{_format_connections(count_clients(limit))} {situation}, set by {lines}"
+
+
+def _format_connections(count: float) -> str:
+    return "1 connection" if count == 1 else f"{count:,.0f} connections"
+
+
+def _format_lines(lines: Iterable[LimitLine]) -> str:
+    return format_list(list(dict.fromkeys(str(line) for line in lines)), MAX_SHOWN)
+
+
+def _list_unknown_lines(limit: Limit) -> list[LimitLine]:
+    """Return the lines without a known value, unless no value of theirs could lower the limit."""
+    if count_clients(limit, unknown=0) == count_clients(limit):
+        return []
+    return list(dict.fromkeys(line for line in iter_lines(limit) if line.value is None))
+
+
+def _list_doubts(limit: Limit) -> list[str]:
+    return list(dict.fromkeys(f"{line} could not be read: {line.doubt}" for line in _list_unknown_lines(limit)))
+
+
+def _list_lower_limits(limits: ClientLimits, clients: float) -> list[str]:
+    """Describe the limits for only some clients or situations that are below the overall one, the lowest first."""
+    stated_lines = set(iter_decisive_lines(limits.overall))
+    lower = []
+    for phrase, limit in limits.partial.items():
+        is_stated_account = limit in stated_lines
+        if count_clients(limit) < clients and not is_stated_account:
+            lower.append((phrase, limit))
+    lower.sort(key=lambda pair: count_clients(pair[1]))
+    if not lower:
+        return []
+    descriptions = [f"only {_describe_limit(limit, phrase)}" for phrase, limit in lower]
+    return [format_list(descriptions, MAX_SHOWN, "; ")]
+
+
+def plan_raises(limit: Limit, connections: int) -> dict[LimitLine, int]:
+    """Return a new value for every line that is too low, the decisive ones first.
+
+    The values are twice what is needed, because a client that reconnects holds two connections until the old one
+    times out.
+    """
+    values: dict[LimitLine, int] = {}
+    for line, clients in iter_shortfalls(limit, connections):
+        value = max(2 * clients, clients + SPARE_CONNECTIONS) * line.uses_per_client
+        place = replace(line, uses_per_client=1)
+        values[place] = max(value, values.get(place, 0))
+
+    decisive = {line.position for line in iter_decisive_lines(limit)}
+    ordered = sorted(values, key=lambda line: line.position not in decisive)
+    return {line: values[line] for line in ordered}
+
+
+def locate_shortfalls(limit: Limit, connections: int) -> tuple[Location, ...]:
+    """Return every line that is too low for this many connections."""
+    locations = []
+    why = f"it is too low for {_format_connections(connections)}"
+    for line, value in plan_raises(limit, connections).items():
+        rule = HAPROXY_RULE if line.file.name == "haproxy.cfg" else ""
+        locations.append(locate(line.file, line.line, line.text, why, f"Raise the limit to {value}.", rule))
+    return tuple(dict.fromkeys(locations))
+
+
+def explain_excess(limits: ClientLimits, connections: int) -> str:
+    """Return why the proxies and brokers cannot serve this many test clients, or "" if no line prevents it."""
+    if count_clients(limits.network) >= connections:
+        return ""
+    return f"the files allow {_describe_limit(limits.network, _describe_situation(limits))}"
+
+
+def check_limits(limits: ClientLimits, connections: int) -> Verdict:
+    """Check that the files admit the connections of the agreement."""
+    limit = limits.overall
+    clients = count_clients(limit)
+    stated = f"the agreement states {_format_connections(connections)}"
+
+    if clients < connections:
+        raises = [f"at {line} to {value}" for line, value in plan_raises(limit, connections).items()]
+        advice = f"Raise the limit {', and '.join(dict.fromkeys(raises))}"
+        return Verdict(
+            outcome=Outcome.BROKEN,
+            checker=CHECK,
+            reason=f"{stated}, but the files allow {clients:,.0f} {_describe_situation(limits)}",
+            measured=clients,
+            budget=connections,
+            unit="connections",
+            is_minimum=True,
+            locations=locate_shortfalls(limit, connections),
+            fix=f"{advice}. Check the limits on open files first: {OPEN_FILES}.",
+            severity=Severity.OUTAGE,
+        )
+
+    if count_clients(limit, unknown=0) < connections:
+        fix = "State the limit as one number, outside any conditional block."
+        locations = [locate(line.file, line.line, line.text, line.doubt, fix) for line in _list_unknown_lines(limit)]
+        reason = f"{stated}, but a limit could not be read"
+        return Verdict(Outcome.UNDECIDED, CHECK, reason, locations=tuple(dict.fromkeys(locations)), fix=fix)
+
+    return Verdict(Outcome.HELD, CHECK, f"{stated}. The limit: {describe_limits(limits)}")

@@ -8,7 +8,6 @@ their fixture only for that reason, and are judged near the end.
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -17,6 +16,7 @@ from datetime import UTC, datetime
 import pytest
 from experiments.baseline.balancer_failover import Takeover, fail_over_each_balancer
 from experiments.baseline.declared_resources import DeclaredResources, inspect_resources, judge_resources
+from experiments.baseline.entry_ports import try_ports_without_each_broker
 from experiments.baseline.healthy_stack import (
     BUSIEST_SHARE,
     CONNECTIONS,
@@ -34,8 +34,9 @@ from experiments.baseline.queue_leader_killed import (
 )
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
 from experiments.baseline.shovels import follow_shovels
-from experiments.probes.amqp_ports import check_ports, find_unserved_without, list_amqp_ports, probe_port
+from experiments.probes.amqp_ports import check_ports
 from experiments.probes.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
+from experiments.probes.port_survey import list_limits
 from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import load_access, plan_load, read_inventory, restore_deleted, user_queues
@@ -103,8 +104,6 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes
 
 
 REFUSAL_NOTE = "it did not serve the test client, and may select its clients by address, server name or certificate"
-WATCH_SELECTIVE_PORT = seconds(3)
-"""Used for a port that may refuse the test client on purpose."""
 
 SERVED_BY_OTHER_PROXY_WITHIN = seconds(15)
 WATCH_WITHOUT_PROXY = seconds(5)
@@ -383,33 +382,19 @@ def list_fill_coverage(
     situation="each broker's ports closed in turn",
     runs_with="balancers",
 )
-@experiment(seconds=11, symptoms=[Symptom.CONNECTIONS_SERVED])
-def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq_note):
+@observes(try_ports_without_each_broker)
+def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_observe, rmq_note):
     """Each broker is taken down in turn, while a client logs in at every AMQP port of the entry point."""
-    workload = rmq_stage.workload()
-    within = seconds(rmq_stage.objectives(BROKER_KILL, "connecting"))
-    workload.prepare()
-    ports, notes = list_amqp_ports(rmq_stage)
+    ports = rmq_observe(try_ports_without_each_broker)
 
-    # First without a fault: a port that fails now says nothing about failover.
-    unreachable = []
-    for port in ports:
-        timeout = WATCH_SELECTIVE_PORT if port.may_refuse else within
-        if not probe_port(rmq_stage, workload, port, timeout):
-            unreachable.append(port)
-    working = [port for port in ports if port not in unreachable]
-
-    needed_brokers = defaultdict(list)  # by port, the brokers without which it serves no client
-    for node in rmq_stage.cluster.nodes:
-        for port in find_unserved_without(rmq_stage, node, workload, working, within):
-            needed_brokers[port].append(str(node))
-
-    notes += [Note(NOT_TESTED, REFUSAL_NOTE, (str(port),)) for port in unreachable if port.may_refuse]
-    notes += [Note(TESTED, "tried while each broker was down", (str(port),)) for port in working]
-    rmq_note(*notes)
-    broken = [port for port in unreachable if not port.may_refuse]
-    require_testable(working or broken, "no AMQP port of the entry point serves the test client, even without a fault")
-    judge(check_ports(working, broken, needed_brokers, within))
+    rmq_note(*ports.notes)
+    rmq_note(*(Note(NOT_TESTED, REFUSAL_NOTE, (str(port),)) for port in ports.unreachable if port.may_refuse))
+    rmq_note(*(Note(TESTED, "tried while each broker was down", (str(port),)) for port in ports.working))
+    rmq_note(*list_limits(ports.plugins))  # G22 has no record to hold them if it has nothing to judge
+    broken = [port for port in ports.unreachable if not port.may_refuse]
+    reason = "no AMQP port of the entry point serves the test client, even without a fault"
+    require_testable(ports.working or broken, reason)
+    judge(check_ports(ports.working, broken, ports.needed_brokers, ports.within))
 
 
 @pytest.mark.rmq_scenario(

@@ -64,11 +64,12 @@ OTHER_PROTOCOLS = "HAProxy sends their clients to a broker that has returned wit
     r"the broker ended with \d+ by itself|Crash dump is being written",
     reason="a broker that its peers reject may fail to boot, and then gets no clients",
 )
+@pytest.mark.parametrize("position", ["first", "last"])
 @experiment(seconds=60, symptoms=[Symptom.SECOND_CLUSTER])
-def test_broker_with_an_empty_disk_rejoins_or_gets_no_clients(rmq_stage, rmq_diagnose, rmq_note):
+def test_broker_with_an_empty_disk_rejoins_or_gets_no_clients(rmq_stage, rmq_diagnose, rmq_note, position):
     """A broker is killed, loses its data directory and is started again. New clients then publish.
     No confirmed message may go to a second cluster, and a broker that rejoins must regain its replicas."""
-    victim = choose_victim(rmq_stage)
+    victim = choose_victim(rmq_stage, position)
     keeper = rmq_stage.cluster.others(victim)[0]
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=keeper))
     rmq_stage.quorum(BACKLOG, home=victim)
@@ -112,16 +113,17 @@ def check_second_cluster(victim: Node, second_cluster: SecondCluster, diagnose: 
     diagnosis = diagnose(Symptom.SECOND_CLUSTER) if servers or messages else None
     alone = f"{victim} became a cluster of one"
 
-    published = NEW_CLIENTS * MESSAGES_PER_CLIENT
-    reason = f"{alone}, and took {messages} of the {published} messages of new clients (limit 0)"
-    count = Count(messages, "messages")
-    no_messages = check(
-        "second_cluster_confirms_nothing", not messages, reason, diagnosis, count, severity=Severity.LOSS
-    )
+    verdicts = []
+    if messages is not None:
+        published = NEW_CLIENTS * MESSAGES_PER_CLIENT
+        reason = f"{alone}, and took {messages} of the {published} messages of new clients (limit 0)"
+        count = Count(messages, "messages")
+        verdicts.append(
+            check("second_cluster_confirms_nothing", not messages, reason, diagnosis, count, severity=Severity.LOSS)
+        )
 
     reason = f"{alone}, so no balancer may have it UP; UP: {format_list(servers) or 'none'}"
-    no_clients = check("second_cluster_is_out_of_service", not servers, reason, diagnosis, severity=Severity.OUTAGE)
-    verdicts = [no_messages, no_clients]
+    verdicts.append(check("second_cluster_is_out_of_service", not servers, reason, diagnosis, severity=Severity.OUTAGE))
     if diagnosis and not diagnosis.locations:
         return [replace(verdict, fix=WITHOUT_HAPROXY) for verdict in verdicts]
     return verdicts

@@ -227,7 +227,7 @@ def _print_description(files: Configuration, settings: Settings) -> None:
     if files.deployment.is_inferred:
         description = describe_as_run(files.deployment, settings)
         lines += [clean(line) for line in format_description(description)]
-    lines += files.origin()
+    lines += files.origin(greets_ports=len(files.brokers) > 1)  # as the gate does
     if settings.asked_patch:
         lines.append(f"ASSUMED: {describe_asked_patch(settings.asked_patch)}")
     lines += describe_two_node_cluster(files.brokers, settings.series)

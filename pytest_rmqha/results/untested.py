@@ -32,6 +32,7 @@ TEXTS = {
     "servers": "real servers and their network",
     "disposable": "faults that need a disposable copy",
     "power_cuts": "power cuts",
+    "protocols": "other protocols (messages were tracked only over AMQP 0-9-1)",
     "application": "your application",
     "rollout": "the rollout",
     "profile": "promises of the {profile} profile ({n})",
@@ -151,6 +152,7 @@ def _list_areas(manifest: Manifest) -> Iterator[Untested]:
         yield _describe("application", is_general=True)
     if manifest.setting("rollout") and not any(record.runbook for record in manifest.scenarios):
         yield _describe("rollout", is_general=True)
+    yield _describe("protocols", is_general=True)
 
 
 def _has_power_cuts(manifest: Manifest) -> bool:

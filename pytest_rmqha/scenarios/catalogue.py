@@ -74,6 +74,8 @@ class Trait(StrEnum):
     """Its result shows that the stack had only one broker."""
     POWER_CUT = auto()
     """Its result shows that a power cut was tested."""
+    PLUGIN_PORTS = auto()
+    """It greets the ports that lead to the brokers' plugins, so a run with it does not list them as not tested."""
     NO_FAULT = auto()
     """The summary lists it in the row for checks without a fault."""
 

@@ -62,8 +62,8 @@ def pytest_report_late_header(config: pytest.Config) -> list[str]:
     return pytest_report_header(config) if config.stash[IS_LATE] and is_wanted else []
 
 
-def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
-    return describe_tested_stack(config)
+def pytest_report_collectionfinish(config: pytest.Config, items: list[pytest.Item]) -> list[str]:
+    return describe_tested_stack(config, items)
 
 
 @pytest.hookimpl(tryfirst=True)

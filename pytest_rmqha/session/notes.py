@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, date, datetime
 
 import pytest
@@ -25,10 +26,12 @@ from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, REPEATE
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
+from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks, list_member_user_assumptions
-from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
+from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.stash import CHOSEN, CONFIGURATION, DESELECTED, RUN, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
 from pytest_rmqha.settings.settings import Settings
 
@@ -82,7 +85,7 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     """Return the test's notes. They include those of the whole run, so that no selection, shard or merge drops them."""
     stash = item.config.stash
     if _NOTES not in stash and CONFIGURATION in stash:
-        stash[_NOTES] = [*_list_run_notes(stash[SETTINGS], stash[CONFIGURATION]), state_client_limit(item.config)]
+        stash[_NOTES] = [*_list_run_notes(item.config), state_client_limit(item.config)]
     notes = [*stash.get(_NOTES, []), *stash.get(_STACK_NOTES, []), *item.stash.get(_NOTES, [])]
     return tuple(merge_notes([*notes, *_list_patch_notes(item.config)]))
 
@@ -98,28 +101,44 @@ def _list_patch_notes(config: pytest.Config) -> list[Note]:
     return [Note(ASSUMPTION, text) for text in texts]
 
 
-def _list_run_notes(settings: Settings, configuration: Configuration) -> list[Note]:
+def _list_run_notes(config: pytest.Config) -> list[Note]:
+    settings = config.stash[SETTINGS]
+    configuration = config.stash[CONFIGURATION]
+    chosen = config.stash.get(CHOSEN, [])
     return [
         *known_risks(load_gate_files(settings, configuration), derive_gate_settings(settings).series),
         *(list_member_user_assumptions(configuration) if is_disposable(settings) else ()),
         *list_series_notes(settings, datetime.now(UTC).date()),
         *list_image_notes(settings, configuration),
         *list_rollout_notes(settings, configuration),
-        *list_untested_parts(configuration),
+        *list_untested_parts(configuration, greets_ports=greets_ports(config, chosen)),
         *_list_parts_not_copied(settings, configuration),
     ]
 
 
-def list_untested_parts(configuration: Configuration) -> list[Note]:
+def greets_ports(config: pytest.Config, selected: Sequence[pytest.Item]) -> bool:
+    """Return whether the run greets the ports of the brokers' plugins: here, in another shard, or before it resumed."""
+    ids: set[str] = set()
+    for item in selected:
+        if MARKS in item.stash:
+            ids.update(item.stash[MARKS].ids)
+    for test in config.stash.get(DESELECTED, []):
+        if test.code == "shard" or test.is_settled:
+            ids.update(test.ids)
+    return bool(ids & find_ids(Trait.PLUGIN_PORTS))
+
+
+def list_untested_parts(configuration: Configuration, *, greets_ports: bool = False) -> list[Note]:
     """Return the ports and files of the user's stack that no scenario uses. The header of a run names them too."""
     topology = configuration.topology
     if configuration.own is None:
         return []
 
     notes = []
-    if topology.balancers and configuration.services.others:
+    other_ports = configuration.find_services(greets_ports=greets_ports).others
+    if topology.balancers and other_ports:
         entry = "the VIP" if topology.vip else "the proxy"
-        notes.append(Note(NOT_TESTED, f"behind {entry}, but no scenario connects to it", configuration.services.others))
+        notes.append(Note(NOT_TESTED, f"behind {entry}, but no scenario connects to it", other_ports))
     if configuration.deployment.uses_reference_files and (files := list_untested_files(configuration.own, topology)):
         notes.append(Note(NOT_TESTED, f"the topology {topology.name} has no balancer", tuple(files)))
     return notes

@@ -45,7 +45,7 @@ def leave_messages(stage, node):
 @pytest.mark.rmq_requires("majority")
 def test_commands_bring_the_broker_back_but_never_reset_messages(rmq_stage):
     cluster = rmq_stage.cluster
-    victim, keeper, third = cluster.nodes
+    keeper, third, victim = cluster.nodes
     workload = rmq_stage.workload(rmq_stage.quorum(BACKLOG, home=victim))
     workload.prepare()
     workload.publish_some(BACKLOG, BACKLOG_SIZE)

@@ -155,7 +155,7 @@ class BindAddress(NamedTuple):
 
 
 @dataclass(frozen=True)
-class _BindLine:
+class BindLine:
     """One address of a ``bind`` line. It is called a link if a server of the same HAProxy points to it."""
 
     section: Section
@@ -190,7 +190,7 @@ class _Chain:
         options_per_route = [server.tls_options for server in self.servers]
         return min(options_per_route, key=len, default=())
 
-    def extend(self, inner: _Chain, link: _BindLine, connects_with_tls: bool) -> None:
+    def extend(self, inner: _Chain, link: BindLine, connects_with_tls: bool) -> None:
         """Add what lies behind ``link``, a bind of the same HAProxy to which one of the servers connects."""
         self.servers += [_view_through_link(server, link, connects_with_tls) for server in inner.servers]
         if inner.by_request:
@@ -199,7 +199,7 @@ class _Chain:
             self.redirects = True
 
 
-def _view_through_link(server: _FinalServer, link: _BindLine, connects_with_tls: bool) -> _FinalServer:
+def _view_through_link(server: _FinalServer, link: BindLine, connects_with_tls: bool) -> _FinalServer:
     """Return a server behind ``link`` as it appears to the proxy in front of the link."""
     if connects_with_tls:
         # HAProxy starts this TLS session itself, so the link's options do not concern clients.
@@ -218,7 +218,7 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
     if haproxy is None:
         return
     sections = read_sections(haproxy, environment)
-    for bind in _list_bind_lines(sections):
+    for bind in list_bind_lines(sections):
         if NO_TCP_PORT.match(bind.address):
             continue
         port = _parse_port(bind.address)
@@ -278,7 +278,7 @@ def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Sectio
     for proxy in proxies:
         for server in proxy.servers:
             uses_tls = server.find_last("ssl", "no-ssl") == "ssl"
-            link = _find_link(server.address, unvisited)
+            link = find_link(server.address, unvisited)
             if link is None:
                 chain.servers.append(_FinalServer(_parse_port(server.address), uses_tls))
             else:
@@ -298,7 +298,7 @@ def list_destinations(frontend: Section, sections: Sequence[Section]) -> list[Se
 
     destinations = []
     for proxy in (frontend, *backends):
-        links = [_find_link(server.address, unvisited) for server in proxy.servers]
+        links = [find_link(server.address, unvisited) for server in proxy.servers]
         has_outside_server = None in links
         if has_outside_server:
             destinations.append(proxy)
@@ -319,8 +319,8 @@ class Listener(NamedTuple):
 def find_listener(host: str, port: int, sections: Sequence[Section]) -> Listener | None:
     """Return the listener that accepts the clients of an address. One that names the host precedes a wildcard."""
     listeners_by_host: dict[str, Listener] = {}
-    for bind in _list_bind_lines(sections):
-        ports = _parse_port_range(bind.address)
+    for bind in list_bind_lines(sections):
+        ports = parse_port_range(bind.address)
         bound_host = bind.address.rpartition(":")[0]
         if ports and ports.includes(port) and not bound_host.startswith(LOOPBACK):
             listeners_by_host.setdefault(bound_host, Listener(bind.section, bind.line, port))
@@ -332,7 +332,7 @@ def find_listener(host: str, port: int, sections: Sequence[Section]) -> Listener
 
 def find_inner_listener(server: str, sections: Sequence[Section]) -> Listener | None:
     """Return the listener of the same HAProxy to which a server's address points, if any."""
-    link = _find_link(server, sections)
+    link = find_link(server, sections)
     return Listener(link.section, link.line, _parse_port(link.address)) if link else None
 
 
@@ -350,22 +350,22 @@ def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
     """Yield "backend/server" for unchecked servers that point to the same HAProxy process, and so need no check."""
     for section in sections:
         for server in section.servers:
-            if server.find_last("check", "no-check") != "check" and _find_link(server.address, sections):
+            if server.find_last("check", "no-check") != "check" and find_link(server.address, sections):
                 yield from section.qualify_names(server)
 
 
-def _find_link(server: str, sections: Sequence[Section]) -> _BindLine | None:
+def find_link(server: str, sections: Sequence[Section]) -> BindLine | None:
     """Return the bind of the same HAProxy to which a server's address points, if any."""
     is_local = _SOCKET.match(server) or FAMILY.sub("", server).startswith(LOOPBACK)
     if not is_local:
         return None
-    for bind in _list_bind_lines(sections):
+    for bind in list_bind_lines(sections):
         if _leads_to(server, bind.address):
             return bind
     return None
 
 
-def _list_bind_lines(sections: Sequence[Section]) -> Iterator[_BindLine]:
+def list_bind_lines(sections: Sequence[Section]) -> Iterator[BindLine]:
     for section in sections:
         if not section.is_frontend or section.is_disabled:
             continue
@@ -373,7 +373,7 @@ def _list_bind_lines(sections: Sequence[Section]) -> Iterator[_BindLine]:
         arguments_by_line = {line.number: line.words[1:] for line in section.lines}
         for bind in list_bind_addresses(section):
             options = (*arguments_by_line[bind.line], *implied_options)
-            yield _BindLine(section=section, line=bind.line, address=bind.address, options=options)
+            yield BindLine(section=section, line=bind.line, address=bind.address, options=options)
 
 
 def _always_expects_proxy(section: Section) -> bool:
@@ -397,7 +397,7 @@ def _parse_port(address: str) -> int | None:
     return int(match["first"]) if match else None
 
 
-def _parse_port_range(address: str) -> PortRange | None:
+def parse_port_range(address: str) -> PortRange | None:
     match = _PORT_RANGE.fullmatch(address)
     if match is None:
         return None
@@ -433,7 +433,7 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
             if section.is_disabled:
                 continue
             for bind in _list_tcp_addresses(section):
-                if port_range := _parse_port_range(bind.address):
+                if port_range := parse_port_range(bind.address):
                     ranges.append(port_range)
                 else:
                     source, line = file.place(bind.line)
@@ -455,7 +455,7 @@ def binds_port(section: Section, port: int | None) -> bool:
     if port is None:
         return False
     for bind in _list_tcp_addresses(section):
-        port_range = _parse_port_range(bind.address)
+        port_range = parse_port_range(bind.address)
         if port_range and port_range.includes(port):
             return True
     return False

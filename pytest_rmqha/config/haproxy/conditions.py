@@ -220,3 +220,19 @@ def _any(results: Iterable[bool | None]) -> bool | None:
     if True in distinct:
         return True
     return None if None in distinct else False
+
+
+def list_tests(words: Sequence[str], section: Section) -> Iterator[tuple[list[str], bool]]:
+    """Yield each test in a line's condition, such as ``path_beg /ws``, and whether the condition wants it to fail."""
+    keywords = [word for word in words if word in ("if", "unless")]
+    if not keywords:
+        return
+    is_inverted = keywords[0] == "unless"
+    for alternative in _split_alternatives(words[words.index(keywords[0]) + 1 :]):
+        for term in _parse_terms(alternative):
+            if isinstance(term, _InlineTerm):
+                tests = [term.test]
+            else:
+                tests = [acl.words[2:] for acl in section.find_all("acl", term.acl)] or [[term.acl]]
+            for test in filter(None, tests):
+                yield test, term.is_negated != is_inverted

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pytest_rmqha.config.haproxy.check_logins import CheckLogin, find_member_login
 from pytest_rmqha.config.keepalived.vrrp import find_other_vips
+from pytest_rmqha.config.loading.broker_routes import list_proxy_routes
 from pytest_rmqha.config.loading.endpoints import (
     EntryPort,
     find_services,
@@ -151,6 +152,11 @@ class Configuration:
     @cached_property
     def services(self) -> Services:
         """Return the AMQP and management endpoints. Raise UserInputError if the test clients cannot use them."""
+        return self.find_services(greets_ports=False)
+
+    def find_services(self, *, greets_ports: bool) -> Services:
+        """Return ``services``. With ``greets_ports``, its ``others`` omit the ports of the brokers' plugins."""
+        routes = list_proxy_routes(self.topology, self.members) if greets_ports else ()
         return find_services(
             self.brokers,
             self.balancers,
@@ -158,6 +164,7 @@ class Configuration:
             environments=self._environments,
             other_vips=self._floating_other_vips,
             entry_port=self.topology.entry_port,
+            greeted_binds={source.route.where for source in routes if source.kind},
         )
 
     @property
@@ -192,13 +199,14 @@ class Configuration:
     def node_names(self) -> Mapping[str, str]:
         return resolve_node_names(self.topology, self.members)
 
-    def origin(self) -> list[str]:
+    def origin(self, *, greets_ports: bool = False) -> list[str]:
         """Return the header lines: where each file comes from, non-default endpoints, and what is not tested."""
         if self.own is None:
             return []
+        services = self.find_services(greets_ports=greets_ports)
         if not self.deployment.uses_reference_files:
             entry = "the VIP" if self.topology.vip else "the proxy"
-            return format_header_lines(self.services, entry) if self.topology.balancers else []
+            return format_header_lines(services, entry) if self.topology.balancers else []
 
         members = dict(self.members)
         if self.imported is not None and is_user_supplied(self.imported, self.own):
@@ -208,6 +216,6 @@ class Configuration:
         if self.export is not None:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
         if self.topology.vip:
-            lines += format_header_lines(self.services)
+            lines += format_header_lines(services)
         lines += describe_untested_files(self.own, self.topology)
         return lines

@@ -49,12 +49,14 @@ def find_services(
     environments: Mapping[str, Mapping[str, str]] | None = None,
     other_vips: Collection[str] = (),
     entry_port: int | None = None,
+    greeted_binds: Collection[str] = (),
 ) -> Services:
     """Return the endpoints of the brokers and the entry point. Raise UserInputError if test clients cannot use them.
 
     ``environments`` holds each member's variables. ``other_vips`` are further VIPs, which the test clients do not use.
     ``balancers`` holds only those that run HAProxy. Any other proxy is *opaque*: its configuration is not read, and it
     is taken to pass AMQP through at ``entry_port``. With HAProxy, ``entry_port`` chooses among its AMQP ports.
+    ``greeted_binds`` has the ``FILE:LINE`` of each bind that is tested with another protocol.
     """
     environments = environments or {}
     listeners = _read_common_listeners(brokers, environments)
@@ -80,7 +82,7 @@ def find_services(
         management=listeners.management[0],
         amqp_at_vip=amqp_at_vip,
         management_at_vip=management_at_vip,
-        others=entry_point.describe_untested(listeners.amqp, tested_ports),
+        others=entry_point.describe_untested(listeners.amqp, tested_ports, greeted_binds),
     )
 
 
@@ -215,13 +217,15 @@ class _EntryBinds:
                 remedy = f"give each balancer the label rmqha.vip: {bind.host} in the Compose file (--rmq-topology)"
                 raise UserInputError(f"AMQP in {bind.file.where(bind.line)}", got, expected, remedy)
 
-    def describe_untested(self, amqp: Sequence[ServiceEndpoint], tested_ports: Collection[int]) -> tuple[str, ...]:
+    def describe_untested(
+        self, amqp: Sequence[ServiceEndpoint], tested_ports: Collection[int], greeted_binds: Collection[str]
+    ) -> tuple[str, ...]:
         """Describe the open binds that no scenario connects to."""
         descriptions = []
         for bind in self.all_binds:
             is_on_other_vip = bind.host in self.other_vips
             is_tested = bind.port in tested_ports and not is_on_other_vip
-            if not bind.is_open or is_tested:
+            if not bind.is_open or is_tested or bind.file.where(bind.line) in greeted_binds:
                 continue
             is_entry_address = not self.vip or bind.host in (*WILDCARD_HOSTS, self.vip, *self.other_vips)
             if is_entry_address and bind.find_route(amqp, DEFAULT_AMQP_PORTS):

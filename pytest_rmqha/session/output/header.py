@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
@@ -16,20 +17,20 @@ from pytest_rmqha.config.source.deployment import UsualSubstitution
 from pytest_rmqha.deployment.describe import describe, format_description
 from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.session import config_base, new_config
-from pytest_rmqha.session.notes import describe_series_assumptions
+from pytest_rmqha.session.notes import describe_series_assumptions, greets_ports
 from pytest_rmqha.session.stash import ACCEPTED, CONFIGURATION, ENGINE, SETTINGS, get_verbosity, is_command_output
 from pytest_rmqha.session.upgrade import format_steps
 from pytest_rmqha.settings.settings import Settings, list_compose_images
 
 
-def describe_tested_stack(config: pytest.Config) -> list[str]:
+def describe_tested_stack(config: pytest.Config, selected: Sequence[pytest.Item] = ()) -> list[str]:
     """Return the lines about the engine, the images and the configuration, or none if no test needs them."""
     settings = config.stash[SETTINGS]
     if CONFIGURATION not in config.stash:
         return []
     files = config.stash[CONFIGURATION]
     lines = _describe_images(settings, files)
-    lines += _describe_files(config, files)
+    lines += _describe_files(config, files, selected)
     lines += format_steps(config)
     lines += new_config.format_header(config)
     lines += describe_two_node_cluster(files.brokers, settings.series)
@@ -62,7 +63,7 @@ def _describe_images(settings: Settings, files: Configuration) -> list[str]:
     return lines
 
 
-def _describe_files(config: pytest.Config, files: Configuration) -> list[str]:
+def _describe_files(config: pytest.Config, files: Configuration, selected: Sequence[pytest.Item]) -> list[str]:
     settings = config.stash[SETTINGS]
     lines = []
     if files.deployment.is_inferred:
@@ -75,7 +76,8 @@ def _describe_files(config: pytest.Config, files: Configuration) -> list[str]:
         lines = _describe_topology(settings, files)
 
     if settings.own_files is not None:
-        lines += [shorten_paths(line, files.own) for line in files.origin()]
+        origin = files.origin(greets_ports=greets_ports(config, selected))
+        lines += [shorten_paths(line, files.own) for line in origin]
     elif not settings.is_reference:
         lines.append("configuration: reference files only; use --rmq-deployment to test yours")
     return [clean(line) for line in lines]

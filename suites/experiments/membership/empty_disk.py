@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from urllib.parse import quote
@@ -22,6 +22,7 @@ from pytest_rmqha.faults.node import has_exited
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.stack.cluster import format_ra_name
 from pytest_rmqha.testing import (
+    EventKind,
     Fault,
     HarnessError,
     Node,
@@ -84,13 +85,18 @@ class SecondCluster:
 
     amqp_servers: tuple[str, ...]  # those that HAProxy has UP for it, such as "amqp/rmq1 on lb1"
     other_servers: tuple[str, ...]  # the same for its other protocols, apart from the management API
-    messages: int  # that it took from the new clients
+    messages: int | None  # that it took from the new clients; None if they could not be given a login there
 
 
-def choose_victim(stage: Stage) -> Node:
-    """Return the broker whose return is the most dangerous: the only active one, or one that the others join."""
-    without_script = [node for node in stage.cluster.nodes if not node.has_start_script]
-    return sole_active_broker(stage) or (without_script or stage.cluster.nodes)[0]
+def choose_victim(stage: Stage, position: str) -> Node:
+    """Return the "first" or the "last" broker. The first is the only active one, or else the one that the others join.
+
+    They can fare differently: the first one usually leads the metadata store, so its loss causes an election.
+    """
+    nodes = stage.cluster.nodes
+    without_script = [node for node in nodes if not node.has_start_script]
+    first = sole_active_broker(stage) or (without_script or nodes)[0]
+    return first if position == "first" else stage.cluster.others(first)[-1]
 
 
 def returned_empty(node: Node) -> Fault:
@@ -211,17 +217,26 @@ def probe_second_cluster(stage: Stage, workload: Workload, node: Node, keeper: N
 
     Raise NoVerdict if nothing does, unless HAProxy shows why.
     """
-    copy_login_and_queue(stage, workload.queue, source=keeper, target=node)
-    amqp_servers = _await_servers_up(stage, node)
+    amqp_servers = _await_servers_up(stage, node, _list_amqp_ports(keeper))
     other_servers = set(_list_servers_up(stage, node)) - set(amqp_servers)
     other_servers -= set(_list_servers_up(stage, node, node.services.management.port))
-    publish_as_new_clients(workload)
-    messages = stage.cluster.depth(workload.queue, via=node)
+    messages = _count_stray_messages(stage, workload, node, keeper)
 
     require(running_by_itself(node) == {node.name}, f"{node} joined its peers while it was probed as a cluster of one")
     if not amqp_servers and not messages:
         _require_rejection(stage, node)
     return SecondCluster(amqp_servers=amqp_servers, other_servers=tuple(sorted(other_servers)), messages=messages)
+
+
+def _count_stray_messages(stage: Stage, workload: Workload, node: Node, keeper: Node) -> int | None:
+    """Return how many messages of new clients the broker takes, or None if it cannot be given their user and queue."""
+    try:
+        copy_login_and_queue(stage, workload.queue, source=keeper, target=node)
+    except HarnessError as error:  # Khepri can be stuck between its own log and the old cluster's
+        stage.timeline.add(EventKind.NOTE, str(node), f"it accepts no new user or queue: {error}")
+        return None
+    publish_as_new_clients(workload)
+    return stage.cluster.depth(workload.queue, via=node)
 
 
 def copy_login_and_queue(stage: Stage, queue: str, *, source: Node, target: Node) -> None:
@@ -258,14 +273,14 @@ def _list_servers_up(stage: Stage, node: Node, port: int | None = None) -> tuple
 
 def _list_amqp_ports(node: Node) -> set[int]:
     listeners = node.api.get("overview")["listeners"]
-    return {int(listener["port"]) for listener in listeners if listener["protocol"] in ("amqp", "amqp/ssl")}
+    ports = {int(listener["port"]) for listener in listeners if listener["protocol"] in ("amqp", "amqp/ssl")}
+    return ports | {node.services.amqp.port}
 
 
-def _await_servers_up(stage: Stage, node: Node) -> tuple[str, ...]:
+def _await_servers_up(stage: Stage, node: Node, ports: Collection[int]) -> tuple[str, ...]:
     """Watch the health checks until a balancer has the broker UP for AMQP. Return those servers."""
     if not stage.balancers:
         return ()
-    ports = _list_amqp_ports(node) | {node.services.amqp.port}
 
     def list_up() -> tuple[str, ...]:
         return tuple(server for port in sorted(ports) for server in _list_servers_up(stage, node, port))

@@ -34,9 +34,7 @@ from pytest_rmqha.testing import (
     Workload,
     check,
     format_list,
-    killed,
     matches_in_time,
-    ports_closed,
     seconds,
 )
 
@@ -242,29 +240,7 @@ def _locate(binds: Sequence[Bind]) -> tuple[Location, ...]:
     return tuple(dict.fromkeys(locations))
 
 
-def find_unserved_without(
-    stage: Stage, node: Node, workload: Workload, ports: Sequence[AmqpPort], within: Budget
-) -> list[AmqpPort]:
-    """Return the ports that serve no clients while this broker is down.
-
-    Closing the broker's ports is quicker than killing it, so that is tried first. The broker is killed if a port fails
-    while HAProxy's health checks have not noticed, or if there is another proxy, whose checks cannot be read.
-    """
-    has_only_haproxy = len(stage.entry_proxies) == len(stage.balancers)
-    if has_only_haproxy:
-        with stage.chaos.inject(ports_closed(node)):
-            is_noticed = _await_health_checks(stage, node)
-            unserved = _probe_for_unserved(stage, workload, ports, within)
-        is_conclusive = is_noticed or not unserved
-        if is_conclusive:
-            return unserved
-
-    with stage.chaos.inject(killed(stage.cluster, node)):
-        _await_health_checks(stage, node)
-        return _probe_for_unserved(stage, workload, ports, within)
-
-
-def _await_health_checks(stage: Stage, down: Node) -> bool:
+def await_health_checks(stage: Stage, down: Node) -> bool:
     """Return whether HAProxy notices the fault, and the end of the previous one, in time.
 
     Only then does it route as in an outage.
@@ -287,7 +263,7 @@ def _await_health_checks(stage: Stage, down: Node) -> bool:
         return matches_in_time(is_settled, bool, what=what, within=NOTICED_WITHIN, every=0.1, ignore=(HarnessError,))
 
 
-def _probe_for_unserved(stage: Stage, workload: Workload, ports: Sequence[AmqpPort], within: Budget) -> list[AmqpPort]:
+def find_unserved(stage: Stage, workload: Workload, ports: Sequence[AmqpPort], within: Budget) -> list[AmqpPort]:
     """Redirect the workload to each port in turn, and return those at which it cannot log in."""
     unserved = []
     for port in ports:

@@ -33,6 +33,7 @@ BACK_ENDS = ("backends/containers", "backends/servers")
 MAY_USE_BACK_ENDS = ("backends/choice", "commands/")
 
 SCENARIOS_WITH_INTERNAL_IMPORTS = {
+    "test_0_ports",
     "test_0_promises",
     "test_0_redundancy",
     "test_10_application",

@@ -20,7 +20,10 @@ ABSENT = (
     "BROKEN the_vip_is_taken_over: not at all, budget 10 s; see lb1/keepalived.conf: nothing says track_script "
     "(no check is tracked), reference/haproxy.cfg:7: retries 0"
 )
-UNTESTED = "real servers and their network; power cuts; your application; promises of the nightly profile (1)"
+UNTESTED = (
+    "real servers and their network; power cuts; your application; "
+    "other protocols (messages were tracked only over AMQP 0-9-1); promises of the nightly profile (1)"
+)
 
 
 def failed(name: str, *verdicts: str, error: str = "") -> dict[str, object]:

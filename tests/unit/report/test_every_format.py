@@ -158,7 +158,7 @@ def test_what_is_untested_about_the_stack_comes_before_the_general_limits():
     codes = [item.code for item in collect_untested(SAMPLES["gaps"])]
 
     assert codes[:6] == ["orchestrator", "missing_part", "note", "not_reached", "not_selected", "withheld"]
-    assert codes[6:] == ["servers", "power_cuts", "application", "profile"]
+    assert codes[6:] == ["servers", "power_cuts", "application", "protocols", "profile"]
 
 
 @pytest.mark.parametrize("sample", SAMPLES)

@@ -18,6 +18,7 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     rabbitmq,
     rabbitmq_formation,
     rabbitmq_peers,
+    rabbitmq_streams,
 )
 from pytest_rmqha.model.expectations.problems import Symptom
 

@@ -84,10 +84,17 @@ class Simulation:
             raise ToolFailed("the connection was closed")
 
 
+def survey_no_ports(_stage, within):
+    module = importlib.import_module("experiments.probes.port_survey")
+    brokers = dict.fromkeys(BROKERS, SimpleNamespace(messaging_listeners={}))
+    return module.PortSurvey(brokers=brokers, within=within, advertised=module.AdvertisedAddresses(), notes=[])
+
+
 @pytest.fixture
 def checks(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
-    monkeypatch.setattr("test_0_promises.seconds", lambda _: seconds(0))
+    monkeypatch.setattr("experiments.baseline.entry_ports.seconds", lambda _: seconds(0))
+    monkeypatch.setattr("experiments.baseline.entry_ports.survey_ports", survey_no_ports)
     monkeypatch.setattr("experiments.probes.amqp_ports.NOTICED_WITHIN", seconds(0))
     return importlib.import_module("experiments.probes.certificates")
 
@@ -96,7 +103,7 @@ def run(checks, stage):
     scenario = importlib.import_module("test_0_promises").test_every_amqp_port_serves_clients_while_each_broker_is_down
     notes = []
     with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
-        scenario(stage, lambda *given: notes.extend(given))
+        scenario(lambda experiment: experiment(stage), lambda *given: notes.extend(given))
     (verdict,) = verdicts
     return verdict, [note.names[0] for note in notes if note.kind == "not_tested"]
 

@@ -41,7 +41,7 @@ def probe(experiment, *, state, check_result, messages=0):
     stage = MagicMock(balancers=(balancer,), entry_proxies=(balancer,))
     stage.cluster.depth.return_value = messages
     node = MagicMock(**{"services.amqp.port": 5672, "api.get.return_value": {"listeners": []}})
-    return experiment.probe_second_cluster(stage, Mock(), node, Mock())
+    return experiment.probe_second_cluster(stage, Mock(), node, keeper=node)
 
 
 @pytest.mark.parametrize(
@@ -62,6 +62,15 @@ def test_broker_that_is_alone_must_be_down_and_take_no_message(
     verdicts = suite.check_second_cluster("rmq1", second_cluster, lambda _: Diagnosis())
 
     assert [verdict.outcome for verdict in verdicts] == outcomes
+
+
+def test_broker_that_accepts_no_user_is_judged_by_its_health_check_alone(suite, experiment):
+    experiment.copy_login_and_queue.side_effect = ToolFailed("timeout")
+
+    second_cluster = probe(experiment, state="UP", check_result="L7OK")
+
+    (verdict,) = suite.check_second_cluster("rmq1", second_cluster, lambda _: Diagnosis())
+    assert verdict.outcome is Outcome.BROKEN
 
 
 @pytest.mark.parametrize("check_result", ["L4CON", "L7OK", "L7TOUT"])

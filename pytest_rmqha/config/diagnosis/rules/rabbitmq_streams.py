@@ -1,0 +1,27 @@
+"""The diagnosis rule for the address that a broker advertises to stream clients."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.examples import changed_setting
+from pytest_rmqha.config.diagnosis.rule import Place, finder_rule
+from pytest_rmqha.config.rabbitmq.plugin_listeners import find_plugin_setting, is_own_machine
+from pytest_rmqha.model.client_protocols import ClientProtocol
+
+
+@finder_rule(
+    id="rabbitmq.stream-advertises-loopback",
+    pattern=r"\s*stream\.advertised_(?:tls_)?host\s*=",
+    warns=True,
+    source="rabbitmq.com/docs/stream#advertised-host-port",
+    message="stream clients are told to connect to their own machine",
+    fix="Advertise a name or an address at which clients reach this broker.",
+    example=changed_setting("stream.advertised_host", before="localhost", after="mq1.example.com"),
+)
+def find_advertised_loopback(context: Context) -> Iterator[Place]:
+    for name in ("advertised_host", "advertised_tls_host"):
+        setting = find_plugin_setting(context.settings, ClientProtocol.STREAM, name)
+        if setting and is_own_machine(setting.value):
+            yield Place.at_setting(setting)

@@ -1,0 +1,35 @@
+"""The promise about the ports of the entry point for protocols other than AMQP. It shares the faults of G16."""
+
+from __future__ import annotations
+
+import pytest
+from experiments.baseline.entry_ports import try_ports_without_each_broker
+from experiments.probes.port_survey import check_survey, list_coverage, list_limits
+
+from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.session.notes import add_run_notes
+from pytest_rmqha.testing import judge, observes
+
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
+
+
+@pytest.mark.rmq_scenario(
+    "G22",
+    title="every MQTT, STOMP and stream port answers while any one broker is down",
+    situation="each broker's ports closed in turn",
+    runs_with="balancers",
+    traits=["plugin_ports"],
+)
+@observes(try_ports_without_each_broker)
+def test_every_plugin_port_answers_while_each_broker_is_down(request, rmq_observe, rmq_note):
+    """Each broker is taken down in turn, while a client greets every MQTT, STOMP, WebSocket and stream port.
+    The address that each broker advertises to stream clients must not be a loopback one, and must answer."""
+    survey = rmq_observe(try_ports_without_each_broker).plugins
+    notes = [*list_limits(survey), *list_coverage(survey)]
+    verdicts = check_survey(survey)
+    if not verdicts:
+        add_run_notes(request.config, *notes)
+        deselect(request.node, "requires an MQTT, STOMP or stream port that the test client can use")
+
+    rmq_note(*notes)
+    judge(*verdicts)

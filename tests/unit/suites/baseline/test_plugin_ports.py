@@ -1,0 +1,349 @@
+"""G22 on simulated brokers and balancers. Each test states which brokers answer behind a port."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.model.topology import DEFAULT_SERVICES, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.workload.workload import Access
+from tests.mutation.scenarios import SUITES
+
+VIP, STANDBY = "198.18.0.100", "198.18.0.12"
+ADDRESSES = {"rmq1": "198.18.0.1", "rmq2": "198.18.0.2", "rmq3": "198.18.0.3"}
+LISTENERS = {5672: "amqp", 15672: "http", 25672: "clustering", 15692: "http/prometheus"}
+MQTT = {1883: "mqtt"}
+STREAM = {5552: "stream"}
+
+
+def list_servers(port, brokers=ADDRESSES, options="check"):
+    return "".join(f"  server {name} {ADDRESSES[name]}:{port} {options}\n" for name in brokers)
+
+
+def listen(bind, port, brokers=ADDRESSES, options="check"):
+    return f"listen port{bind.split()[0]}\n  bind :{bind}\n{list_servers(port, brokers, options)}"
+
+
+def make_file(name, text):
+    return ConfigFile(name, Path("mine", name), f"/etc/{name}", text.encode(), 0o644)
+
+
+class Member(SimpleNamespace):
+    __hash__ = object.__hash__
+
+    def __str__(self):
+        return self.service
+
+
+class Simulation:
+    """``behind`` maps a port, or (address, port), to the brokers behind it. Any other port leads to all of them."""
+
+    def __init__(self, proxy, listeners, *, behind=None, standby=None, settings=None, program="haproxy"):
+        self.behind, self.settings = behind or {}, settings or {}
+        self.down, self.faults, self.greeted = set(), [], []
+        self.notices, self.closes = True, True
+        self.listeners = {name: {**LISTENERS, **listeners} for name in ADDRESSES}
+
+        nodes = [self._make_node(name) for name in ADDRESSES]
+        api = SimpleNamespace(get=lambda *_: {"listeners": list(self._list_listeners())})
+        self.cluster = SimpleNamespace(nodes=nodes, any_answering=lambda: SimpleNamespace(api=api))
+        page = {"in_service": self._read_states, "servers_of": lambda node: {node.service}}
+        self.entry_proxies = tuple(Member(service=f"lb{n}", address=f"198.18.0.1{n}", **page) for n in (1, 2) if proxy)
+        self.balancers = self.entry_proxies if program == "haproxy" else ()
+        self.vip = SimpleNamespace(address=VIP, holders=lambda: self.entry_proxies[:1]) if proxy else None
+        self.services = DEFAULT_SERVICES if proxy else replace(DEFAULT_SERVICES, amqp_at_vip=None)
+
+        file_name = "haproxy.cfg" if program == "haproxy" else "nginx.conf"
+        self.config_files = {name: [] for name in ADDRESSES}
+        self.config_files |= {"lb1": [make_file(file_name, proxy)], "lb2": [make_file(file_name, standby or proxy)]}
+        self.topology = Topology(
+            name="test",
+            brokers=tuple(BrokerSpec(name, name, address) for name, address in ADDRESSES.items()),
+            balancers=tuple(BalancerSpec(p.service, p.service, p.address, program=program) for p in self.entry_proxies),
+            vip=VIP if proxy else None,
+            subnet="198.18.0.0/24",
+            gateway="198.18.0.254",
+            network="test",
+        )
+        self.stack = self.chaos = self
+        self.front, self.entry_addresses, self.other_vips, self.timeline = VIP, (VIP,), (), Timeline()
+        self.objectives = lambda *_: 0
+
+    def workload(self):
+        access = Access(VIP, "user", "password")
+        return SimpleNamespace(access=access, prepare=dict, open=dict, declare=lambda *_, **__: None)
+
+    def _make_node(self, name):
+        def evaluate(_):
+            settings = {"stream,host": name, "stream,port": 5552, "stream,tls_port": 5551}
+            settings |= self.settings.get("all", {}) | self.settings.get(name, {})
+            return ",\n".join(f'{{rabbitmq_{key},"{value}"}}' for key, value in settings.items())
+
+        fields = {"services": DEFAULT_SERVICES, "evaluate": evaluate, "kill": None, "has_start_script": False}
+        return Member(service=name, name=f"rabbit@{name}", address=ADDRESSES[name], **fields)
+
+    def _list_listeners(self):
+        for name, listeners in self.listeners.items():
+            for port, protocol in listeners.items():
+                yield {"node": f"rabbit@{name}", "port": port, "protocol": protocol, "ip_address": "::"}
+
+    def _read_states(self):
+        return {name: "DOWN" if name in self.down and self.notices else "UP" for name in ADDRESSES}
+
+    @contextlib.contextmanager
+    def inject(self, fault):
+        self.down = {*fault.targets}
+        self.faults.append(fault.title)
+        yield
+        self.down = set()
+
+    def answers(self, address, port, greeting):
+        self.greeted.append((address, port, greeting))
+        brokers = self.behind.get((address, port), self.behind.get(port, ADDRESSES))
+        if address in ADDRESSES.values():
+            brokers = [name for name in ADDRESSES if ADDRESSES[name] == address and port in self.listeners[name]]
+        if callable(brokers):
+            brokers = ADDRESSES if brokers(greeting) else ()
+        return bool({*brokers} - self.down)
+
+
+@pytest.fixture
+def run(monkeypatch):
+    """Provide a function that runs the experiment, and returns its failed checks and its notes."""
+    monkeypatch.syspath_prepend(str(SUITES))
+    monkeypatch.setattr("experiments.probes.port_survey.WATCH_WITHOUT_FAULT", seconds(0))
+    monkeypatch.setattr("experiments.probes.amqp_ports.NOTICED_WITHIN", seconds(0))
+    checks = importlib.import_module("experiments.probes.port_survey")
+    experiment = importlib.import_module("experiments.baseline.entry_ports").try_ports_without_each_broker
+
+    def run_experiment(stage):
+        def greet(*arguments):
+            return None if stage.answers(*arguments) else checks.GreetingFailure("closed")
+
+        monkeypatch.setattr("experiments.probes.plugin_ports.greet", greet)
+        monkeypatch.setattr(dialling, "probe", lambda *_: "refused" if stage.closes else "open")
+        survey = experiment(stage).plugins
+        verdicts = checks.check_survey(survey)
+        notes = [*checks.list_limits(survey), *checks.list_coverage(survey)]
+        return SimpleNamespace(
+            checks=[verdict.checker for verdict in verdicts],
+            failed={verdict.checker: verdict for verdict in verdicts if verdict.outcome is not Outcome.HELD},
+            noted=lambda kind: [note.names[0] for note in notes if note.kind == kind],
+        )
+
+    return run_experiment
+
+
+def test_sound_port_passes_on_both_balancers_without_a_kill(run):
+    stage = Simulation(listen("1883", 1883), MQTT)
+
+    result = run(stage)
+
+    assert (result.checks, result.failed) == (["every_port_answers", "every_port_has_health_checks"], {})
+    assert result.noted("tested") == ["MQTT port 1883 of the entry point", "MQTT port 1883 of the standby lb2"]
+    assert stage.faults == [f"ports of {name} closed" for name in ADDRESSES]
+
+
+def test_port_with_one_broker_fails_at_its_line(run):
+    result = run(Simulation(listen("1883", 1883, ["rmq2"]), MQTT, behind={1883: ["rmq2"]}))
+
+    verdict = result.failed["every_port_answers"]
+    assert verdict.reason.startswith("MQTT port 1883 of the entry point did not answer within 0 s while rmq2 was down")
+    assert [location.line for location in verdict.locations] == [2, 3]
+
+
+def test_port_without_health_checks_fails_although_it_answers(run):
+    assert list(run(Simulation(listen("1883", 1883, options=""), MQTT)).failed) == ["every_port_has_health_checks"]
+
+
+@pytest.mark.parametrize("first", [1884, 11883])
+def test_sibling_ports_are_meant_for_one_broker_but_the_usual_port_is_not(run, first):
+    behind = {first + index: [name] for index, name in enumerate(ADDRESSES)} | {1883: ["rmq1"]}
+    haproxy = "".join(listen(str(port), 1883, brokers) for port, brokers in behind.items())
+
+    reason = run(Simulation(haproxy, MQTT, behind=behind)).failed["every_port_answers"].reason
+
+    assert {problem.split()[2] for problem in reason.split("; ")} == {"1883"}
+
+
+@pytest.mark.parametrize("host", [VIP, "mq.example.test"])
+@pytest.mark.parametrize(("advertiser", "failed"), [("rmq1", []), ("rmq2", ["every_port_answers"])])
+def test_advertised_port_must_lead_to_the_broker_that_advertises_it(run, host, advertiser, failed):
+    settings = {advertiser: {"stream,host": host, "stream,port": 5561}}
+    stage = Simulation(listen("5561", 5552, ["rmq1"]), STREAM, behind={5561: ["rmq1"]}, settings=settings)
+
+    assert list(run(stage).failed) == failed
+
+
+def test_default_advertised_port_does_not_excuse_a_single_server(run):
+    stage = Simulation(listen("5552", 5552, ["rmq1"]), STREAM, behind={5552: ["rmq1"]})
+
+    assert list(run(stage).failed) == ["every_port_answers"]
+
+
+@pytest.mark.parametrize(("key", "listeners"), [("host", STREAM), ("tls_host", {5551: "stream/ssl"})])
+@pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "::1"])
+def test_advertised_loopback_fails_at_its_line_and_is_not_dialled(run, key, listeners, host):
+    stage = Simulation(listen("5672", 5672), listeners, settings={"all": {f"stream,{key}": host}})
+    settings = make_file("rabbitmq.conf", f"\nstream.advertised_{key} = {host}\n")
+    stage.config_files |= {name: [replace(settings, target="/etc/rabbitmq/rabbitmq.conf")] for name in ADDRESSES}
+
+    verdict = run(stage).failed["advertised_addresses_answer"]
+
+    assert [location.position for location in verdict.locations] == ["mine/rabbitmq.conf:2"]
+    assert stage.greeted == []
+
+
+@pytest.mark.parametrize("host", ["198.18.0.77", "rmq1.example.test", "localhost-mq.example.test"])
+def test_advertised_address_outside_the_stack_is_listed_and_not_dialled(run, host):
+    stage = Simulation(listen("5672", 5672), STREAM, settings={"all": {"stream,host": host}})
+
+    result = run(stage)
+
+    assert (result.checks, stage.greeted) == ([], [])
+    assert result.noted("not_tested")[0] == f"stream address {host}:5552, which rmq1 advertises"
+
+
+@pytest.mark.parametrize("port", [5553, 25672])
+def test_advertised_address_of_the_stack_must_answer(run, port):
+    stage = Simulation(listen("5672", 5672), STREAM, settings={"rmq2": {"stream,port": port}})
+
+    assert run(stage).failed["advertised_addresses_answer"].reason.startswith(f"rmq2 advertises rmq2:{port} ")
+    assert 25672 not in {port for _, port, _ in stage.greeted}
+
+
+def test_other_services_are_not_dialled(run):
+    haproxy = "".join(listen(str(port), port) for port in (4369, 25672, 15692, 5432))
+    stage = Simulation(haproxy + "listen mosquitto\n  bind :1883\n  server a 198.18.0.77:1883\n", MQTT)
+
+    assert (run(stage).checks, stage.greeted) == ([], [])
+
+
+def test_management_port_is_only_a_known_risk(run):
+    result = run(Simulation(listen("15672", 15672, ["rmq1"]), {}, behind={15672: ["rmq1"]}))
+
+    assert result.checks == []
+    assert result.noted("known_risk")[0].startswith("management port 15672 of the entry point")
+
+
+@pytest.mark.parametrize(
+    ("options", "listeners", "expects_proxy", "why"),
+    [
+        ("check send-proxy-v2", MQTT, "false", "the MQTT listener of rmq1 expects no PROXY header"),
+        ("check", MQTT, "true", "the MQTT listener of rmq1 expects a PROXY header"),
+        ("check", {}, "false", "rmq1 has no MQTT listener on port 1883"),
+    ],
+)
+def test_dead_port_names_the_mismatch(run, options, listeners, expects_proxy, why):
+    settings = {"all": {"mqtt,proxy_protocol": expects_proxy}}
+    stage = Simulation(listen("1883", 1883, options=options), listeners, behind={1883: []}, settings=settings)
+
+    assert run(stage).failed["every_port_answers"].locations[1].why == why
+
+
+def test_port_that_the_standby_lacks_fails(run):
+    stage = Simulation(listen("1883", 1883), MQTT, standby=listen("5672", 5672), behind={(STANDBY, 1883): []})
+
+    assert run(stage).failed["every_port_answers"].locations[0].why == "the standby lb2 lacks this port"
+
+
+@pytest.mark.parametrize(
+    "haproxy",
+    [
+        listen("1883 ssl crt a.pem verify required", 1883),
+        listen("1883", 1883) + "  tcp-request connection reject if !{ src 198.18.9.0/24 }\n",
+    ],
+)
+def test_port_that_may_refuse_the_test_client_is_listed(run, haproxy):
+    result = run(Simulation(haproxy, MQTT, behind={1883: []}))
+
+    assert (result.checks, len(result.noted("not_tested"))) == ([], 2)
+
+
+CHAIN = "listen a\n  bind :443\n  server b abns@b send-proxy\nlisten b\n  bind abns@b accept-proxy ssl crt a.pem\n"
+WEB = "frontend web\n  mode http\n  bind :443\n  use_backend ws if {}\nbackend ws\n" + list_servers(15675)
+
+
+@pytest.mark.parametrize(
+    ("haproxy", "expected"),
+    [
+        (listen("443 accept-proxy", 1884), {"tls": False, "sends_proxy": True}),
+        (listen("443 ssl crt a.pem", 1884), {"tls": True, "sends_proxy": False}),
+        (listen("443", 8883), {"tls": True}),
+        (listen("443", 8883, options="check ssl"), {"tls": False}),
+        (listen("440-449", "+1441"), {"protocol": "MQTT"}),
+        (CHAIN + list_servers(1884), {"tls": True, "sends_proxy": False}),
+        (listen("443", 15675), {"protocol": "Web MQTT", "path": "/socket"}),
+        (WEB.format("{ path_beg /mqtt/ }"), {"path": "/mqtt/socket"}),
+        (WEB.format("{ hdr(host) -i mq.test }"), {"server_name": "mq.test", "path": "/socket"}),
+    ],
+)
+def test_greeting_suits_the_route(run, haproxy, expected):
+    def suits(greeting):
+        return all(getattr(greeting, name) == value for name, value in expected.items())
+
+    listeners = {1884: "mqtt", 8883: "mqtt/ssl", 15675: "http/web-mqtt"}
+    settings = {"all": {"web_mqtt,ws_path": "/socket"}}
+
+    result = run(Simulation(haproxy, listeners, behind={443: suits}, settings=settings))
+
+    assert (result.failed, len(result.noted("tested"))) == ({}, 2)
+
+
+@pytest.mark.parametrize(("brokers", "failed"), [(ADDRESSES, []), (["rmq1"], ["every_port_answers"])])
+def test_brokers_listeners_are_the_entry_point_without_a_proxy(run, brokers, failed):
+    stage = Simulation("", {})
+    for name in brokers:
+        stage.listeners[name] |= MQTT
+
+    result = run(stage)
+
+    assert (list(result.failed), result.noted("tested")) == (failed, ["MQTT port 1883 of the brokers"])
+
+
+NGINX = """stream {
+  upstream mqtt { server rmq1:1883; server rmq2:1883; server rmq3:1883; }
+  server { listen 8883 ssl proxy_protocol; proxy_pass mqtt; }
+  server { listen 5432; proxy_pass db:5432; }
+}
+http { server {
+  listen 80;
+  location /ws { proxy_pass http://rmq1:15675; }
+} }"""
+
+
+def test_ports_of_nginx_are_greeted(run):
+    behind = {8883: lambda greeting: greeting.tls and greeting.sends_proxy, 80: ["rmq1"]}
+
+    result = run(Simulation(NGINX, MQTT | {15675: "http/web-mqtt"}, behind=behind, program="nginx"))
+
+    assert [location.line for location in result.failed["every_port_answers"].locations] == [7, 8]
+    assert "MQTT port 8883 with TLS of the entry point" in result.noted("tested")
+    assert result.noted("not_tested")[0].startswith("port 5432 ")
+
+
+def test_broker_is_killed_if_its_plugins_keep_listening(run):
+    stage = Simulation(listen("1883", 1883), MQTT)
+    stage.closes = False
+
+    run(stage)
+
+    assert len([title for title in stage.faults if "killed" in title]) == 3
+
+
+def test_broker_is_killed_if_health_checks_miss_its_closed_ports(run):
+    stage = Simulation(listen("1883", 1883), MQTT, behind={1883: ["rmq2"]})
+    stage.notices = False
+
+    assert list(run(stage).failed) == ["every_port_answers"]
+    assert [title for title in stage.faults if "killed" in title] == ["rmq2 killed (SIGKILL)"]

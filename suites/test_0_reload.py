@@ -1,14 +1,10 @@
 """The promise that a change of HAProxy's configuration can be deployed while clients are connected."""
 
 import pytest
-from experiments.balancers.reload import NO_MASTER, reload_haproxy
+from experiments.balancers.reload import reload_haproxy, require_reload
 
-from pytest_rmqha.session.inapplicable import deselect
-from pytest_rmqha.session.notes import add_run_notes
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
-    NOT_TESTED,
-    Note,
     build_checkers,
     check_vip_stays,
     judge,
@@ -31,11 +27,8 @@ def test_reload_of_haproxy_loses_no_messages_and_keeps_the_vip(
 ):
     """HAProxy's master gets SIGUSR2 under load. The VIP must stay, and clients must be served without a long pause.
     A setting that cuts the established sessions is a known risk."""
-    reload = rmq_observe(reload_haproxy)
+    reload = require_reload(request.node, rmq_observe(reload_haproxy))
 
-    if reload is None:
-        add_run_notes(request.config, Note(NOT_TESTED, f"a reload of HAProxy, which {NO_MASTER}"))
-        deselect(request.node, NO_MASTER)
     rmq_note(*reload.list_risks())
     if vip_checks := check_vip_stays(reload.holders, reload.vip_moves):
         judge(*vip_checks)

@@ -4,11 +4,10 @@ import math
 from functools import partial
 
 import pytest
-from experiments.balancers.reload import NO_MASTER, Reload, reload_haproxy
+from experiments.balancers.reload import Reload, reload_haproxy, require_reload
 from experiments.maintenance.rolling_upgrade import await_healthy
 from experiments.waits import time_match
 
-from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
@@ -59,10 +58,8 @@ CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its mi
 @observes(reload_haproxy)
 def test_reloading_haproxy_keeps_the_established_sessions(request, rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
     """On SIGUSR2, the old worker must keep its sessions and a new worker accept new ones. The VIP must stay."""
-    reload = rmq_observe(reload_haproxy)
+    reload = require_reload(request.node, rmq_observe(reload_haproxy))
 
-    if reload is None:
-        deselect(request.node, NO_MASTER)
     rmq_note(*reload.list_risks())
     judge(check_sessions(reload, rmq_diagnose), *check_vip_stays(reload.holders, reload.vip_moves))
     verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))

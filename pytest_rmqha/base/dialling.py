@@ -45,6 +45,7 @@ class _Routing:
 
     tunnel: Locate | None = None
     sealed: set[str] = field(default_factory=set)
+    with_proxy_header: frozenset[Address] = frozenset()
 
 
 _routing = _Routing()
@@ -53,6 +54,16 @@ _routing = _Routing()
 def use_tunnel(tunnel: Locate | None) -> None:
     """Route all later connections through the tunnel. None removes it."""
     _routing.tunnel = tunnel
+
+
+def record_proxy_endpoints(endpoints: Iterable[Address]) -> None:
+    """Record the endpoints to which the tunnel's relay sends a PROXY header."""
+    _routing.with_proxy_header = frozenset(endpoints)
+
+
+def adds_proxy_header(host: str, port: int) -> bool:
+    """Return whether a connection to this endpoint gets its PROXY header on the way, and must not send another."""
+    return _routing.tunnel is not None and (host, port) in _routing.with_proxy_header
 
 
 def seal(addresses: Iterable[str]) -> None:

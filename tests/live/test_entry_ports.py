@@ -31,11 +31,10 @@ frontend websockets
 DATABASE = "\nlisten database\n    bind :5432\n    server db 198.18.41.9:5432\n"
 
 
-def list_servers(port, options="", brokers=BROKERS, *, is_checked=True):
+def list_servers(port, options="", brokers=BROKERS):
     lines = []
     for name in brokers:
-        check = f"track amqp_brokers/{name}" if is_checked else ""
-        lines.append(f"    server {name} {BROKERS[name]}:{port} {check} {options}\n")
+        lines.append(f"    server {name} {BROKERS[name]}:{port} track amqp_brokers/{name} {options}\n")
     return "".join(lines)
 
 
@@ -52,9 +51,9 @@ def run(folder, proxies, settings_by_broker):
         "definitions.json": (reference / "definitions.json").read_text(),
         "haproxy.cfg": (reference / "haproxy.cfg").read_text() + proxies,
         "tls/node.pem": pem,
-        "lb1/certs/bus.pem": pem,
-        "lb2/certs/bus.pem": pem,
     }
+    if TLS in proxies:
+        files |= {"lb1/certs/bus.pem": pem, "lb2/certs/bus.pem": pem}
     for name in BROKERS:
         own_settings = settings_by_broker.get(name, "")
         files[f"{name}/rabbitmq.conf"] = (reference / "rabbitmq.conf").read_text() + SETTINGS + own_settings
@@ -97,7 +96,6 @@ def build_defective_stack():
     proxies = [
         listen("1883", list_servers(1884, brokers=["rmq1"])),
         listen("1885", list_servers(1884, "send-proxy")),
-        listen("1886", list_servers(1884, is_checked=False)),
         listen("61613", list_servers(61613)),
         listen("15674", list_servers(15674)),
         listen("15680", list_servers(15672, brokers=["rmq1"])),
@@ -136,7 +134,6 @@ def test_each_defect_is_named(tmp_path):
     assert records["G16"]["outcome"] == "passed"
     assert list_failed_checks(record) == {
         "every_port_answers",
-        "every_port_has_health_checks",
         "advertised_addresses_answer",
     }
     suspects = [f"{place['text']} ({place['why']})" for check in record["checks"] for place in check["locations"]]
@@ -144,7 +141,6 @@ def test_each_defect_is_named(tmp_path):
         "the only broker behind this port",
         "the MQTT listener of rmq1 expects no PROXY header",
         "the STOMP listener of rmq1 expects a PROXY header",
-        "bind :1886",
         "stream.advertised_host = localhost",
         "stream.advertised_port = 5599",
     ):

@@ -306,6 +306,7 @@ class Parts(RunningStack):
             for service in (SWITCH, project.CLIENT):
                 self.engine.put(service, [FileToPut(ENDPOINTS_FILE, json.dumps(sorted(endpoints)).encode())])
         self.expect_proxy = endpoints
+        dialling.record_proxy_endpoints(endpoints)
 
     def enter_network(self) -> None:
         """Route this process's connections to the members through a tunnel into the run's network."""

@@ -129,7 +129,10 @@ def _format_next_steps(request: Request, workspace: Workspace, outcome: SearchRe
             f"  {_format_apply(request, request.decisions_file)}",
             f"  {verify_command}",
         ]
-        lines += _format_deployment("To deploy the decisions, after the patch:", outcome.decisions, request, workspace)
+        needs_gate = any(decision.rule.risk for decision in outcome.decisions)
+        if outcome.decision_effect.has_kept_the_gate or not needs_gate:
+            title = "To deploy the decisions, after the patch:"
+            lines += _format_deployment(title, outcome.decisions, request, workspace)
     return lines
 
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.config.diagnosis.certainty import list_client_backends
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.stack_context import StackContext
 from pytest_rmqha.config.haproxy.check_logins import list_check_lines, list_check_logins
-from pytest_rmqha.config.haproxy.parser import Section
+from pytest_rmqha.config.haproxy.parser import Section, find_unused_backends, mentions_port
 from pytest_rmqha.config.lint.peers import BACKEND, KUBERNETES_BACKENDS, get_backend_name
 from pytest_rmqha.model import releases
 
@@ -35,19 +34,30 @@ def _uses_kubernetes_discovery(stack: StackContext) -> bool:
     return any(backend and get_backend_name(backend) in KUBERNETES_BACKENDS for backend in backends)
 
 
-def list_unguarded_backends(context: Context) -> list[Section]:
-    """Return the sections for the test clients whose health checks such a broker passes as a cluster of one."""
-    return [backend for backend in list_client_backends(context) if not _needs_member_login(backend, context)]
+def list_broker_backends(context: Context) -> list[Section]:
+    """Return the sections in use whose servers are the brokers' AMQP ports."""
+    unused = find_unused_backends(context.sections)
+    backends = []
+    for section in context.sections:
+        addresses = [[server.address] for server in section.servers]
+        if mentions_port(addresses, context.stack.amqp_ports) and not section.is_disabled and section not in unused:
+            backends.append(section)
+    return backends
 
 
-def _needs_member_login(backend: Section, context: Context) -> bool:
-    """Return whether the backend's check, or one that it tracks, logs in as a user that a blank broker lacks."""
-    tracked_names = {server.value_of("track").partition("/")[0] for server in backend.servers}
-    tracked = [section for section in context.sections if section.is_backend and section.name in tracked_names]
+def is_guarded(backend: Section, context: Context) -> bool:
+    """Return whether each server's check, or the one that it tracks, logs in as a user that a blank broker lacks."""
+    backends_by_name = {section.name: section for section in context.sections if section.is_backend}
+    for server in backend.servers:
+        tracked_backend, separator, _ = server.value_of("track").partition("/")
+        checking = backends_by_name.get(tracked_backend) if separator else backend
+        if not server.is_checked or checking is None or not _list_users(checking) - context.stack.boot_users:
+            return False
+    return True
 
-    users = set()
-    for section in (backend, *tracked):
-        users.update(login.user for login in list_check_logins(section))
-        if any(WRITING_LOGIN_VARIABLE in line for line in list_check_lines(section)):
-            users.add(WRITING_USER)
-    return bool(users - context.stack.boot_users)
+
+def _list_users(section: Section) -> set[str]:
+    users = {login.user for login in list_check_logins(section)}
+    if any(WRITING_LOGIN_VARIABLE in line for line in list_check_lines(section)):
+        users.add(WRITING_USER)
+    return users

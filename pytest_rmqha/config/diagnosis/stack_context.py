@@ -233,7 +233,7 @@ class StackContext:
     @cached_property
     def boot_users(self) -> frozenset[str]:
         """The users that a broker has after a boot with an empty disk, without any peer."""
-        names = set()
+        names: set[str] = set()
         for files in self._broker_files:
             for file in find_boot_definitions(files):
                 names.update(str(user.get("name")) for user in read_definitions(file).get("users", ()))

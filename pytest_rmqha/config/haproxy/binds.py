@@ -235,10 +235,9 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
         )
 
 
-def _find_reachable_backends(section: Section, port: int | None) -> set[str]:
-    """Return the backends that may serve test clients on this port, up to the first rule that is certain to match."""
+def _find_reachable_backends(section: Section, client: ClientTraits) -> set[str]:
+    """Return the backends that may serve these clients, up to the first rule that is certain to match."""
     names = set()
-    client = ClientTraits(port=port)
     for rule in section.find_all("use_backend"):
         if len(rule.words) < 2:
             continue
@@ -264,7 +263,7 @@ def _may_redirect(section: Section, port: int | None) -> bool:
 
 def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
     """Collect the servers behind a frontend, following those that point to another bind of the same HAProxy."""
-    reachable = _find_reachable_backends(frontend, port)
+    reachable = _find_reachable_backends(frontend, ClientTraits(port=port))
     backends = [section for section in sections if section.is_backend and section.name in reachable]
     proxies = [frontend, *backends]
     has_backends_for_other_clients = reachable != set(list_backends(frontend))
@@ -336,14 +335,17 @@ def find_inner_listener(server: str, sections: Sequence[Section]) -> Listener | 
     return Listener(link.section, link.line, _parse_port(link.address)) if link else None
 
 
-def list_serving_backends(listener: Listener, sections: Sequence[Section]) -> list[Section]:
-    """Return the sections whose servers may get the test clients of a listener."""
-    frontend = listener.section
-    names = _find_reachable_backends(frontend, listener.port)
-    backends = [section for section in sections if section.is_backend and section.name in names]
-    if frontend.side == "listen" and frontend not in backends:
-        backends.append(frontend)
-    return backends
+def list_serving_backends(frontend: Section, sections: Sequence[Section], client: ClientTraits) -> list[Section]:
+    """Return the sections whose servers may get these clients of a frontend."""
+    backends = [section for section in sections if section.is_backend]
+    names = _find_reachable_backends(frontend, client)
+    if any("%[" in name for name in names):  # use_backend %[req.ssl_sni] can choose any backend
+        return backends
+
+    is_always_diverted = any(is_met(rule.words, frontend, client) for rule in frontend.find_all("use_backend"))
+    if frontend.side == "listen" and not is_always_diverted:
+        names.add(frontend.name)
+    return [backend for backend in backends if backend.name in names]
 
 
 def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:

@@ -27,12 +27,12 @@ class CheckLogin:
 
 
 def list_check_lines(section: Section) -> list[str]:
-    """Return the lines of a section that may send a request as part of a health check."""
-    directives = [
-        *section.find_all("tcp-check"),
-        *section.find_all("http-check"),
-        *section.find_all("option", "httpchk"),
-    ]
+    """Return the lines of a section's health check. HAProxy ignores steps whose ``option`` is missing."""
+    directives = section.find_all("option", "httpchk")
+    if directives:
+        directives += section.find_all("http-check")
+    if section.find_last("option", "tcp-check"):
+        directives += section.find_all("tcp-check")
     return [" ".join(directive.words) for directive in directives]
 
 

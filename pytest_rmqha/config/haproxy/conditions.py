@@ -11,8 +11,8 @@ from __future__ import annotations
 import ipaddress
 import operator
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from pytest_rmqha.config.haproxy.parser import Section
 
@@ -28,6 +28,10 @@ _FETCH_NAME_END = re.compile(r"[(,]")
 """Matches the start of the arguments or converters in ``hdr(host),lower``."""
 _PORT_RANGE = re.compile(r"(\d*)(:?)(\d*)")
 """Matches ``5672``, ``5670:5679``, and the open ranges ``1024:`` and ``:1023``."""
+_SERVER_COUNT = re.compile(
+    r"nbsrv(?:\((?P<backend>[^()]*)\))?(?: -m int)?(?: (?P<operator>eq|ge|gt|le|lt))? (?P<number>\d+)"
+)
+"""Matches ``nbsrv(amqp) eq 0``, and ``nbsrv lt 1`` for the section's own servers."""
 MAX_PORT = 65535
 UNREACHED_COUNT = 1000
 """More connections than a run opens within the period of any connection counter."""
@@ -41,6 +45,10 @@ class ClientTraits:
     address: str = ""
     tls: bool | None = None
     port: int | None = None
+    may_send_names: bool = False
+    """Whether the clients include applications, which may send a host name or path."""
+    usable_servers: Mapping[str, Collection[int]] = field(default_factory=dict)
+    """The numbers of usable servers that the clients may find, by backend."""
 
 
 @dataclass(frozen=True)
@@ -130,7 +138,7 @@ def _evaluate_term(term: _NamedTerm | _InlineTerm, section: Section, client: Cli
         case _NamedTerm():
             result = _evaluate_acl(term.acl, section, client)
         case _InlineTerm():
-            result = _evaluate_test(term.test, client)
+            result = _evaluate_test(term.test, section, client)
     return _not(result) if term.is_negated else result
 
 
@@ -139,10 +147,10 @@ def _evaluate_acl(name: str, section: Section, client: ClientTraits) -> bool | N
     tests = [acl.words[2:] for acl in section.find_all("acl", name)]
     if not tests:
         return _CONSTANTS.get(name)
-    return _any(_evaluate_test(test, client) for test in tests)
+    return _any(_evaluate_test(test, section, client) for test in tests)
 
 
-def _evaluate_test(test: Sequence[str], client: ClientTraits) -> bool | None:
+def _evaluate_test(test: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
     """Evaluate a fetch and its patterns, such as ``src 10.0.0.0/8``."""
     if not test:
         return None
@@ -158,8 +166,18 @@ def _evaluate_test(test: Sequence[str], client: ClientTraits) -> bool | None:
     if name == "ssl_fc":
         return client.tls
     if _NAME_FETCH.match(name):
-        return False  # the test clients send no host name or path
+        return None if client.may_send_names else False
+    if comparison := _SERVER_COUNT.fullmatch(" ".join(test)):
+        return _compare_server_count(comparison, section, client)
     return _CONSTANTS.get(name)
+
+
+def _compare_server_count(comparison: re.Match[str], section: Section, client: ClientTraits) -> bool | None:
+    """Return the result of a test of ``nbsrv``, if it is the same for every number that the clients may find."""
+    counts = client.usable_servers.get(comparison["backend"] or section.name, ())
+    compare = _OPERATORS[comparison["operator"] or "eq"]
+    results: set[bool] = {compare(count, int(comparison["number"])) for count in counts}
+    return results.pop() if len(results) == 1 else None
 
 
 def _is_unreached_limit(patterns: Sequence[str]) -> bool:

@@ -18,7 +18,7 @@ from pytest_rmqha.config.haproxy.binds import (
     list_bind_lines,
     parse_port_range,
 )
-from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, list_tests
+from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, list_tests, may_be_met
 from pytest_rmqha.config.haproxy.parser import BackendServer, Section, find_option_value, get_word, read_sections
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
@@ -38,6 +38,7 @@ _ACCESS_RULE = re.compile(
     r"|redirect\b"
 )
 """Matches ``tcp-request connection reject if !office`` and ``http-request auth``."""
+_PROXY_OPTIONS = ("send-proxy", "send-proxy-v2", "send-proxy-v2-ssl", "send-proxy-v2-ssl-cn")
 
 
 def read_routes(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[PortRoute]:
@@ -68,7 +69,7 @@ def _follow_bind(route: PortRoute, bind: BindLine, sections: Sequence[Section]) 
     if route.tls is None and bind.terminates_tls:
         requires_certificate = find_option_value(bind.options, "verify") == "required"
         route = replace(route, tls=True, requires_certificate=requires_certificate)
-    if "strict-sni" in bind.options or _has_access_rule(frontend):
+    if "strict-sni" in bind.options or _may_refuse(frontend, route.port, tls=bind.terminates_tls):
         route = replace(route, is_selective=True)
 
     unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
@@ -93,8 +94,11 @@ def _follow_bind(route: PortRoute, bind: BindLine, sections: Sequence[Section]) 
     yield from _follow_backend(route, backend or frontend, unvisited)
 
 
-def _has_access_rule(section: Section) -> bool:
-    return any(_ACCESS_RULE.match(" ".join(directive.words)) for directive in section.find_all())
+def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:
+    """Return whether the section has an access rule that may apply to the test client."""
+    client = ClientTraits(tls=tls, port=port, may_send_names=True)
+    rules = [directive.words for directive in section.find_all() if _ACCESS_RULE.match(" ".join(directive.words))]
+    return any(may_be_met(rule, section, client) for rule in rules)
 
 
 def _is_selected_by_port(rule: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
@@ -130,7 +134,7 @@ def _add_condition(route: PortRoute, rule: Sequence[str], section: Section) -> P
 
 
 def _follow_backend(route: PortRoute, backend: Section, sections: Sequence[Section]) -> Iterator[PortRoute]:
-    if _has_access_rule(backend):
+    if _may_refuse(backend, route.port):
         route = replace(route, is_selective=True)
 
     final_servers = []
@@ -168,12 +172,12 @@ def _describe_server(server: BackendServer, route: PortRoute) -> RouteServer:
     elif port_text[0] in "+-" and port_text[1:].isdecimal():  # an offset from the client's port
         port = route.port + int(port_text)
 
-    proxy_option = server.find_last("send-proxy", "send-proxy-v2", "send-proxy-v2-ssl", "send-proxy-v2-ssl-cn")
+    sends_proxy = any(server.find_last(option, f"no-{option}") == option for option in _PROXY_OPTIONS)
     return RouteServer(
         host=host,
         port=port,
         file=route.file,
         line=server.line,
         is_checked=server.is_checked,
-        sends_proxy=bool(proxy_option),
+        sends_proxy=sends_proxy,
     )

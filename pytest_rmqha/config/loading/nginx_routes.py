@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.config.haproxy.binds import MAX_PORTS_PER_RANGE
@@ -27,6 +27,8 @@ _ACCESS_RULES = ("deny", "auth_basic", "auth_request", "return", "if", "internal
 class _Directive:
     file: ConfigFile
     line: int
+    context: str = ""
+    """The name of the enclosing block, such as ``stream``. It is empty at the top of a file."""
     words: list[str] = field(default_factory=list)
     children: list[_Directive] = field(default_factory=list)
 
@@ -48,11 +50,14 @@ def read_nginx_routes(files: Sequence[ConfigFile]) -> Iterator[PortRoute]:
     directives: list[_Directive] = []
     for file in files:
         directives += _parse(file).walk()
-    upstreams = {block.words[-1]: block for block in directives if block.words[0] == "upstream"}
+    upstreams = [block for block in directives if block.words[0] == "upstream"]
+    stream_sends_proxy = any(block.is_on("proxy_protocol") for block in directives if block.words == ["stream"])
 
     for server in directives:
         if server.words != ["server"]:
             continue
+        if stream_sends_proxy and not server.find_all("proxy_protocol"):  # the server inherits the setting
+            server.children.append(_Directive(server.file, server.line, words=["proxy_protocol", "on"]))
         for route in _list_ports(server):
             for block in (server, *server.find_all("location")):
                 yield from _follow_block(route, block, upstreams)
@@ -68,8 +73,9 @@ def _parse(file: ConfigFile) -> _Directive:
                 continue
             if token not in ("{", "}", ";"):
                 if current is None:
-                    current = _Directive(file, number)
-                    open_blocks[-1].children.append(current)
+                    parent = open_blocks[-1]
+                    current = _Directive(file, number, context=parent.words[0] if parent.words else "")
+                    parent.children.append(current)
                 current.words.append(token.strip("\"'"))
                 continue
             if token == "{":  # noqa: S105 - no password
@@ -108,7 +114,7 @@ def _has_access_rule(block: _Directive) -> bool:
     return any(child.words[0] in _ACCESS_RULES for child in block.children)
 
 
-def _follow_block(route: PortRoute, block: _Directive, upstreams: Mapping[str, _Directive]) -> Iterator[PortRoute]:
+def _follow_block(route: PortRoute, block: _Directive, upstreams: Sequence[_Directive]) -> Iterator[PortRoute]:
     """Yield the route of a server or a location, if it passes its clients on."""
     if block.words[0] == "location":
         path = block.words[-1]
@@ -122,11 +128,28 @@ def _follow_block(route: PortRoute, block: _Directive, upstreams: Mapping[str, _
         if route.tls is None and (target["scheme"] or block.is_on("proxy_ssl")):
             route = replace(route, tls=False)
 
-        addresses = [(target["address"], proxy_pass)]
-        if upstream := upstreams.get(target["address"]):
-            addresses = [(server.words[1], server) for server in upstream.find_all("server")]
+        match _find_upstreams(target["address"], block, upstreams):
+            case []:
+                addresses = [(target["address"], proxy_pass)]
+            case [upstream]:
+                addresses = [(server.words[1], server) for server in upstream.find_all("server")]
+            case _:
+                addresses = []  # the files do not show which one is meant
         servers = [_describe_server(address, directive, block) for address, directive in addresses]
         yield replace(route, servers=tuple(servers))
+
+
+def _find_upstreams(name: str, block: _Directive, upstreams: Sequence[_Directive]) -> list[_Directive]:
+    """Return the upstreams that a block may mean. ``stream`` and ``http`` each have their own names.
+
+    An included file does not show the context of its upstreams, but shares it with its own servers.
+    """
+    context = "http" if block.words[0] == "location" else "stream"
+    named = [upstream for upstream in upstreams if upstream.words[-1] == name]
+    in_context = [upstream for upstream in named if upstream.context == context]
+    included = [upstream for upstream in named if not upstream.context]
+    in_same_file = [upstream for upstream in included if upstream.file is block.file]
+    return in_context or in_same_file or included
 
 
 def _describe_server(address: str, directive: _Directive, block: _Directive) -> RouteServer:

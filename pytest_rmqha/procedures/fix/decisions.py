@@ -40,6 +40,11 @@ class DecisionEffect:
     unproven: tuple[str, ...] = ()
     """The promises of such a run that have no result."""
 
+    @property
+    def has_kept_the_gate(self) -> bool:
+        """Return whether the whole gate has run with the decisions, and every promise has fared no worse."""
+        return bool(self.risks) and not self.unproven and not self.caused
+
     def list_repaired_labels(self, rule: str = "") -> list[str]:
         """Return the promises of which every failed test passes now: all, or those whose failures name this rule."""
         open_labels = {failure.label for failure in (*self.remaining, *self.undecided, *self.caused)}

@@ -9,11 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+import pytest
+
 from pytest_rmqha.config.haproxy.parser import get_word, parse_duration, read_sections
 from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.faults.vip import list_haproxy_workers
+from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.session.notes import add_run_notes
 from pytest_rmqha.testing import (
     KNOWN_RISK,
+    NOT_TESTED,
     PROBER,
     Balancer,
     Connect,
@@ -37,7 +42,7 @@ WATCH = 5.0  # seconds for keepalived's check to fail twice
 LATEST_AWAITED_HARD_STOP = 15.0  # seconds; a later one is brought forward
 WATCH_AFTER_HARD_STOP = 2.0  # seconds for the clients to notice it
 
-NO_MASTER = "requires HAProxy in master-worker mode (-W), because it cannot reload otherwise"
+NO_MASTER = "requires HAProxy in master-worker mode (-W)"
 UNEXPLAINED_CUT = "a reload of HAProxy cuts established sessions, so their clients must reconnect"
 
 
@@ -99,6 +104,14 @@ def reload_haproxy(stage: Stage) -> Reload | None:
         vip_moves=stage.count_vip_moves(),
         cutting_lines=tuple(stage.stack.suspects([Symptom.RELOAD])),
     )
+
+
+def require_reload(item: pytest.Item, reload: Reload | None) -> Reload:
+    """Return the observations. If HAProxy could not reload, list that as not tested, and deselect the test."""
+    if reload is None:
+        add_run_notes(item.config, Note(NOT_TESTED, f"a reload, which {NO_MASTER}"))
+        deselect(item, NO_MASTER)
+    return reload
 
 
 def read_hard_stop(stage: Stage, balancer: Balancer) -> float | None:

@@ -48,7 +48,9 @@ NEW_CLIENTS = 12
 MESSAGES_PER_CLIENT = 5
 NEW_CLIENT_PREFIX = "new."
 
-BOOTED_WITHIN = seconds(180)  # peer discovery of 3.13 gives up after about a minute
+BOOTED_WITHIN = seconds(300)
+"""Peer discovery of 3.13 gives up after a minute. On Khepri, the first boot can hang for 150 s, and fail."""
+MARKED_DOWN_WITHIN = seconds(60)
 REPLICAS_WITHIN = seconds(60)
 WATCH_HEALTH_CHECKS = seconds(20)
 
@@ -67,6 +69,7 @@ REPLICA_DEPTH_QUERY = (
     "Member = {{binary_to_atom(<<{}>>, utf8), node()}}, "
     "{{ok, {{_, Count}}, _}} = ra:local_query(Member, fun rabbit_fifo:query_messages_total/1), Count."
 )
+PASSED_CHECK = ("L4OK", "L6OK", "L7OK", "PROCOK")
 REJECTED_BY_CHECK = ("L7RSP", "L7STS", "PROCERR")
 """HAProxy's results for a health check that got the wrong answer, as opposed to none."""
 
@@ -99,7 +102,7 @@ def choose_victim(stage: Stage, position: str) -> Node:
     return first if position == "first" else stage.cluster.others(first)[-1]
 
 
-def returned_empty(node: Node) -> Fault:
+def returned_empty(stage: Stage, node: Node) -> Fault:
     """Kill the broker, delete its state, and start it again. There is no heal: the caller discards the stack.
 
     A file in its data directory shows whether the disk is still the old one.
@@ -113,6 +116,7 @@ def returned_empty(node: Node) -> Fault:
         node.kill()
         await_match(lambda: has_exited(node), bool, what=f"{node} to exit", within=seconds(20))
         node.offline("sh", "-ec", EMPTY_SCRIPT, "sh", *paths)
+        _await_marked_down(stage, node)
         node.start()
 
     return Fault(
@@ -123,6 +127,15 @@ def returned_empty(node: Node) -> Fault:
         is_gone=lambda: True,
         targets=(node.service,),
     )
+
+
+def _await_marked_down(stage: Stage, node: Node) -> None:
+    """Give HAProxy the time to notice the death, as a reinstallation would. A server without a check never changes."""
+
+    def is_still_up() -> bool:
+        return any(state == "UP" for balancer in stage.balancers for state in balancer.sees(node))
+
+    time_match(stage, is_still_up, lambda is_up: not is_up, f"{node} to be marked DOWN", within=MARKED_DOWN_WITHIN)
 
 
 def await_arrival(stage: Stage, node: Node) -> Arrival:
@@ -217,14 +230,15 @@ def probe_second_cluster(stage: Stage, workload: Workload, node: Node, keeper: N
 
     Raise NoVerdict if nothing does, unless HAProxy shows why.
     """
-    amqp_servers = _await_servers_up(stage, node, _list_amqp_ports(keeper))
+    amqp_ports = _list_amqp_ports(keeper)
+    amqp_servers = _await_servers_up(stage, node, amqp_ports)
     other_servers = set(_list_servers_up(stage, node)) - set(amqp_servers)
     other_servers -= set(_list_servers_up(stage, node, node.services.management.port))
     messages = _count_stray_messages(stage, workload, node, keeper)
 
     require(running_by_itself(node) == {node.name}, f"{node} joined its peers while it was probed as a cluster of one")
     if not amqp_servers and not messages:
-        _require_rejection(stage, node)
+        _require_rejection(stage, node, amqp_ports)
     return SecondCluster(amqp_servers=amqp_servers, other_servers=tuple(sorted(other_servers)), messages=messages)
 
 
@@ -261,12 +275,13 @@ def copy_login_and_queue(stage: Stage, queue: str, *, source: Node, target: Node
 
 
 def _list_servers_up(stage: Stage, node: Node, port: int | None = None) -> tuple[str, ...]:
-    """Return the broker's servers to which a balancer would send clients. One without a check is always among them."""
+    """Return the broker's servers that get clients, or will once their check has passed often enough."""
     servers = []
     for balancer in stage.balancers:
         states = balancer.in_service()
+        checks = balancer.page.checks()
         for server in sorted(balancer.servers_of(node, port)):
-            if not states[server].startswith(("DOWN", "NOLB", "MAINT")):
+            if checks[server] in PASSED_CHECK or not states[server].startswith(("DOWN", "NOLB", "MAINT")):
                 servers.append(f"{server} on {balancer}")
     return tuple(servers)
 
@@ -289,13 +304,15 @@ def _await_servers_up(stage: Stage, node: Node, ports: Collection[int]) -> tuple
     return list_up()
 
 
-def _require_rejection(stage: Stage, node: Node) -> None:
+def _require_rejection(stage: Stage, node: Node, ports: Collection[int]) -> None:
     """Raise NoVerdict unless every proxy is an HAProxy whose health check has reached the broker and rejected it."""
     unclear = [str(proxy) for proxy in stage.entry_proxies if proxy not in stage.balancers]
     for balancer in stage.balancers:
         checks = balancer.page.checks()
-        results = [checks[server] for server in balancer.servers_of(node) if checks[server]]
-        if not any(result in REJECTED_BY_CHECK for result in results):
+        amqp_servers = [server for port in ports for server in balancer.servers_of(node, port)]
+        own_results = [checks[server] for server in amqp_servers if checks[server]]  # one that tracks another has none
+        is_rejected = any(checks[server] in REJECTED_BY_CHECK for server in balancer.servers_of(node))
+        if not is_rejected or not all(result in REJECTED_BY_CHECK for result in own_results):
             unclear.append(str(balancer))
     if unclear or not stage.balancers:
         proxies = format_list(unclear) or "the entry point"

@@ -5,6 +5,7 @@ Only addresses of the stack are dialled. Any other may be a production host.
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
@@ -18,13 +19,16 @@ from experiments.probes.plugin_ports import (
 )
 from experiments.probes.running_listeners import AdvertisedAddress, RunningBroker
 from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.loading.broker_routes import ProxyRoute
+from pytest_rmqha.config.loading.broker_routes import ProxyRoute, resolve
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.plugin_listeners import find_plugin_setting, is_own_machine
+from pytest_rmqha.config.source.route import RouteServer
 from pytest_rmqha.model.client_protocols import ClientProtocol, ListenerKind
 from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, TESTED, Budget, Location, Note, Stage
 
 FIX = "Advertise a host and a port at which clients reach this broker's stream listener."
+IS_OUTSIDE = "it is outside the stack, so it was not dialled"
+IS_UNREAD = "the proxy's files do not show where it leads, so it was not dialled"
 
 
 @dataclass
@@ -36,11 +40,31 @@ class AdvertisedAddresses:
     locations: list[Location] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
 
+    def add_problem(self, stage: Stage, broker: RunningBroker, advertised: AdvertisedAddress, problem: str) -> None:
+        self.problems.append(f"{broker.node} advertises {advertised} to stream clients, {problem}")
+        self.locations += _locate_settings(stage, broker, advertised)
+
     def add_answer(self, name: str, port: PluginPort) -> None:
         self.answered.append(name)
         self.notes.append(Note(TESTED, "answered a stream client", (name,)))
         if port.greeting.sends_proxy:
             self.notes.append(Note(KNOWN_RISK, "it answers only clients that send a PROXY header", (name,)))
+
+
+@dataclass(frozen=True)
+class _Endpoint:
+    """What is known to listen at an address and a port: brokers, by their service, and routes of the proxies."""
+
+    listeners: dict[str, ListenerKind | None]
+    routes: list[ProxyRoute]
+
+    @property
+    def kinds(self) -> list[ListenerKind | None]:
+        return [*self.listeners.values(), *(source.kind for source in self.routes)]
+
+    @property
+    def serves_streams(self) -> bool:
+        return any(_is_stream(kind) for kind in self.kinds)
 
 
 def try_advertised_addresses(
@@ -49,21 +73,19 @@ def try_advertised_addresses(
     """Greet each advertised address that lies inside the stack, while every broker is up."""
     result = AdvertisedAddresses()
 
-    def add_problem(broker: RunningBroker, advertised: AdvertisedAddress, problem: str) -> None:
-        result.problems.append(f"{broker.node} advertises {advertised} to stream clients, {problem}")
-        result.locations += _locate_settings(stage, broker, advertised)
-
     trials = []
     for broker in brokers.values():
-        for advertised in broker.list_advertised():
+        for advertised in broker.list_advertised(routes):
             addresses = resolve_advertised(stage, advertised.host)
+            endpoint = _find_endpoint(stage, addresses[0], advertised.port, brokers, routes) if addresses else None
             if is_own_machine(advertised.host):
-                add_problem(broker, advertised, "which leads each client to its own machine")
-            elif not addresses:
-                reason = "it is outside the stack, so it was not dialled"
-                result.notes.append(Note(NOT_TESTED, reason, (_name(broker, advertised),)))
-            elif _is_other_service(addresses[0], advertised.port, brokers, routes, stage.stack.topology.vip):
-                add_problem(broker, advertised, "where another service listens")
+                result.add_problem(stage, broker, advertised, "which leads each client to its own machine")
+            elif endpoint is None:
+                result.notes.append(Note(NOT_TESTED, IS_OUTSIDE, (_name(broker, advertised),)))
+            elif not endpoint.serves_streams and any(_is_unread(stage, source, brokers) for source in endpoint.routes):
+                result.notes.append(Note(NOT_TESTED, IS_UNREAD, (_name(broker, advertised),)))
+            elif problem := _describe_wrong_destination(stage, broker, endpoint, brokers):
+                result.add_problem(stage, broker, advertised, problem)
             else:
                 trials.append((broker, advertised, _make_port(broker, advertised, addresses[0], brokers, entry_ports)))
 
@@ -76,7 +98,7 @@ def try_advertised_addresses(
         elif excuse := explain_refusal(port, failure):
             result.notes.append(Note(NOT_TESTED, excuse, (name,)))
         else:
-            add_problem(broker, advertised, f"which does not answer ({failure.reason})")
+            result.add_problem(stage, broker, advertised, f"which does not answer ({failure.reason})")
     return result
 
 
@@ -84,16 +106,59 @@ def _name(broker: RunningBroker, advertised: AdvertisedAddress) -> str:
     return f"stream address {advertised}, which {broker.node} advertises"
 
 
-def _is_other_service(address: str, port: int, brokers: Brokers, routes: Sequence[ProxyRoute], vip: str | None) -> bool:
-    """Return whether the port is known to serve something, but not streams. It is then left untouched."""
-    kinds = []
-    for broker in brokers.values():
-        if broker.node.address == address and port in broker.listeners:
-            kinds.append(broker.listeners[port])
-    for source in routes:
-        if address in (vip, source.proxy.address) and source.route.port == port:
-            kinds.append(source.kind)
-    return bool(kinds) and not any(kind and kind.protocol is ClientProtocol.STREAM for kind in kinds)
+def _is_stream(kind: ListenerKind | None) -> bool:
+    return kind is not None and kind.protocol is ClientProtocol.STREAM
+
+
+def _find_endpoint(stage: Stage, address: str, port: int, brokers: Brokers, routes: Sequence[ProxyRoute]) -> _Endpoint:
+    listeners = {}
+    for service, broker in brokers.items():
+        if broker.node.address == address and port in broker.listeners and port not in broker.loopback_ports:
+            listeners[service] = broker.listeners[port]
+    vip = stage.stack.topology.vip
+    own_routes = [source for source in routes if address in (vip, source.proxy.address) and source.route.port == port]
+    return _Endpoint(listeners, own_routes)
+
+
+def _is_unread(stage: Stage, source: ProxyRoute, brokers: Brokers) -> bool:
+    """Return whether a route may end at a stream listener that its files do not show."""
+    servers = source.route.servers
+    if not servers or any(server.port is None for server in servers):
+        return True
+    others = [server for server in servers if server not in source.servers.values()]
+    return not all(_is_elsewhere(stage, server, brokers) for server in others)
+
+
+def _is_elsewhere(stage: Stage, server: RouteServer, brokers: Brokers) -> bool:
+    """Return whether a server that was not recognised as a broker is known to be another service."""
+    if is_own_machine(server.host) or resolve(server.host, stage.stack.topology):
+        return False  # it may be a further proxy
+    try:
+        ipaddress.ip_address(server.host)
+    except ValueError:  # a name or a variable, which may stand for a broker
+        stream_ports = [
+            port for broker in brokers.values() for port, kind in broker.listeners.items() if _is_stream(kind)
+        ]
+        return server.port not in stream_ports
+    return True
+
+
+def _describe_wrong_destination(stage: Stage, advertiser: RunningBroker, endpoint: _Endpoint, brokers: Brokers) -> str:
+    """Return the problem if an endpoint leads to another service, or only to another broker, or else ""."""
+    if endpoint.kinds and not endpoint.serves_streams:
+        return "where another service listens"
+
+    destinations = [] if endpoint.routes else [set(endpoint.listeners)]
+    for proxy in stage.stack.topology.balancers:
+        routes = [source for source in endpoint.routes if source.proxy == proxy]
+        if not any(_is_unread(stage, source, brokers) for source in routes):
+            # The routes of one port may select a broker by its host name.
+            destinations.append({service for source in routes for service in source.servers})
+
+    for services in destinations:
+        if len(services) == 1 and advertiser.node.service not in services:
+            return f"which leads only to {services.pop()}"
+    return ""
 
 
 def _make_port(

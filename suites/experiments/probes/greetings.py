@@ -64,6 +64,8 @@ class GreetingFailure(NamedTuple):
 
     reason: str
     wants_certificate: bool = False
+    is_refused: bool = False
+    """Whether nothing listens at the port."""
 
 
 class _WrongAnswerError(Exception):
@@ -93,7 +95,7 @@ def greet(address: str, port: int, greeting: Greeting) -> GreetingFailure | None
     try:
         with ExitStack() as opened:
             connection = opened.enter_context(dialling.connect(address, port, TIMEOUT))
-            if greeting.sends_proxy:
+            if greeting.sends_proxy and not dialling.adds_proxy_header(address, port):
                 source_port = connection.getsockname()[1]
                 connection.sendall(f"PROXY TCP4 {address} {address} {source_port} {port}\r\n".encode())
             if greeting.tls:
@@ -107,7 +109,8 @@ def greet(address: str, port: int, greeting: Greeting) -> GreetingFailure | None
     except TimeoutError:
         return GreetingFailure(f"nothing arrived in {TIMEOUT:g} s")
     except OSError as error:
-        return GreetingFailure((error.strerror or "the connection failed").lower())
+        reason = (error.strerror or "the connection failed").lower()
+        return GreetingFailure(reason, is_refused=isinstance(error, ConnectionRefusedError))
     except _WrongAnswerError as error:
         return GreetingFailure(str(error))
     return None

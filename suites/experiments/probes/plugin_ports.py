@@ -42,6 +42,8 @@ class PluginPort:
     dedicated_to: str = ""
     is_missing: bool = False
     """Whether this balancer lacks the port. ``source`` is then the route of another balancer."""
+    has_mismatch: bool = field(default=False, compare=False)
+    """Whether the route does not fit the brokers' listeners, so that it fails the clients that it admits too."""
     may_refuse: bool = field(default=False, compare=False)
     may_want_certificate: bool = field(default=False, compare=False)
 
@@ -146,9 +148,24 @@ def _make_port(source: ProxyRoute, kind: ListenerKind, brokers: Brokers, name: s
         other_paths=tuple(paths[1:]),
         source=source,
         backend=tuple(server.line for server in route.servers),
+        has_mismatch=_has_mismatch(source, kind, brokers),
         may_refuse=route.is_selective,
         may_want_certificate=reaches_verifying_broker or (route.requires_certificate and not find_certificate()),
     )
+
+
+def _has_mismatch(source: ProxyRoute, kind: ListenerKind, brokers: Brokers) -> bool:
+    """Return whether no broker of a route has its listener, or one that has it disagrees about the PROXY header."""
+    lacking = list_brokers_without_listener(source, brokers)
+    listening = {service: server for service, server in source.servers.items() if service not in lacking}
+    for service, server in listening.items():
+        if server.sends_proxy != brokers[service].expects_proxy(kind.protocol):
+            return True
+    return not listening
+
+
+def list_brokers_without_listener(source: ProxyRoute, brokers: Brokers) -> list[str]:
+    return [service for service, server in source.servers.items() if server.port not in brokers[service].listeners]
 
 
 def _list_paths(selecting_paths: Sequence[str], broker_path: str) -> list[str]:
@@ -183,7 +200,7 @@ def _find_owner(
     if len(source.servers) != 1:
         return ""
     if kind.protocol is ClientProtocol.STREAM:
-        advertisers = [service for service, broker in brokers.items() if _advertises(stage, broker, source)]
+        advertisers = [service for service, broker in brokers.items() if _advertises(stage, broker, source, routes)]
         if len(advertisers) == 1:
             return advertisers[0]
 
@@ -199,10 +216,10 @@ def resolve_advertised(stage: Stage, host: str) -> list[str]:
     return resolve(host, stage.stack.topology)
 
 
-def _advertises(stage: Stage, broker: RunningBroker, source: ProxyRoute) -> bool:
+def _advertises(stage: Stage, broker: RunningBroker, source: ProxyRoute, routes: Sequence[ProxyRoute]) -> bool:
     """Return whether the broker advertises this port of the proxy. A name from outside may stand for the proxy."""
     topology = stage.stack.topology
-    for host, port, _ in broker.list_advertised():
+    for host, port, _ in broker.list_advertised(routes):
         addresses = set(resolve_advertised(stage, host))
         may_be_proxy = not addresses or addresses & {topology.vip, source.proxy.address}
         if port == source.route.port and may_be_proxy:
@@ -283,7 +300,7 @@ def greet_port(port: PluginPort) -> GreetingFailure | None:
 
 def explain_refusal(port: PluginPort, failure: GreetingFailure) -> str:
     """Return why the port may rightly refuse the test client, or ""."""
-    if port.is_missing:
+    if port.is_missing or port.has_mismatch or failure.is_refused:
         return ""
     if failure.wants_certificate or port.may_want_certificate:
         return NEEDS_CERTIFICATE

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from experiments.probes.advertised_addresses import (
@@ -17,15 +17,14 @@ from experiments.probes.plugin_ports import (
     explain_refusal,
     find_unanswered,
     is_ever_answered,
+    list_brokers_without_listener,
     list_plugin_ports,
 )
 from experiments.probes.running_listeners import inspect_brokers
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.loading.broker_routes import ProxyRoute, list_proxy_routes
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.route import RouteServer
 from pytest_rmqha.model.client_protocols import ListenerKind
-from pytest_rmqha.model.topology import HAPROXY
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,
@@ -122,7 +121,7 @@ def list_limits(survey: PortSurvey) -> Iterator[Note]:
             place = f" ({port.source.route.where})" if port.source else ""
             yield Note(KNOWN_RISK, f"it {problem}", (f"{port}{place}",))
     for port in survey.working:
-        if port.source and (lacking := _list_brokers_without_listener(port.source, survey.brokers)):
+        if port.source and (lacking := list_brokers_without_listener(port.source, survey.brokers)):
             reason = f"it also leads to {format_list(lacking)}, where nothing listens for it"
             yield Note(KNOWN_RISK, reason, (str(port),))
 
@@ -144,17 +143,9 @@ def check_survey(survey: PortSurvey) -> list[Verdict]:
     if working or any(not port.is_management for port in survey.dead):
         verdicts.append(_check_answers(survey, working))
 
-    servers_by_port = {port: port.source.servers for port in working if port.source and _runs_haproxy(port.source)}
-    balanced = {port: servers for port, servers in servers_by_port.items() if len(servers) > 1}
-    if balanced:
-        verdicts.append(_check_health_checks(balanced))
     if survey.advertised.answered or survey.advertised.problems:
         verdicts.append(_check_advertised(survey.advertised))
     return verdicts
-
-
-def _runs_haproxy(source: ProxyRoute) -> bool:
-    return source.proxy.program == HAPROXY  # nginx has only passive checks, which need no setting
 
 
 def _list_problems(survey: PortSurvey) -> Iterator[tuple[PluginPort, str]]:
@@ -175,32 +166,14 @@ def _check_answers(survey: PortSurvey, working: Sequence[PluginPort]) -> Verdict
     if problems:
         reason = format_list(problems, PROBLEMS_SHOWN, separator="; ")
     else:
-        reason = f"{format_list(working)} answered while each broker was down, except one for which a port is meant"
+        reason = f"{format_list(working)} answered while each broker was down"
+        if any(port.dedicated_to for port in working):
+            reason += "; a port that is meant for one broker was not tried without it"
     diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
     # A slow machine does not explain a port that fails beside one that answered throughout.
     has_working_port = any(port not in survey.needed_brokers for port in survey.working)
     is_timed = not has_working_port and not survey.dead
     return check("every_port_answers", not problems, reason, diagnosis, timed=is_timed, severity=Severity.OUTAGE)
-
-
-def _check_health_checks(servers_by_port: Mapping[PluginPort, Mapping[str, RouteServer]]) -> Verdict:
-    """Check what closed ports cannot show: HAProxy retries a refused connection, but not one that hangs."""
-    unchecked_ports = []
-    locations: list[Location] = []
-    for port, servers in servers_by_port.items():
-        unchecked = [server for server in servers.values() if not server.is_checked]
-        if unchecked and port.source:
-            unchecked_ports.append(port)
-            locations.append(_locate_line(port.source.route.file, port.source.route.line, "", fix=CHECK_FIX))
-            locations.append(_locate_line(unchecked[0].file, unchecked[0].line, "no health check", fix=CHECK_FIX))
-
-    if unchecked_ports:
-        names = format_list(unchecked_ports, PROBLEMS_SHOWN)
-        reason = f"without a health check, clients are still sent to a broker that is down or hangs: {names}"
-    else:
-        reason = f"HAProxy checks the health of every broker behind {format_count(len(servers_by_port), 'port')}"
-    diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
-    return check("every_port_has_health_checks", not unchecked_ports, reason, diagnosis, severity=Severity.OUTAGE)
 
 
 def _check_advertised(advertised: AdvertisedAddresses) -> Verdict:
@@ -232,7 +205,7 @@ def _locate_defect(port: PluginPort, brokers: Brokers) -> Iterator[Location]:
 def _locate_mismatches(port: PluginPort, source: ProxyRoute, brokers: Brokers) -> Iterator[Location]:
     protocol = port.protocol
     key = f"{protocol.prefix}.proxy_protocol"
-    lacking = _list_brokers_without_listener(source, brokers)
+    lacking = list_brokers_without_listener(source, brokers)
     for service, server in source.servers.items():
         expects_proxy = brokers[service].expects_proxy(protocol)
         if service in lacking:
@@ -259,10 +232,6 @@ def _locate_mismatches(port: PluginPort, source: ProxyRoute, brokers: Brokers) -
         else:
             continue
         yield _locate_line(server.file, server.line, why, fix=fix)
-
-
-def _list_brokers_without_listener(source: ProxyRoute, brokers: Brokers) -> list[str]:
-    return [service for service, server in source.servers.items() if server.port not in brokers[service].listeners]
 
 
 def _locate_line(file: ConfigFile, line: int, why: str, fix: str) -> Location:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pytest_rmqha.config.loading.broker_routes import ProxyRoute
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.client_protocols import KINDS_BY_NAME, ClientProtocol, ListenerKind
 from pytest_rmqha.testing import Node, Stage, require
@@ -77,11 +78,16 @@ class RunningBroker:
             return self.get_setting(protocol, "ws_path") or DEFAULT_WS_PATH
         return ""
 
-    def list_advertised(self) -> list[AdvertisedAddress]:
-        """Return the advertised address for plain connections and that for TLS, if the broker has such a listener."""
+    def list_advertised(self, routes: Sequence[ProxyRoute]) -> list[AdvertisedAddress]:
+        """Return the advertised address for plain connections and that for TLS, if clients reach such a listener."""
+        service = self.node.service
+        proxied_ports = {source.servers[service].port for source in routes if service in source.servers}
+        private_ports = self.loopback_ports - proxied_ports
+        reachable_kinds = [kind for port, kind in self.listeners.items() if port not in private_ports]
+
         addresses = []
         for tls, prefix in ((False, ""), (True, "tls_")):
-            if ListenerKind(ClientProtocol.STREAM, tls) not in self.listeners.values():
+            if ListenerKind(ClientProtocol.STREAM, tls) not in reachable_kinds:
                 continue
             host = self.get_setting(ClientProtocol.STREAM, f"{prefix}host")
             if not host:  # an older release has one host for both

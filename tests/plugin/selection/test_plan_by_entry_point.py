@@ -34,7 +34,7 @@ CHANGES = {
     "nginx": "vip=None, balancers=(replace(first, program='nginx'),), entry_port=5672",
     "brokers": "vip=None, balancers=()",
 }
-OF_HAPROXY = {"V10", "V11", "V12", "V18", "V20", "P16"}
+OF_HAPROXY = {"G23", "V10", "V11", "V12", "V18", "V20", "P16"}
 OF_KEEPALIVED = {"L6", "G7", "G8", "V1", "V2", "V3", "V4", "V5", "V6", "V8", "V19", "V21", "V23"}
 
 

@@ -7,8 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from pytest_rmqha.config.diagnosis.capacity.limits import UNLIMITED, Chain, Limit, LimitLine, Pool
+from pytest_rmqha.config.diagnosis.capacity.limits import UNLIMITED, Chain, Choice, Limit, LimitLine, Pool
 from pytest_rmqha.config.haproxy.binds import Listener, find_inner_listener, list_serving_backends
+from pytest_rmqha.config.haproxy.conditions import ClientTraits
 from pytest_rmqha.config.haproxy.parser import BackendServer, Directive, Section, find_option_value
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.topology import BrokerSpec
@@ -72,12 +73,27 @@ class HaproxyLimits:
         backends = [self._read_backend(backend, down, visited) for backend in self._list_backends(listener)]
 
         own_limit = self._read_value(frontend.find_last("maxconn"), "maxconn")
-        return Chain((self._read_value(bind, "maxconn"), own_limit, Pool(tuple(backends))))
+        return Chain((self._read_value(bind, "maxconn"), own_limit, Choice(tuple(backends))))
 
     def _list_backends(self, listener: Listener) -> list[Section]:
-        backends = list_serving_backends(listener, self.sections)
+        client = ClientTraits(port=listener.port, may_send_names=True, usable_servers=self._usable_servers)
+        backends = list_serving_backends(listener.section, self.sections, client)
         amqp_backends = [backend for backend in backends if backend in self.amqp_sections]
         return amqp_backends or backends
+
+    @cached_property
+    def _usable_servers(self) -> dict[str, set[int]]:
+        """The values that ``nbsrv`` has for each backend while at most one broker is down."""
+        counts = {}
+        for backend in self.sections:
+            if not backend.is_backend:
+                continue
+            slots = [] if backend.is_disabled else self._list_slots(backend)
+            counts[backend.name] = {len(_select_serving(backend, slots))}
+            for down in {slot.broker for slot in slots}:
+                remaining = [slot for slot in slots if slot.broker != down]
+                counts[backend.name].add(len(_select_serving(backend, remaining)))
+        return counts
 
     def _find_inner_listener(self, server: BackendServer, visited: tuple[Section, ...]) -> Listener | None:
         unvisited = [section for section in self.sections if section not in visited]  # prevents endless loops
@@ -129,7 +145,7 @@ class HaproxyLimits:
             return maximum
         if minimum.value >= maximum.value:  # HAProxy raises maxconn to it
             return minimum
-        return Chain((maximum, replace(minimum, value=None, doubt=DYNAMIC)))
+        return Chain((maximum, replace(minimum, value=None, lower_bound=minimum.value, doubt=DYNAMIC)))
 
     def _read_value(self, directive: Directive | None, keyword: str) -> Limit:
         """Return the limit that follows the keyword on a line. 0 sets none."""

@@ -11,6 +11,8 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.capacity.limits import (
     Limit,
     LimitLine,
+    assume_lowest_values,
+    assume_worst_choice,
     count_clients,
     iter_decisive_lines,
     iter_lines,
@@ -26,6 +28,7 @@ HAPROXY_RULE = "haproxy.low-maxconn"
 SPARE_CONNECTIONS = 100
 """The room for other clients, such as those of the scenarios."""
 OPEN_FILES = "HAProxy needs two open files for each connection, and a broker needs one"
+RULES_CHOOSE = "rules choose between backends"
 
 
 def describe_limits(limits: ClientLimits) -> str:
@@ -66,23 +69,31 @@ def _format_lines(lines: Iterable[LimitLine]) -> str:
 
 def _list_unknown_lines(limit: Limit) -> list[LimitLine]:
     """Return the lines without a known value, unless no value of theirs could lower the limit."""
-    if count_clients(limit, unknown=0) == count_clients(limit):
+    if count_clients(assume_lowest_values(limit)) == count_clients(limit):
         return []
     return list(dict.fromkeys(line for line in iter_lines(limit) if line.value is None))
 
 
 def _list_doubts(limit: Limit) -> list[str]:
-    return list(dict.fromkeys(f"{line} could not be read: {line.doubt}" for line in _list_unknown_lines(limit)))
+    worst = assume_worst_choice(limit)
+    doubts = [f"{line} could not be read: {line.doubt}" for line in _list_unknown_lines(worst)]
+    if count_clients(worst) < count_clients(limit):
+        doubts.append(f"{RULES_CHOOSE}, and may leave only {_describe_limit(worst, 'for all clients')}")
+    return list(dict.fromkeys(doubts))
 
 
 def _list_lower_limits(limits: ClientLimits, clients: float) -> list[str]:
     """Describe the limits for only some clients or situations that are below the overall one, the lowest first."""
     stated_lines = set(iter_decisive_lines(limits.overall))
+    clients_at_worst = count_clients(assume_worst_choice(limits.overall))
     lower = []
     for phrase, limit in limits.partial.items():
         is_stated_account = limit in stated_lines
         if count_clients(limit) < clients and not is_stated_account:
             lower.append((phrase, limit))
+        worst = assume_worst_choice(limit)
+        if count_clients(worst) < min(count_clients(limit), clients_at_worst):
+            lower.append((f"{phrase} if rules choose the smallest backend", worst))
     lower.sort(key=lambda pair: count_clients(pair[1]))
     if not lower:
         return []
@@ -97,7 +108,7 @@ def plan_raises(limit: Limit, connections: int) -> dict[LimitLine, int]:
     times out.
     """
     values: dict[LimitLine, int] = {}
-    for line, clients in iter_shortfalls(limit, connections):
+    for line, clients in iter_shortfalls(assume_worst_choice(limit), connections):
         value = max(2 * clients, clients + SPARE_CONNECTIONS) * line.uses_per_client
         place = replace(line, uses_per_client=1)
         values[place] = max(value, values.get(place, 0))
@@ -124,6 +135,12 @@ def explain_excess(limits: ClientLimits, connections: int) -> str:
     return f"the files allow {_describe_limit(limits.network, _describe_situation(limits))}"
 
 
+def _advise_raises(limit: Limit, connections: int) -> str:
+    raises = [f"at {line} to {value}" for line, value in plan_raises(limit, connections).items()]
+    advice = f"Raise the limit {', and '.join(dict.fromkeys(raises))}"
+    return f"{advice}. Check the limits on open files first: {OPEN_FILES}."
+
+
 def check_limits(limits: ClientLimits, connections: int) -> Verdict:
     """Check that the files admit the connections of the agreement."""
     limit = limits.overall
@@ -131,8 +148,6 @@ def check_limits(limits: ClientLimits, connections: int) -> Verdict:
     stated = f"the agreement states {_format_connections(connections)}"
 
     if clients < connections:
-        raises = [f"at {line} to {value}" for line, value in plan_raises(limit, connections).items()]
-        advice = f"Raise the limit {', and '.join(dict.fromkeys(raises))}"
         return Verdict(
             outcome=Outcome.BROKEN,
             checker=CHECK,
@@ -142,13 +157,23 @@ def check_limits(limits: ClientLimits, connections: int) -> Verdict:
             unit="connections",
             is_minimum=True,
             locations=locate_shortfalls(limit, connections),
-            fix=f"{advice}. Check the limits on open files first: {OPEN_FILES}.",
+            fix=_advise_raises(limit, connections),
             severity=Severity.OUTAGE,
         )
 
-    if count_clients(limit, unknown=0) < connections:
+    worst = assume_worst_choice(limit)
+    if count_clients(worst) < connections:
+        return Verdict(
+            outcome=Outcome.UNDECIDED,
+            checker=CHECK,
+            reason=f"{stated}, but {RULES_CHOOSE}, and may leave only {count_clients(worst):,.0f}",
+            locations=locate_shortfalls(limit, connections),
+            fix=_advise_raises(limit, connections),
+        )
+
+    if count_clients(assume_lowest_values(worst)) < connections:
         fix = "State the limit as one number, outside any conditional block."
-        locations = [locate(line.file, line.line, line.text, line.doubt, fix) for line in _list_unknown_lines(limit)]
+        locations = [locate(line.file, line.line, line.text, line.doubt, fix) for line in _list_unknown_lines(worst)]
         reason = f"{stated}, but a limit could not be read"
         return Verdict(Outcome.UNDECIDED, CHECK, reason, locations=tuple(dict.fromkeys(locations)), fix=fix)
 

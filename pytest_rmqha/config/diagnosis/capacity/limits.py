@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -23,6 +23,8 @@ class LimitLine:
     text: str
     value: int | None
     doubt: str = ""
+    lower_bound: int = 0
+    """What an unknown value is at least."""
     uses_per_client: int = 1
     """How many of these connections one client takes."""
 
@@ -53,6 +55,11 @@ class Pool:
     is_even: bool = True
 
 
+@dataclass(frozen=True)
+class Choice(Pool):
+    """Backends between which rules choose. They admit their sum at best, but any one may get all the clients."""
+
+
 Limit = LimitLine | Chain | Pool
 UNLIMITED = Chain(())
 
@@ -64,14 +71,29 @@ class Shortfall(NamedTuple):
     clients: int
 
 
-def count_clients(limit: Limit, *, unknown: float = math.inf) -> float:
-    """Return how many clients the limit admits, which may be infinite. A line without a value admits ``unknown``."""
+def count_clients(limit: Limit) -> float:
+    """Return how many clients the limit admits at most, which may be infinite."""
     if isinstance(limit, LimitLine):
-        return unknown if limit.value is None else limit.value // limit.uses_per_client
-    counts = [count_clients(part, unknown=unknown) for part in limit.parts]
+        return math.inf if limit.value is None else limit.value // limit.uses_per_client
+    counts = [count_clients(part) for part in limit.parts]
     if not counts:
         return math.inf
     return min(counts) if isinstance(limit, Chain) else sum(counts)
+
+
+def assume_worst_choice(limit: Limit) -> Limit:
+    """Return the limit that applies if rules send every client to the smallest backend."""
+    if isinstance(limit, LimitLine):
+        return limit
+    parts = tuple(assume_worst_choice(part) for part in limit.parts)
+    return Chain(parts) if isinstance(limit, Choice) else replace(limit, parts=parts)
+
+
+def assume_lowest_values(limit: Limit) -> Limit:
+    """Return the limit that applies if every unknown value is at its lower bound."""
+    if isinstance(limit, LimitLine):
+        return replace(limit, value=limit.lower_bound) if limit.value is None else limit
+    return replace(limit, parts=tuple(assume_lowest_values(part) for part in limit.parts))
 
 
 def iter_lines(limit: Limit) -> Iterator[LimitLine]:

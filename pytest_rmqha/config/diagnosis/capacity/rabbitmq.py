@@ -41,19 +41,20 @@ class AccountLimits:
     """The limits of the virtual hosts and users in the definitions. They apply to the whole cluster.
 
     The files do not say which client uses which of them. They therefore limit the stack only if all have a limit.
+    Nearly every export has an unlimited operator, who must not hide the limits of the applications.
     """
 
     def __init__(self, files: Sequence[ConfigFile], brokers: Sequence[BrokerSettings]) -> None:
         self._sections = {file: read_definitions(file) for file in files}
         self._brokers = brokers
         self._permissions = [entry for _, entry in self._iter_entries("permissions") if _grants_access(entry)]
+        self._operators = {str(user.get("name")) for _, user in self._iter_entries("users") if _is_operator(user)}
         self.by_vhost = self._read_vhosts()
         self.by_user = self._read_users()
 
     def combine(self) -> Limit:
         """Return the limit on all clients together."""
-        user_limit = _add_up(self.by_user) if self._knows_application_users() else UNLIMITED
-        return Chain((_add_up(self.by_vhost), user_limit))
+        return Chain((_add_up(self._select_application_vhosts()), _add_up(self._select_application_users())))
 
     def _iter_entries(self, section: str) -> Iterator[tuple[ConfigFile, Entry]]:
         for file, sections in self._sections.items():
@@ -94,13 +95,22 @@ class AccountLimits:
                 limits[name] = _read_entry(file, "users", user, "limits")
         return limits
 
-    def _knows_application_users(self) -> bool:
-        """Return False if the applications' users come from elsewhere, such as LDAP or a later command."""
+    def _select_application_vhosts(self) -> Mapping[str, Limit]:
+        """Leave out the virtual hosts that have no queues and only operators' permissions, if another one remains."""
+        unused = {str(permission.get("vhost")) for permission in self._permissions}
+        unused -= {str(queue.get("vhost")) for _, queue in self._iter_entries("queues")}
+        for permission in self._permissions:
+            if str(permission.get("user")) not in self._operators:
+                unused.discard(str(permission.get("vhost")))
+        remaining = {name: limit for name, limit in self.by_vhost.items() if name not in unused}
+        return remaining or self.by_vhost
+
+    def _select_application_users(self) -> Mapping[str, Limit]:
+        """Return nothing if the applications' users come from elsewhere, such as LDAP or a later command."""
         for broker in self._brokers:
             if any("internal" not in backend.value for backend in broker.with_prefix("auth_backends")):
-                return False
-        users = [user for _, user in self._iter_entries("users") if str(user.get("name")) in self.by_user]
-        return any(not _is_operator(user) for user in users)
+                return {}
+        return {name: limit for name, limit in self.by_user.items() if name not in self._operators}
 
 
 def _grants_access(permission: Entry) -> bool:

@@ -29,7 +29,9 @@ from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, list_bind_addresse
 from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, MEMBER_USER
 from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.config.haproxy.parser import (
+    DEFAULT_INTER,
     PROXIES,
+    BackendServer,
     Section,
     SectionLine,
     find_amqp_sections,
@@ -235,7 +237,8 @@ def _draft_amqp_check(section: Section) -> list[str]:
 
 def _draft_amqp_connect(section: Section) -> str:
     connect = f"tcp-check connect port {_require_plain_port(section)}"
-    if any(option.startswith("send-proxy") for server in section.servers for option in server.options):
+    options = [option for server in section.servers for option in server.options]
+    if any(option.startswith(("send-proxy", "check-send-proxy")) for option in options):
         connect += " send-proxy"
     return connect
 
@@ -288,16 +291,28 @@ def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
     """Draft the check of docs/empty-disk.md. It involves no other node, so it also passes during a partition."""
     config = _get_config(match.context)
     section, _heading = _find_line(match)
+    if all(server.value_of("track") for server in section.servers):  # the backend that they track gets the check
+        return
     management = _require_plain_management(files)
     if ("user", MEMBER_USER) in files.names or MEMBER_USER in match.context.stack.boot_users:
         raise NotEditable(f"your files already create the user {MEMBER_USER}")
     if any(server.find_last("check", "no-check") != "check" for server in section.servers):
         raise NotEditable(f"a server of {section.name} has no health check of its own")
+    if any(_checks_elsewhere(server, section) for server in section.servers):
+        raise NotEditable(f"the check of {section.name} goes to another address or port, which it would replace")
 
     request = rf"GET {management.prefix}/api/whoami HTTP/1.0\r\n{_draft_login(MEMBER_USER)}\r\n\r\n"
     changes, lines = _draft_request_step(config, section, management.port, request, statuses="200")
     yield from changes
+    intervals = [parse_duration(server.value_of("inter")) or DEFAULT_INTER for server in section.servers]
+    if not section.find_last("timeout", "check") and min(intervals) <= DEFAULT_INTER:
+        lines.append(f"timeout check {CHECK_TIMEOUT}")  # otherwise the longer check must still end within inter
     yield insert_before(config, section.servers[0].line, lines)
+
+
+def _checks_elsewhere(server: BackendServer, section: Section) -> bool:
+    has_other_port = server.value_of("port") not in ("", server.address.rpartition(":")[2])
+    return bool(server.value_of("addr")) or (has_other_port and not section.find_last("tcp-check", "connect"))
 
 
 def _require_plain_management(files: Configuration) -> ServiceEndpoint:

@@ -6,13 +6,12 @@ from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.haproxy import check_membership
-from pytest_rmqha.config.diagnosis.empty_disk import explain_no_rejoin, list_unguarded_backends
+from pytest_rmqha.config.diagnosis.empty_disk import explain_no_rejoin, is_guarded, list_broker_backends
 from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, haproxy_cfg
 from pytest_rmqha.config.diagnosis.rule import Match, Place, Risk, finder_rule
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.objectives import USUAL_BROKERS
 
-_SECOND_SERVER = SERVER_LINE.replace("rmq1", "rmq2")
 _MEMBER_LOGIN = "http-check send hdr Authorization 'Basic Y2x1c3Rlci1tZW1iZXI6UEFTU1dPUkQ='"  # cluster-member:PASSWORD
 
 
@@ -31,13 +30,14 @@ def _cannot_rejoin(match: Match) -> bool:
     fix="Make the check log in as a user that no file creates (see docs/empty-disk.md).",
     edit=check_membership,
     example=Example(
-        before=haproxy_cfg(_SECOND_SERVER),
-        after=haproxy_cfg("option httpchk GET /api/whoami", _MEMBER_LOGIN, f"{_SECOND_SERVER} port 15672"),
+        before=haproxy_cfg(),
+        after=haproxy_cfg("option httpchk GET /api/whoami", _MEMBER_LOGIN, server=f"{SERVER_LINE} port 15672"),
     ),
 )
 def find_unguarded_backends(context: Context) -> Iterator[Place]:
     if context.haproxy is None:
         return
-    for backend in list_unguarded_backends(context):
-        heading = backend.lines[0]
-        yield Place(file=context.haproxy, number=heading.number, text=" ".join(heading.words))
+    for backend in list_broker_backends(context):
+        if not is_guarded(backend, context):
+            heading = backend.lines[0]
+            yield Place(file=context.haproxy, number=heading.number, text=" ".join(heading.words))

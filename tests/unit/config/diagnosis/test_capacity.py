@@ -24,6 +24,8 @@ LISTEN = "listen amqp|bind :5672"
 FRONTEND = "frontend in|bind :5672|default_backend amqp"
 CHAIN = f"{LISTEN}|server next abns@inner|listen inner|bind abns@inner"
 LOAD = "load_definitions = /etc/rabbitmq/definitions.json\n"
+TAGS = {"monitor": ["monitoring"], "admin": ["administrator"]}
+BY_SOURCE = "use_backend spare if { src 198.18.7.0/24 }"
 
 
 def servers(first="", second="", third=""):
@@ -34,22 +36,31 @@ def servers(first="", second="", third=""):
 SERVERS = servers()
 
 
+def two_backends(rule, amqp="maxconn 100", spare=""):
+    """Return a frontend with a rule, and the backends "amqp" and "spare" with these options for each server."""
+    first = f"backend amqp|default-server {amqp}|{SERVERS}"
+    second = f"backend spare|default-server {spare}|{SERVERS}"
+    return f"{FRONTEND}|{rule}|{first}|{second}"
+
+
 def haproxy(text, name="haproxy.cfg"):
     """Return a file whose lines are separated by bars in ``text``."""
     return {name: text.replace("|", "\n") + "\n"}
 
 
-def definitions(vhosts, users, settings=""):
-    """Return definitions in which every user may use every vhost. Both map names to a limit or None."""
+def definitions(vhosts, users, settings="", permitted=None, queues_in=()):
+    """Return definitions. Vhosts and users map to a limit or None. A vhost that ``permitted`` lacks is open to all."""
     body = {"vhosts": [{"name": name} for name in vhosts], "users": [], "permissions": [], "parameters": []}
     for vhost, limit in vhosts.items():
         if limit is not None:
             value = {"max-connections": limit}
             body["parameters"].append({"vhost": vhost, "component": "vhost-limits", "name": "limits", "value": value})
-        body["permissions"] += [{"user": user, "vhost": vhost, "read": ".*", "write": ".*"} for user in users]
+        for user in (permitted or {}).get(vhost, users):
+            body["permissions"].append({"user": user, "vhost": vhost, "read": ".*", "write": ".*"})
+    body["queues"] = [{"name": "jobs", "vhost": vhost, "durable": True} for vhost in queues_in]
     for user, limit in users.items():
         limits = {} if limit is None else {"max-connections": limit}
-        body["users"].append({"name": user, "tags": ["monitoring"] if user == "monitor" else [], "limits": limits})
+        body["users"].append({"name": user, "tags": TAGS.get(user, []), "limits": limits})
     return {"definitions.json": json.dumps(body, indent=1), "rabbitmq.conf": LOAD + settings}
 
 
@@ -89,6 +100,14 @@ HAPROXY_CASES = [
     (f"{LISTEN}|server-template mq 10 brokers.test:5672 maxconn 300", 600),
     (f"global|maxconn 1200|{CHAIN}|{SERVERS}", 600),
     (f"{CHAIN}|maxconn 500|{SERVERS}", 500),
+    (two_backends("use_backend spare if { nbsrv(amqp) eq 0 }"), 200),
+    (two_backends("acl dead nbsrv(amqp) -m int lt 2|use_backend spare if dead"), 200),
+    (two_backends("use_backend spare unless { nbsrv(amqp) gt 0 }"), 200),
+    (two_backends("use_backend spare if { nbsrv(spare) ge 1 }", amqp="", spare="maxconn 100"), 200),
+    (two_backends("use_backend spare if { nbsrv(amqp) 0 }", amqp="", spare="maxconn 100"), NONE),
+    (f"{LISTEN}|use_backend b if {{ nbsrv eq 0 }}|default-server maxconn 100|{SERVERS}|backend b|{SERVERS}", 200),
+    (f"{LISTEN}|use_backend b if {{ nbsrv(b) gt 0 }}|{SERVERS}|backend b|default-server maxconn 100|{SERVERS}", 200),
+    (two_backends(BY_SOURCE, spare="maxconn 300"), 800),
 ]
 
 
@@ -108,7 +127,16 @@ def test_limit_of_haproxy(tmp_path, text, expected):
         (definitions({"a": 300, "b": 200}, {"app": None}), 500),
         (definitions({"a": 300, "b": None}, {"app": None}), NONE),
         (definitions({"a": -1}, {"app": None}), NONE),
-        (definitions({"a": None}, {"app": 300, "monitor": 5}), 305),
+        (definitions({"a": None}, {"app": 300, "monitor": 5}), 300),
+        (definitions({"a": None}, {"app": 100, "monitor": None, "admin": None}), 100),
+        (definitions({"a": None}, {"app": 100, "other": None, "admin": None}), NONE),
+        (definitions({"a": 100, "/": None}, {"app": None, "admin": None}, permitted={"/": ["admin"]}), 100),
+        (definitions({"a": 100, "/": None}, {"app": None, "admin": None}), NONE),
+        (definitions({"a": 100, "/": None}, {"admin": None}, queues_in=["a"]), 100),
+        (definitions({"a": 100, "/": None}, {"admin": None}, queues_in=["a", "/"]), NONE),
+        (definitions({"a": 100, "/": None}, {"admin": None}), NONE),
+        (definitions({"a": 100, "/": None}, {}, queues_in=["a"]), NONE),
+        (definitions({"a": 100}, {"admin": None}), 100),
         (definitions({"a": None}, {"app": None, "monitor": 5}), NONE),
         (definitions({"a": None}, {"monitor": 5}), NONE),
         (definitions({"a": None}, {"app": 5}, "auth_backends.1 = internal\nauth_backends.2 = ldap\n"), NONE),
@@ -165,6 +193,61 @@ def test_unknown_limit_is_undecided(tmp_path, lines):
 
     assert "could not be read" in describe_limits(limits)
     assert check_limits(limits, 1000).outcome is Outcome.UNDECIDED
+
+
+@pytest.mark.parametrize(
+    ("connections", "outcome"),
+    [(500, Outcome.HELD), (2000, Outcome.HELD), (2001, Outcome.UNDECIDED), (8001, Outcome.BROKEN)],
+)
+def test_minconn_is_the_lower_bound_of_a_varying_limit(tmp_path, connections, outcome):
+    limits = read(tmp_path, haproxy(f"{LISTEN}|default-server minconn 1000 maxconn 4000|{SERVERS}"))
+
+    assert check_limits(limits, connections).outcome is outcome
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        BY_SOURCE,
+        "use_backend spare if { nbsrv(amqp) lt 3 }",
+        "use_backend spare if { nbsrv(amqp) eq 0 } or { src 198.18.7.0/24 }",
+        "use_backend spare if { req.ssl_sni mq.test }",
+        "use_backend %[req.ssl_sni]",
+    ],
+)
+@pytest.mark.parametrize(("amqp", "spare"), [("maxconn 100", ""), ("", "maxconn 100")])
+def test_choice_of_a_limited_backend_is_stated_and_undecided(tmp_path, rule, amqp, spare):
+    limits = read(tmp_path, haproxy(two_backends(rule, amqp, spare)))
+
+    verdict = check_limits(limits, 1000)
+
+    assert describe_limits(limits).startswith("not known; rules choose between backends, and may leave only 200 ")
+    assert verdict.outcome is Outcome.UNDECIDED
+    assert [location.text for location in verdict.locations] == ["maxconn 100"]
+
+
+@pytest.mark.parametrize(
+    ("connections", "outcome"),
+    [(200, Outcome.HELD), (201, Outcome.UNDECIDED), (800, Outcome.UNDECIDED), (801, Outcome.BROKEN)],
+)
+def test_choice_passes_on_the_smallest_backend_and_fails_on_the_sum(tmp_path, connections, outcome):
+    limits = read(tmp_path, haproxy(two_backends(BY_SOURCE, spare="maxconn 300")))
+
+    assert check_limits(limits, connections).outcome is outcome
+
+
+def test_choice_of_a_backend_with_an_unknown_limit_is_undecided(tmp_path):
+    limits = read(tmp_path, haproxy(two_backends(BY_SOURCE, amqp='maxconn "$MOST"')))
+
+    assert describe_limits(limits).startswith("not known; ")
+    assert check_limits(limits, 1000).outcome is Outcome.UNDECIDED
+
+
+def test_choice_on_another_port_is_stated(tmp_path):
+    tools = two_backends(BY_SOURCE).replace(":5672|default_backend", ":5673|default_backend")
+    limits = read(tmp_path, haproxy(f"listen main|bind :5672|{SERVERS}|{tools}"))
+
+    assert "only 200 connections on port 5673 if rules choose the smallest backend" in describe_limits(limits)
 
 
 def test_only_proxies_and_brokers_keep_the_test_clients_out(tmp_path):

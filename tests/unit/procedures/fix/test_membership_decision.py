@@ -89,6 +89,30 @@ def test_check_whose_user_is_not_created_at_boot_needs_no_decision(stack, open_s
     assert apply_rules(workspace, RULE) == [None]
 
 
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("    option tcp-check\n", ""),
+        ("13:5672 check", "13:5672"),
+        ("frontend alive", "listen second\n    bind :5673\n    server mq1 198.18.70.11:5672 check\n\nfrontend alive"),
+    ],
+)
+def test_risk_remains_if_the_login_does_not_guard_every_server(stack, open_stack, old, new):
+    replace_text(stack / "rabbitmq.conf", "load_definitions = /etc/rabbitmq/definitions.json\n", "")
+    replace_text(stack / "haproxy.cfg", old, new)
+
+    assert len(list_empty_disk_risks(open_stack().files, Series("3.13"))) == 1
+
+
+def test_decision_covers_a_further_port_through_the_backend_that_it_tracks(stack, open_stack):
+    tracking = "listen second\n    bind :5673\n    server mq1 198.18.70.11:5672 track amqp/mq1\n\nfrontend alive"
+    replace_text(stack / "haproxy.cfg", "frontend alive", tracking)
+
+    (decision,) = apply_rules(open_stack(), RULE)
+
+    assert list_empty_disk_risks(decision.files_after, Series("3.13")) == []
+
+
 def test_decision_removes_the_risk_and_adds_an_assumption(open_stack):
     workspace = open_stack()
     assert list_member_user_assumptions(workspace.files) == []
@@ -108,6 +132,7 @@ def test_decision_removes_the_risk_and_adds_an_assumption(open_stack):
     [
         ("definitions.json", '"users": [', '"users": [{"name": "cluster-member", "password": "x"},', "already create"),
         ("haproxy.cfg", "5672 check\n", "5672\n", "no health check of its own"),
+        ("haproxy.cfg", "5672 check\n", "5672 check addr 198.18.70.99\n", "another address or port"),
         ("haproxy.cfg", "option tcp-check", "option external-check", "external check"),
         ("haproxy.cfg", "# For check_haproxy.sh.", "    tcp-check send QUIT", "steps below a server"),
     ],
@@ -160,3 +185,4 @@ def test_decision_is_credited_with_no_more_than_its_run_shows(stack, open_stack,
     assert sentence in summary
     assert "Every promise has passed" not in summary
     assert result.decision_effect.averted_risks == averted
+    assert result.decision_effect.has_kept_the_gate == (problems == {"failing": ["C17"]})

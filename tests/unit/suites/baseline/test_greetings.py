@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from pytest_rmqha.base import dialling
 from pytest_rmqha.model.client_protocols import ClientProtocol
 from tests.mutation.scenarios import SUITES
 from tests.support.certificates import make_pem
@@ -129,3 +130,17 @@ def test_demand_for_a_certificate_is_recognised(greetings, tls):
     failure, _ = greet(greetings, [CONNACK], context=tls, protocol=ClientProtocol.MQTT)
 
     assert failure.wants_certificate
+
+
+def test_proxy_header_is_not_sent_where_the_tunnel_adds_one(greetings, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        endpoint = ("198.18.0.9", 1883)
+        monkeypatch.setattr(greetings, "TIMEOUT", 0.05)
+        monkeypatch.setattr(dialling, "_routing", dialling._Routing())
+        dialling.use_tunnel(lambda *_: listener.getsockname())
+        dialling.record_proxy_endpoints([endpoint])
+
+        greetings.greet(*endpoint, greetings.Greeting(protocol=ClientProtocol.MQTT, sends_proxy=True))
+
+        with listener.accept()[0] as connection:
+            assert connection.recv(4096) == greetings.MQTT_CONNECT

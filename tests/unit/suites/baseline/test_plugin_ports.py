@@ -52,6 +52,7 @@ class Simulation:
         self.behind, self.settings = behind or {}, settings or {}
         self.down, self.faults, self.greeted = set(), [], []
         self.notices, self.closes = True, True
+        self.loopback_ports, self.refuses = set(), False
         self.listeners = {name: {**LISTENERS, **listeners} for name in ADDRESSES}
 
         nodes = [self._make_node(name) for name in ADDRESSES]
@@ -95,7 +96,8 @@ class Simulation:
     def _list_listeners(self):
         for name, listeners in self.listeners.items():
             for port, protocol in listeners.items():
-                yield {"node": f"rabbit@{name}", "port": port, "protocol": protocol, "ip_address": "::"}
+                address = "127.0.0.1" if port in self.loopback_ports else "::"
+                yield {"node": f"rabbit@{name}", "port": port, "protocol": protocol, "ip_address": address}
 
     def _read_states(self):
         return {name: "DOWN" if name in self.down and self.notices else "UP" for name in ADDRESSES}
@@ -128,7 +130,7 @@ def run(monkeypatch):
 
     def run_experiment(stage):
         def greet(*arguments):
-            return None if stage.answers(*arguments) else checks.GreetingFailure("closed")
+            return None if stage.answers(*arguments) else checks.GreetingFailure("closed", is_refused=stage.refuses)
 
         monkeypatch.setattr("experiments.probes.plugin_ports.greet", greet)
         monkeypatch.setattr(dialling, "probe", lambda *_: "refused" if stage.closes else "open")
@@ -149,7 +151,7 @@ def test_sound_port_passes_on_both_balancers_without_a_kill(run):
 
     result = run(stage)
 
-    assert (result.checks, result.failed) == (["every_port_answers", "every_port_has_health_checks"], {})
+    assert (result.checks, result.failed) == (["every_port_answers"], {})
     assert result.noted("tested") == ["MQTT port 1883 of the entry point", "MQTT port 1883 of the standby lb2"]
     assert stage.faults == [f"ports of {name} closed" for name in ADDRESSES]
 
@@ -160,10 +162,6 @@ def test_port_with_one_broker_fails_at_its_line(run):
     verdict = result.failed["every_port_answers"]
     assert verdict.reason.startswith("MQTT port 1883 of the entry point did not answer within 0 s while rmq2 was down")
     assert [location.line for location in verdict.locations] == [2, 3]
-
-
-def test_port_without_health_checks_fails_although_it_answers(run):
-    assert list(run(Simulation(listen("1883", 1883, options=""), MQTT)).failed) == ["every_port_has_health_checks"]
 
 
 @pytest.mark.parametrize("first", [1884, 11883])
@@ -181,6 +179,9 @@ def test_sibling_ports_are_meant_for_one_broker_but_the_usual_port_is_not(run, f
 def test_advertised_port_must_lead_to_the_broker_that_advertises_it(run, host, advertiser, failed):
     settings = {advertiser: {"stream,host": host, "stream,port": 5561}}
     stage = Simulation(listen("5561", 5552, ["rmq1"]), STREAM, behind={5561: ["rmq1"]}, settings=settings)
+
+    if failed and host == VIP:  # a name from outside is not known to be the proxy
+        failed = [*failed, "advertised_addresses_answer"]
 
     assert list(run(stage).failed) == failed
 
@@ -347,3 +348,144 @@ def test_broker_is_killed_if_health_checks_miss_its_closed_ports(run):
 
     assert list(run(stage).failed) == ["every_port_answers"]
     assert [title for title in stage.faults if "killed" in title] == ["rmq2 killed (SIGKILL)"]
+
+
+PORTS_BY_BROKER = {"rmq1": 5561, "rmq2": 5562, "rmq3": 5563}
+
+
+def simulate_port_per_broker(settings):
+    behind = {port: [name] for name, port in PORTS_BY_BROKER.items()}
+    haproxy = listen("5552", 5552) + "".join(listen(str(port), 5552, brokers) for port, brokers in behind.items())
+    return Simulation(haproxy, STREAM, behind=behind, settings=settings)
+
+
+@pytest.mark.parametrize(("host", "port"), [("rmq1", 5552), (VIP, 5561)])
+def test_brokers_must_not_advertise_another_broker(run, host, port):
+    result = run(simulate_port_per_broker({"all": {"stream,host": host, "stream,port": port}}))
+
+    assert result.failed["advertised_addresses_answer"].reason.split("; ") == [
+        f"{name} advertises {host}:{port} to stream clients, which leads only to rmq1" for name in ("rmq2", "rmq3")
+    ]
+
+
+@pytest.mark.parametrize("ports", [PORTS_BY_BROKER, dict.fromkeys(ADDRESSES, 5552)])
+def test_brokers_may_advertise_their_own_port_or_a_balanced_one(run, ports):
+    settings = {name: {"stream,host": VIP, "stream,port": port} for name, port in ports.items()}
+
+    result = run(simulate_port_per_broker(settings))
+
+    assert result.failed == {}
+    assert "advertised_addresses_answer" in result.checks
+
+
+OFFICE_ONLY = "  tcp-request connection reject if !{ src 198.18.9.0/24 }\n"
+RATE_LIMIT = "  tcp-request connection reject if { src_conn_rate gt 5000 }\n"
+
+
+@pytest.mark.parametrize(
+    ("haproxy", "listeners"),
+    [
+        (listen("1883", 8883, options="check send-proxy"), {8883: "mqtt/ssl"}),
+        (listen("1883", 1883) + OFFICE_ONLY, {}),
+        (listen("1883", 1883) + RATE_LIMIT, MQTT),
+    ],
+    ids=["PROXY header", "no listener", "rule that is not met"],
+)
+def test_dead_port_has_no_excuse(run, haproxy, listeners):
+    stage = Simulation(haproxy, listeners, behind={1883: []}, settings={"all": {"mqtt,verify": "verify_peer"}})
+
+    assert list(run(stage).failed) == ["every_port_answers"]
+
+
+def test_refused_connection_has_no_excuse(run):
+    stage = Simulation(listen("1883 ssl crt a.pem verify required", 1883), MQTT, behind={1883: []})
+    stage.refuses = True
+
+    assert list(run(stage).failed) == ["every_port_answers"]
+
+
+@pytest.mark.parametrize(
+    "haproxy",
+    [
+        listen("1883", 15675) + "  http-request deny if { path_beg /ws }\n",
+        listen("1883", 1883, options="check send-proxy no-send-proxy") + OFFICE_ONLY,
+    ],
+)
+def test_rule_that_may_be_met_excuses_a_route_that_fits(run, haproxy):
+    stage = Simulation(haproxy, MQTT | {15675: "http/web-mqtt"}, behind={1883: []})
+    del stage.listeners["rmq3"][1883]  # only a known risk while other brokers have it
+
+    result = run(stage)
+
+    assert (result.checks, len(result.noted("not_tested"))) == ([], 2)
+
+
+def test_nginx_server_inherits_the_proxy_header(run):
+    nginx = "stream { proxy_protocol on; server { listen 1883; deny all; proxy_pass rmq1:1883; } }"
+    settings = {"all": {"mqtt,proxy_protocol": "true"}}
+
+    result = run(Simulation(nginx, MQTT, behind={1883: []}, settings=settings, program="nginx"))
+
+    assert (result.checks, len(result.noted("not_tested"))) == ([], 2)
+
+
+NGINX_AMQP = "upstream mq { server rmq1:5672; server rmq2:5672; } server { listen 5672; proxy_pass mq; }"
+NGINX_UI = (
+    "upstream mq { server rmq1:15672; server rmq2:15672; } server { listen 80; location / { proxy_pass http://mq; } }"
+)
+
+
+@pytest.mark.parametrize(
+    "texts",
+    [
+        ["stream { " + NGINX_AMQP + " } http { " + NGINX_UI + " }"],
+        ["stream { " + NGINX_AMQP + " }", NGINX_UI],
+        [NGINX_AMQP, NGINX_UI],
+        [NGINX_UI, NGINX_AMQP],
+    ],
+)
+def test_nginx_upstreams_of_one_name_are_told_apart(run, texts):
+    stage = Simulation(texts[0], {}, program="nginx")
+    files = [make_file(f"{number}.conf", text) for number, text in enumerate(texts)]
+    stage.config_files |= {"lb1": files, "lb2": files}
+
+    run(stage)
+
+    assert {port for _, port, _ in stage.greeted} == {80}
+
+
+@pytest.mark.parametrize(
+    ("program", "proxy"),
+    [
+        ("nginx", "stream { server { listen 5552; proxy_pass $up; } }"),
+        ("haproxy", "listen a\n  bind :5552\n  server-template mq 3 mq.example.test:5552 check\n"),
+        ("haproxy", "frontend a\n  bind :5552\n  use_backend %[dst_port]\n"),
+    ],
+)
+def test_advertised_port_with_an_unread_route_is_listed(run, program, proxy):
+    stage = Simulation(proxy, STREAM, settings={"all": {"stream,host": VIP}}, program=program)
+
+    result = run(stage)
+
+    assert (result.checks, stage.greeted) == ([], [])
+    assert f"stream address {VIP}:5552, which rmq1 advertises" in result.noted("not_tested")
+
+
+@pytest.mark.parametrize("server", ["rmq1:5672", "db:5432", "198.18.0.77:5552"])
+def test_advertised_port_that_ends_elsewhere_fails(run, server):
+    stage = Simulation(f"listen a\n  bind :5552\n  server a {server}\n", STREAM, settings={"all": {"stream,host": VIP}})
+
+    assert "where another service listens" in run(stage).failed["advertised_addresses_answer"].reason
+    assert stage.greeted == []
+
+
+@pytest.mark.parametrize(("proxied", "failed"), [(5551, []), (5552, ["advertised_addresses_answer"])])
+def test_loopback_listener_is_advertised_only_if_a_proxy_leads_to_it(run, proxied, failed):
+    settings = {"all": {"stream,port": 5599}}  # nothing answers there
+    stage = Simulation(listen("5550", proxied), STREAM | {5551: "stream/ssl"}, settings=settings)
+    stage.loopback_ports = {5552}
+
+    result = run(stage)
+
+    assert list(result.failed) == failed
+    assert "stream address rmq1:5551 with TLS, which rmq1 advertises" in result.noted("tested")

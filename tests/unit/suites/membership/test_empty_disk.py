@@ -50,6 +50,7 @@ def probe(experiment, *, state, check_result, messages=0):
         ("DOWN", "L7RSP", 0, [Outcome.HELD, Outcome.HELD]),
         ("UP", "L7OK", 20, [Outcome.BROKEN, Outcome.BROKEN]),
         ("UP", "L7OK", 0, [Outcome.HELD, Outcome.BROKEN]),  # as with "balance source"
+        ("DOWN", "L7OK", 0, [Outcome.HELD, Outcome.BROKEN]),  # it is rising
         ("no", "", 0, [Outcome.HELD, Outcome.BROKEN]),  # "no check"
         ("DOWN", "L7RSP", 5, [Outcome.BROKEN, Outcome.HELD]),
     ],
@@ -73,7 +74,7 @@ def test_broker_that_accepts_no_user_is_judged_by_its_health_check_alone(suite, 
     assert verdict.outcome is Outcome.BROKEN
 
 
-@pytest.mark.parametrize("check_result", ["L4CON", "L7OK", "L7TOUT"])
+@pytest.mark.parametrize("check_result", ["L4CON", "L7TOUT"])
 def test_broker_that_no_check_has_rejected_may_still_come_up(experiment, check_result):
     with pytest.raises(NoVerdict, match="no health check"):
         probe(experiment, state="DOWN", check_result=check_result)
@@ -89,6 +90,15 @@ def test_replica_must_be_online_and_hold_the_backlog(experiment, online, depth, 
     keeper = Mock(**{"api.queues.return_value": [QUEUE | {"online": online}]})
 
     assert len(experiment.await_replicas(MagicMock(), node, keeper, {("/", "orders"): 3})) == missing
+
+
+def test_broker_that_rejoins_must_have_the_definitions_of_its_peers(experiment):
+    stage = MagicMock(**{"cluster.definitions_digest.side_effect": id})
+    node = Mock(**{"evaluate.return_value": "500"})
+
+    (missing,) = experiment.await_replicas(stage, node, Mock(**{"api.queues.return_value": []}), {})
+
+    assert "does not have the definitions" in missing
 
 
 def test_broker_that_is_still_booting_is_undecided(experiment, monkeypatch):

@@ -60,7 +60,8 @@ def read_commands(page: str, root: Path = ROOT) -> Iterator[Command]:
     """Yield the commands of a page. A block of text directly below a block of commands quotes the last one's output."""
     text = (root / page).read_text(encoding="utf-8")
     for block in BLOCK.finditer(text):
-        if block[1] not in SHELL_LANGUAGES:
+        is_script = block[2].startswith("#!")  # it is saved and run elsewhere
+        if block[1] not in SHELL_LANGUAGES or is_script:
             continue
         quotation = ()
         following = BLOCK.search(text, block.end())

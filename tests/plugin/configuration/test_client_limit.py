@@ -28,7 +28,7 @@ def test_every_report_states_the_limit_without_an_agreement(tmp_path):
     statement = f"500 connections with one broker down, set by {position} (maxconn 500)"
     assert result.code == 0
     assert [record.ids for record in manifest.scenarios] == [("G14",)]
-    assert f"client limit: {statement}" in result.out
+    assert f"client limit: {statement}" in " ".join(result.out.split())
     assert describe_result(manifest, folder, "verify")["client_limit"] == statement
     assert statement in (folder / "verdict.html").read_text()
     assert f"client limit: {statement}" in format_markdown(build_document(manifest, folder, "en")).replace("\\", "")

@@ -27,8 +27,8 @@ AMQP_CHECK = """\
 """
 HEALTH = "    option httpchk GET /api/health/checks/local-alarms\n    default-server check port 15672\n"
 TRACKED = "    track_script {\n"
-ALWAYS = {"isolated broker"}
-"""3.10's own check does not look for one."""
+ALWAYS = {"isolated broker", "second cluster"}
+"""3.10's own check looks for neither: such a broker pauses, or rejoins."""
 
 
 def replace_on_balancers(old: str, new: str) -> tuple[Edit, ...]:

@@ -103,7 +103,7 @@ def test_a_sound_line_is_not_suspect_however_it_is_quoted(quote: str) -> None:
     lines = [" ".join(f"{quote}{word}{quote}" for word in line.split()) for line in SOUND.splitlines()]
 
     for measure in RULES:
-        if measure != "isolated broker":  # a check without TLS cannot reach it
+        if measure not in ("isolated broker", "second cluster"):  # these need a check of the management API
             assert "haproxy.cfg" not in describe_suspects(measure, "\n".join(lines))
 
 

@@ -119,7 +119,8 @@ def test_policies_that_no_broker_sets_are_named(
 
 def test_missing_policies_qualify_the_plan_and_the_verdict_until_they_are_imported(tmp_path: Path) -> None:
     deployment = load(tmp_path, brokers(), {"ha.sh": POLICY})
-    (line,) = summarise_notes(known_risks(Configuration.of_deployment(deployment), Series("3.12")))
+    empty_disk, line = summarise_notes(known_risks(Configuration.of_deployment(deployment), Series("3.12")))
+    assert "empty disk" in empty_disk  # these brokers are joined by hand
     assert line.startswith("known risk: ha.sh: the policies or definitions set there are MISSING")
     assert describe(deployment).assumptions[0].startswith("ha.sh: the policies")
     assert not load(tmp_path, brokers(), {"d.json": EXPORT}, definitions="d.json").skipped_setup

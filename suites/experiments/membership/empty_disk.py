@@ -1,6 +1,6 @@
 """Lets a broker return with an empty disk, as after a reinstalled host or a deleted volume.
 
-Nobody has told its peers to forget it. It may rejoin them, never open its ports, or serve clients as a cluster of one.
+Its peers still list it as a member. It may rejoin them, never open its ports, or serve clients as a cluster of one.
 The broker is then called *alone*, and what it confirms never reaches the consumers of the real cluster.
 """
 

@@ -43,7 +43,7 @@ nav:
       - known-behaviour.md
       - client-libraries.md
       - performance.md
-      - architecture.md
+      - contributing/architecture.md
   - In detail:
       - details/methods.md
       - details/queues.md

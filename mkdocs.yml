@@ -42,7 +42,7 @@ nav:
       - gate.md
       - known-behaviour.md
       - client-libraries.md
-      - performance.md
+      - contributing/performance.md
       - contributing/architecture.md
   - In detail:
       - details/methods.md

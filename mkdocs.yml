@@ -45,7 +45,7 @@ nav:
       - contributing/performance.md
       - contributing/architecture.md
   - In detail:
-      - details/methods.md
+      - contributing/methods.md
       - details/queues.md
       - details/workload.md
       - details/timing.md

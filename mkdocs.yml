@@ -48,7 +48,7 @@ nav:
       - contributing/methods.md
       - details/queues.md
       - details/workload.md
-      - details/timing.md
+      - contributing/timing.md
       - details/copy.md
       - details/images.md
       - details/deployments.md

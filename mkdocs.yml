@@ -55,7 +55,7 @@ nav:
       - details/configuration.md
       - details/topologies.md
       - details/diagnosis.md
-      - details/fix.md
+      - contributing/fix-search.md
       - details/rollouts.md
       - details/applications.md
       - details/campaigns.md

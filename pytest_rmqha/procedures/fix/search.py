@@ -1,6 +1,6 @@
 """Finds the edits that make a stack pass, in a bounded number of rounds.
 
-docs/details/fix.md describes the method.
+docs/contributing/fix-search.md describes the method.
 """
 
 from __future__ import annotations

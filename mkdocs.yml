@@ -62,4 +62,4 @@ nav:
       - details/servers.md
       - details/parallel.md
       - details/reports.md
-      - details/results.md
+      - contributing/stored-results.md

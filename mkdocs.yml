@@ -60,6 +60,6 @@ nav:
       - details/applications.md
       - details/campaigns.md
       - details/servers.md
-      - details/parallel.md
+      - contributing/parallel.md
       - details/reports.md
       - contributing/stored-results.md

@@ -54,7 +54,7 @@ nav:
       - details/deployments.md
       - details/configuration.md
       - details/topologies.md
-      - details/diagnosis.md
+      - contributing/diagnosis.md
       - contributing/fix-search.md
       - details/rollouts.md
       - details/applications.md

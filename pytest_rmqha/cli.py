@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import atexit
 import difflib
+import gc
 import os
 import shlex
 import sys
@@ -31,10 +33,14 @@ DESCRIPTION = "Test a highly available RabbitMQ stack under real faults."
 EPILOGUE = "'rmqha COMMAND --help' shows the options of a command."
 EXIT_ERROR = 2
 EXIT_INTERRUPTED = 130
+ALLOCATIONS_PER_COLLECTION = 200_000
+"""Python's default is 700."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the subcommand that the arguments name, and return its exit code."""
+    if arguments is None:  # this process is the command
+        _collect_garbage_rarely()
     argv = list(sys.argv[1:] if arguments is None else arguments)
     learn_environment(os.environ, argv)
     try:
@@ -47,6 +53,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         cause = str(stop) or "an interrupt"
         print(f"rmqha: stopped by {cause}", file=sys.stderr)
         return EXIT_INTERRUPTED
+
+
+def _collect_garbage_rarely() -> None:
+    """Spare a short command the searches of its modules for garbage, which Python makes during imports and at exit."""
+    gc.set_threshold(ALLOCATIONS_PER_COLLECTION)
+    atexit.register(gc.freeze)
 
 
 def _parse_arguments(argv: Sequence[str]) -> argparse.Namespace:

@@ -9,7 +9,10 @@ from typing import NamedTuple
 from pytest_rmqha.backends import machine
 
 STARVED = 0.85
-"""The share of time in which tasks waited for a core, or the hypervisor withheld it. See docs/contributing/performance.md."""
+"""The share of time in which tasks waited for a core, or the hypervisor withheld it.
+
+See docs/contributing/performance.md.
+"""
 EXHAUSTED = 0.97
 """The share of busy time that counts as an overload on a kernel that does not report pressure."""
 CPU_COLUMNS = ("user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal")

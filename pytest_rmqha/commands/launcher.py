@@ -3,7 +3,8 @@
 pytest exits with 0 whenever it has met no failure, also if an option, a variable or a plugin has kept it from testing
 anything. So 0 needs evidence here: the finished manifest on disk, or a plan, a list or help that the user asked for.
 pytest runs in the main thread of this process, so it still owns the signals and the terminal. The rest of
-the package is imported only afterwards, so that the plugin loads it as in any other session.
+the package is imported only afterwards, so that the plugin loads it as in any other session. Only a plan, which runs
+no test, calls ``main`` in the process of the command.
 """
 
 from __future__ import annotations

@@ -13,13 +13,13 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
-from typing import NoReturn
 
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.output.spelling import UPGRADE, VERIFY, format_message
 from pytest_rmqha.commands.parser import HELP_ALL, RunParser, asks_for_help
 from pytest_rmqha.commands.words import (
     expand_short_options,
+    has_only_own_options,
     may_add_tests,
     name_deployment,
     refuse_empty_values,
@@ -259,10 +259,17 @@ def _prepare_machine(settings: Settings, log: Callable[[str], None], *, install_
     machine.make_ready(settings, registry=registry, say=log)
 
 
-def _become_pytest(arguments: Sequence[str]) -> NoReturn:
-    """Exec the launcher, in which pytest owns the signals and the terminal. -P keeps local files out of imports."""
+def _become_pytest(arguments: Sequence[str]) -> int:
+    """Exec the launcher, in which pytest owns the signals and the terminal. -P keeps local files out of imports.
+
+    A plan stays in this process, which has imported much of what it needs, unless pytest has been loaded here already.
+    """
+    if "--rmq-plan" in arguments and "pytest" not in sys.modules:
+        from pytest_rmqha.commands import launcher
+
+        return launcher.main(arguments)
     sys.stdout.flush()
-    os.execv(sys.executable, [sys.executable, "-P", "-m", LAUNCHER, *arguments])  # noqa: S606
+    return os.execv(sys.executable, [sys.executable, "-P", "-m", LAUNCHER, *arguments])  # noqa: S606
 
 
 def parse_settings(words: Sequence[str]) -> Settings:
@@ -293,6 +300,10 @@ def _list_fixed_options() -> list[str]:
 def command_line(words: Sequence[str], settings: Settings, *, reports: bool) -> list[str]:
     """Return pytest's arguments."""
     arguments = [str(shipped.suites_folder()), *_list_fixed_options()]
+    if settings.plan:
+        arguments.append("--assert=plain")  # no test runs, and pytest's import hook is slow
+    if settings.plan and has_only_own_options(words) and not may_add_tests(words):
+        arguments += ["-p", "no:hypothesispytest"]  # where it is installed, it imports Hypothesis in every session
     if reports:
         arguments.append(f"--junitxml={settings.reports / 'junit.xml'}")
         if not any(word.startswith("--alluredir") for word in words):  # never clean a user-supplied folder

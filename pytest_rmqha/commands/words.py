@@ -119,8 +119,22 @@ def _find_deployments(words: Sequence[str], pytest_options: Sequence[str]) -> li
     """Return the positions of the words that are paths of deployments."""
     has_stack_option = any(word.partition("=")[0] in STACK_SELECTORS for word in words)
     is_stack_named = has_stack_option or bool(os.getenv("RMQ_DEPLOYMENT"))
-    path_positions = find_path_positions(words, pytest_options)
+    if has_only_own_options(words):
+        path_positions = [position for position, word in enumerate(words) if not word.startswith("-")]
+    else:
+        path_positions = find_path_positions(words, pytest_options)
     return [position for position in path_positions if _is_deployment(words[position], is_stack_named)]
+
+
+def has_only_own_options(words: Sequence[str]) -> bool:
+    """Return whether the words can be read without pytest's parser, which is slow to start.
+
+    That is so if each one is a path, ``-v``, or an option of ours that holds its value. ``@FILE`` may hold any option.
+    """
+    flags = {*VERBOSITY_OPTIONS, *(option.option for option in OPTIONS if option.is_flag)}
+    with_value = tuple(f"{option.option}=" for option in OPTIONS if not option.is_flag)
+    options = [word for word in words if word.startswith(("-", "@"))]
+    return all(word in flags or word.startswith(with_value) for word in options) and not os.getenv("PYTEST_ADDOPTS")
 
 
 def refuse_swallowed_deployment(typed_words: Sequence[str]) -> None:

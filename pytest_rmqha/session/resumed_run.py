@@ -18,7 +18,7 @@ from pytest_rmqha.results.runs.digests import compute_code_digests, compute_conf
 from pytest_rmqha.results.runs.resume import Resumed
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.inputs import SessionInputs
-from pytest_rmqha.session.stash import RUN
+from pytest_rmqha.session.stash import RUN, is_dry_run
 from pytest_rmqha.settings.settings import Settings
 
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
@@ -39,6 +39,10 @@ def load_settled(config: pytest.Config, inputs: SessionInputs) -> Resumed:
     """Return the verdicts of the earlier run, if any, and record the digests that a later run will compare."""
     settings = inputs.settings
     earlier = config.stash[EARLIER]
+    resumed = config.stash[RESUMED] = Resumed(run="")  # without an earlier run, nothing is settled
+    if earlier is None and is_dry_run(config):  # no manifest is written, so nothing reads the digests
+        return resumed
+
     digest = _compute_input_digest(settings, inputs.files)
     # sys.modules holds only the last of several conftest files.
     code = compute_code_digests([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
@@ -46,7 +50,6 @@ def load_settled(config: pytest.Config, inputs: SessionInputs) -> Resumed:
     facts = config.stash[RUN].facts
     facts |= {"config_digest": digest, "code_sha256": code, "images_asked": images}
 
-    resumed = Resumed(run="")  # without an earlier run, nothing is settled
     if earlier is not None:
         resumed = resume.resume(earlier, settings, digest, code, images)
         facts["settled_on"] = identity.inherited_stack(earlier)

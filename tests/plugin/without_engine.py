@@ -131,7 +131,7 @@ def take_away_the_engine() -> None:
     """Replace all that needs Docker. This is never undone, so call it only in a child process."""
     compose.require_client = nothing  # type: ignore[assignment]
     compose.subprocess = SimpleNamespace(run=compose_config)  # type: ignore[assignment]
-    backend.Stack = WithoutEngine  # type: ignore[misc]
+    stack.Stack = WithoutEngine  # type: ignore[misc]
     backend.validate_machine = nothing
     stack.check_running_version = nothing
     stack.preflight = fake_preflight

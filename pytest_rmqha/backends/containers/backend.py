@@ -1,10 +1,14 @@
-"""The ``Backend`` for containers: derives the topology, release series and images from the settings."""
+"""The ``Backend`` for containers: derives the topology, release series and images from the settings.
+
+What only a running stack needs is imported where it is used, so that a plan does not wait for it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.common.files import (
@@ -16,14 +20,11 @@ from pytest_rmqha.backends.common.files import (
     refuse_old_image,
     resolve_store,
 )
-from pytest_rmqha.backends.containers import application, broker_image, doctor, kept, next_version
-from pytest_rmqha.backends.containers.adapters import compose, endpoint, engine_check, leftovers
+from pytest_rmqha.backends.containers import broker_image, next_version
+from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, allocate
-from pytest_rmqha.backends.containers.disks import measure_room
 from pytest_rmqha.backends.containers.images import store as image_store
-from pytest_rmqha.backends.containers.member_images import build_members
-from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.base.masking.known import learn
@@ -45,6 +46,9 @@ from pytest_rmqha.settings.image_spec import official_image
 from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
 
+if TYPE_CHECKING:
+    from pytest_rmqha.backends.containers.stack import Stack
+
 CAPABILITIES = frozenset({"disposable", "links", "disks"})
 HAS_PREFLIGHT = True
 INFO_TIMEOUT = 10
@@ -60,8 +64,13 @@ def preview_topology(settings: Settings) -> Topology:
 
 def declared_topology(settings: Settings, *, with_docker: bool = True) -> Topology:
     """Return the deployment's topology. ``with_docker`` lets Compose validate a file that runs as it is written."""
+    read_with_compose = None
+    if with_docker:
+        from pytest_rmqha.backends.containers.adapters import compose
+
+        read_with_compose = compose.read_config
     with mentioning_config_option(settings):
-        return read_deployment_topology(settings, validate_files, compose.read_config if with_docker else None)
+        return read_deployment_topology(settings, validate_files, read_with_compose)
 
 
 def resolve_series(settings: Settings, topology: Topology) -> Settings:
@@ -132,6 +141,11 @@ def make_stack(
 
     With ``--rmq-reuse``, return the kept stack, with the secrets read from its containers.
     """
+    from pytest_rmqha.backends.containers import kept
+    from pytest_rmqha.backends.containers.disks import measure_room
+    from pytest_rmqha.backends.containers.member_images import build_members
+    from pytest_rmqha.backends.containers.stack import Stack
+
     topology = files.topology
     images = require_images(settings, topology)
     leftovers.sweep(say)
@@ -176,11 +190,15 @@ def validate_files(files: Configuration, problems: Problems | None = None) -> No
 
 def validate_application(file: Path, files: Configuration) -> None:
     """Raise UserInputError unless the application's file is usable, and it is clear which vhost it belongs to."""
+    from pytest_rmqha.backends.containers import application
+
     application.choose_vhost(read_application(file), files)
 
 
 def validate_machine(settings: Settings, topology: Topology) -> None:
     """Raise UserInputError unless the reports folder, the engine and the images are usable. Nothing is changed."""
+    from pytest_rmqha.backends.containers import application
+
     refuse_unwritable(settings.reports)
     engine_check.require_engine()
     require_images(settings, topology)
@@ -205,6 +223,8 @@ def describe_machine() -> str:
 
 
 def warn_if_busy(settings: Settings, say: Callable[[str], None]) -> None:
+    from pytest_rmqha.backends.containers import doctor
+
     if settings.reuse:  # a kept stack would count as other work
         return
     passed, detail = doctor.run(doctor.IDLE_CPU)

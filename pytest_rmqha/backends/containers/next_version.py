@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.backends.common.upgrade_files import find_software_at, load_files_for
 from pytest_rmqha.backends.containers.images import store as image_store
-from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import BrokerSoftware
@@ -181,6 +180,8 @@ def prepare_path(settings: Settings, files: Configuration, images: Mapping[str, 
     """Return the path of the upgrade, if there is one. A deployment's Dockerfiles are built on each version's image."""
     if not settings.upgrade_steps:
         return None
+    from pytest_rmqha.backends.containers.member_images import build_members  # a plan does not need it
+
     versions = {}
     steps = select_broker_steps(settings.upgrade_steps)
     for step, spec in zip(steps, list_broker_images(settings, files.deployment.software), strict=True):

@@ -114,6 +114,8 @@ def _format_utc(seconds: float) -> str:
 class DerivedLists(BaseModel):
     """The keys of a stored manifest that follow from its other keys."""
 
+    model_config = ConfigDict(defer_build=True)
+
     problems: list[RunProblem] = Field(
         [], description="Why tests did not pass, or the stack was not started; the most serious first"
     )

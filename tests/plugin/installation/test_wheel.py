@@ -93,11 +93,29 @@ def test_the_installed_command_plans_from_an_empty_folder(fresh: Path, tmp_path:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_user_project_in_the_current_folder_is_ignored(fresh: Path, tmp_path: Path) -> None:
+def test_installed_command_prints_no_warning_when_pytest_rewrites_assertions(fresh: Path, tmp_path: Path) -> None:
+    """A plan turns the rewriting off. A list of tests starts pytest as a run does."""
+    assert "test_0_promises.py::" in run_installed(fresh / "rmqha", "verify", "--collect-only", "-q", cwd=tmp_path)
+
+
+def test_plan_loads_nothing_that_only_a_run_needs(fresh: Path, tmp_path: Path) -> None:
+    """Imports take most of a plan's time. A second interpreter would repeat them, and would not print the modules."""
+    script = "import sys; from pytest_rmqha import cli; assert cli.main() == 0; print(*sys.modules)"
+    arguments = ("verify", ROOT / "examples/five-hosts", "--plan")
+
+    output = run_installed(fresh / "python", "-c", script, *arguments, cwd=tmp_path)
+
+    modules = set(output.splitlines()[-1].split())
+    assert "pytest_rmqha.session.collecting" in modules
+    assert modules.isdisjoint({"cryptography", "jinja2", "pika", "testcontainers"})
+
+
+@pytest.mark.parametrize("options", [(), ("-k", "not test_theirs")], ids=["in one process", "in a new interpreter"])
+def test_user_project_in_the_current_folder_is_ignored(fresh: Path, tmp_path: Path, options: tuple[str, ...]) -> None:
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --of-another-plugin\nrmq_profile = none\ntestpaths = x\n")
     for name in ("conftest", "yaml", "docker", "test_theirs"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('this file is not ours')\n")
-    plan = run_installed(fresh / "rmqha", "verify", "--rmq-plan", "-v", "-k", "not test_theirs", cwd=tmp_path)
+    plan = run_installed(fresh / "rmqha", "verify", "--rmq-plan", "-v", *options, cwd=tmp_path)
     assert [name for name in SCENARIOS if name not in plan] == []
 
 

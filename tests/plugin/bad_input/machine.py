@@ -38,7 +38,8 @@ PRELOADED = (
         for name in ("plugin", "session.hooks", "session.stack_fixture", "session.stage_fixture", "cli")
     ),
     *(f"pytest_rmqha.{name}" for name in ("session.collecting", "testing", "backends.servers.backend")),
-    *(f"pytest_rmqha.commands.{name}" for name in COMMANDS),
+    *(f"pytest_rmqha.commands.{name}" for name in (*COMMANDS, "launcher", "verification", "output.console")),
+    *(f"pytest_rmqha.backends.containers.{name}" for name in ("stack", "doctor", "machine")),
     *("xdist.plugin", "xdist.looponfail", "allure_pytest.plugin", "pytest_rerunfailures", "pytest_timeout"),
     *("xdist.dsession", "pdb", "unittest"),  # pytest imports these when it is configured
 )

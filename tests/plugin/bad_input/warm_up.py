@@ -13,6 +13,7 @@ from importlib import metadata
 from pytest_rmqha.report.html import rendering
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import digests, manifest
+from tests.support.warm_command import import_shipped_suites
 
 
 def compile_templates() -> None:
@@ -48,6 +49,7 @@ def index_module_files() -> None:
     inspect.getmodule(index_module_files.__code__)
 
 
+import_shipped_suites()
 compile_templates()
 remember_package_digest()
 remember_installed_plugins()

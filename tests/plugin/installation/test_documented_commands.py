@@ -5,7 +5,6 @@ The commands of a page run in order, in one folder. Those that would contact an 
 
 from __future__ import annotations
 
-import os
 import re
 import shlex
 import shutil
@@ -26,6 +25,7 @@ from tests.support.doc_commands import ROOT, Command, find_contradicted_line, li
 from tests.support.installed import find_foreign_lines
 from tests.support.run_folders import old_manifest, write_run
 from tests.support.summaries import make_failed_record
+from tests.support.warm_command import WarmCommand
 
 pytestmark = pytest.mark.xdist_group("wheel")
 
@@ -66,13 +66,13 @@ USUAL_PLAN = ["rmqha", "verify", "examples/five-hosts", "--plan"]
 
 
 @pytest.mark.parametrize("page", list_pages())
-def test_commands_of_the_page_do_what_it_says(page, fresh, tmp_path):
+def test_commands_of_the_page_do_what_it_says(page, installed_command, tmp_path):
     prepare_folder(page, tmp_path)
 
     problems = []
     for command in read_commands(page):
         if command.is_rmqha:
-            problems += check_command(command, fresh, tmp_path)
+            problems += check_command(command, installed_command, tmp_path)
         elif command.text.partition(" ")[0] in PREPARING_PROGRAMS:
             subprocess.run(command.text, shell=True, cwd=tmp_path, check=True)
 
@@ -116,7 +116,7 @@ def write_tutorials_run(folder: Path) -> None:
     manifest.write(folder, result.as_dict())
 
 
-def check_command(command: Command, programs: Path, folder: Path) -> list[str]:
+def check_command(command: Command, installed_command: WarmCommand, folder: Path) -> list[str]:
     """Run the command or its plan, and return the ways in which it contradicts its page."""
     if is_one_of(command, NOT_RUN):
         return []
@@ -132,7 +132,7 @@ def check_command(command: Command, programs: Path, folder: Path) -> list[str]:
         command = Command(command.line)  # the page describes a real run, not the sample
     if words == USUAL_PLAN and command == Command(command.line):
         return []
-    result = run_rmqha(words, programs, folder)
+    result = installed_command.run(words, folder)
 
     problems = [f"{command.line}\n  prints: {line}" for line in find_foreign_lines(result.stdout)]
     if result.returncode != command.exit_code:
@@ -152,11 +152,3 @@ def replace_path(word: str, folder: Path) -> str:
     """Return the stand-in for a path, unless the page's folder has files there."""
     is_in_folder = not Path(word).is_absolute() and any((folder / word).glob("*"))
     return word if is_in_folder else STAND_INS.get(word, word)
-
-
-def run_rmqha(words: list[str], programs: Path, folder: Path) -> subprocess.CompletedProcess[str]:
-    """Run the command with no other programs on the path, so that it finds neither ``docker`` nor ``ssh``."""
-    environment = {"PATH": str(programs), "HOME": str(folder), "DOCKER_HOST": os.environ["DOCKER_HOST"]}
-    return subprocess.run(
-        words, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=180
-    )

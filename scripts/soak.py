@@ -1,7 +1,7 @@
 """``python -m scripts.soak --runs N`` repeats the suites unattended, each time with a new seed.
 
 A failure does not stop the remaining runs. Each run keeps its evidence in ``reports/soak/<number>/`` and adds a line to
-``reports/soak.jsonl``. The exit code is 1 if a run failed or no run finished.
+``reports/soak.jsonl``. The exit code is 1 if a run was not SAFE, or no run finished.
 """
 
 from __future__ import annotations
@@ -24,7 +24,17 @@ from typing import NamedTuple
 from pytest_rmqha.backends.adapters.deferred_signals import defer_signals
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.settings import PROFILES
-from scripts.soak_record import SoakRun, append, find_last_error, next_number, read_outcomes, summarise
+from scripts.soak_record import (
+    PASSING_VERDICTS,
+    SoakRun,
+    append,
+    describe_verdict,
+    find_last_error,
+    next_number,
+    read_outcomes,
+    read_verdict,
+    summarise,
+)
 
 ROOT = Path(__file__).resolve().parents[1]
 LONGEST = 4 * 3600.0  # seconds after which a run counts as hung
@@ -119,9 +129,12 @@ def run_once(number: int, suites: str, profile: str, folder: Path, time_left: fl
 
     outcomes: dict[str, str] = {}
     errors: dict[str, str] = {}
+    verdict = None
     manifests = sorted(folder.glob("*/manifest.json"))
     if manifests:
-        outcomes, errors = read_outcomes(json.loads(manifests[-1].read_text(encoding="utf-8")))
+        manifest = json.loads(manifests[-1].read_text(encoding="utf-8"))
+        outcomes, errors = read_outcomes(manifest)
+        verdict = read_verdict(manifest)
 
     hung = cut_short and not interrupted and longest == LONGEST
     error = ""
@@ -129,6 +142,8 @@ def run_once(number: int, suites: str, profile: str, folder: Path, time_left: fl
         error = f"did not finish within {LONGEST:.0f} s"
     elif status:
         error = find_last_error((folder / "output.txt").read_text(encoding="utf-8", errors="replace"))
+    elif verdict not in PASSING_VERDICTS:
+        error = describe_verdict(verdict)
 
     run = SoakRun(
         number=number,
@@ -144,6 +159,7 @@ def run_once(number: int, suites: str, profile: str, folder: Path, time_left: fl
         outcomes=outcomes,
         errors=errors,
         error=error,
+        verdict=verdict,
     )
     return run, interrupted
 

@@ -10,18 +10,24 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import SUCCESSFUL, worst
+from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs import manifest as runs_manifest
 
+ENGLISH = LANGUAGES["en"]
 LONGEST_ERROR = 300
+PASSING_VERDICTS = (RunVerdict.SAFE, RunVerdict.CONDITIONS)
 
 
 @dataclass(frozen=True)
 class SoakRun:
     """One run. ``outcomes`` and ``errors`` map scenario ids to the worst outcome and the first line of the error.
 
-    A run that was ``cut_short`` by the time limit or an interrupt has neither passed nor failed.
+    A run that was ``cut_short`` by the time limit or an interrupt has neither passed nor failed. Any other has passed
+    only if its ``verdict`` is SAFE, because pytest also exits with 0 after a part of the profile. A run without a
+    manifest has no verdict.
     """
 
     number: int
@@ -37,10 +43,12 @@ class SoakRun:
     outcomes: Mapping[str, str] = field(default_factory=dict)
     errors: Mapping[str, str] = field(default_factory=dict)
     error: str = ""
+    verdict: RunVerdict | None = None
 
     @property
     def has_failed(self) -> bool:
-        return self.exit_status != 0 and not self.cut_short
+        has_passed = self.exit_status == 0 and self.verdict in PASSING_VERDICTS
+        return not has_passed and not self.cut_short
 
     @property
     def unsuccessful_ids(self) -> list[str]:
@@ -74,6 +82,17 @@ def read_outcomes(manifest: Mapping[str, Any]) -> tuple[dict[str, str], dict[str
         if messages:
             errors[scenario_id] = messages[0][:LONGEST_ERROR]
     return outcomes, errors
+
+
+def read_verdict(manifest: Mapping[str, Any]) -> RunVerdict:
+    return overall_result(runs_manifest.parse_manifest(manifest)).verdict
+
+
+def describe_verdict(verdict: RunVerdict | None) -> str:
+    """Return why a run has not passed, although pytest has exited with 0."""
+    if verdict is None:
+        return "no manifest was written"
+    return f"the verdict is {ENGLISH(f'verdict_{verdict}')}"
 
 
 def find_last_error(output: str) -> str:

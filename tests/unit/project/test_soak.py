@@ -11,14 +11,16 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.results.overall import RunVerdict
 from scripts import soak
 from scripts.soak_record import SoakRun, append, find_last_error, next_number, read_outcomes, summarise
-from tests.support.manifests import manifest, scenario
+from tests.support.manifests import NOT_CHOSEN, manifest, scenario
 from tests.support.waits import WAIT_TIMEOUT, time_out_first_wait, wait_until
 
 
 def run(number: int, exit_status: int = 0, **more: Any) -> SoakRun:
     known: dict[str, Any] = {"outcomes": {"N1": "passed"}, "seconds": 500.0 + number, "commit": "abc", "dirty": False}
+    known["verdict"] = RunVerdict.NOT_SAFE if exit_status else RunVerdict.SAFE
     return SoakRun(
         number,
         "2025-01-01T00:00:00+00:00",
@@ -188,6 +190,33 @@ def test_soak_records_each_run_and_continues_after_a_failure(tmp_path: Path, mon
     assert len({seed for seed, _ in calls}) == 3
     assert [folder for _, folder in calls] == [tmp_path / "soak" / str(n) for n in (1, 2, 3)]
     assert len((tmp_path / "soak.jsonl").read_text().splitlines()) == 3
+
+
+DESELECTED_PROMISE = {"ids": ["N2"], "nodeid": "t.py::b", "kind": "promise", "reason": NOT_CHOSEN}
+NARROWED_RUN = manifest("a", scenario("t.py::a"), promises=["N1", "N2"], left_out=[DESELECTED_PROMISE])
+
+
+@pytest.mark.parametrize(
+    ("stored", "has_failed", "error"),
+    [
+        (manifest("a", scenario("t.py::a"), promises=["N1"]), False, ""),
+        (NARROWED_RUN, True, "the verdict is INCOMPLETE"),
+        (None, True, "no manifest was written"),
+    ],
+    ids=["complete", "narrowed", "without a manifest"],
+)
+def test_run_that_exits_with_zero_is_judged_by_its_verdict(tmp_path, monkeypatch, stored, has_failed, error):
+    def command(suites, profile, seed, folder):
+        if stored is not None:
+            (folder / "a").mkdir()
+            (folder / "a" / "manifest.json").write_text(json.dumps(stored))
+        return [sys.executable, "-c", ""]
+
+    monkeypatch.setattr(soak, "command", command)
+
+    (soak_run,) = soak.soak(1, "suites/", "gate", None, tmp_path)
+
+    assert (soak_run.exit_status, soak_run.has_failed, soak_run.error) == (0, has_failed, error)
 
 
 def test_no_run_begins_after_the_time_limit(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

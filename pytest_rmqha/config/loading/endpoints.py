@@ -214,7 +214,7 @@ class _EntryBinds:
             if bind.find_route(amqp, DEFAULT_AMQP_PORTS):
                 got = f"{bind.host}:{bind.port}, which is on a different VIP"
                 expected = f"AMQP on {self.vip}, the VIP that the test clients use"
-                remedy = f"give each balancer the label rmqha.vip: {bind.host} in the Compose file (--rmq-topology)"
+                remedy = f"write 'vip: {bind.host}' in rmqha.yaml; in a topology, set each balancer's label rmqha.vip"
                 raise UserInputError(f"AMQP in {bind.file.where(bind.line)}", got, expected, remedy)
 
     def describe_untested(

@@ -422,7 +422,7 @@ def test_bind_on_another_vip_is_reported_and_not_judged(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("besides", ["", ",127.0.0.1:5672"])
 def test_amqp_at_another_vip_alone_is_refused_with_the_label(besides: str, tmp_path: Path) -> None:
-    with pytest.raises(UserInputError, match=r"haproxy\.cfg:2: .*a different VIP.*rmqha\.vip: 198\.18\.40\.47"):
+    with pytest.raises(UserInputError, match=r"haproxy\.cfg:2: .*a different VIP.*'vip: 198\.18\.40\.47' in"):
         with_two_vips(tmp_path, f"198.18.40.47:5672{besides}")
 
 

@@ -96,7 +96,7 @@ def _run(arguments: Sequence[str], observer: _Observer) -> int:
     status = _run_pytest(arguments, observer)
     try:
         return _choose_exit_code(observer, status, arguments)
-    except Exception:
+    except Exception:  # Python would exit with 1, which means NOT SAFE
         traceback.print_exc()
         return pytest.ExitCode.INTERNAL_ERROR
 

@@ -261,10 +261,10 @@ def _audit_logs(stack: ManagedStack, stage: Stage) -> None:
 
 
 def _try_to_delete_vhost(stack: ManagedStack, vhost: str) -> None:
-    """Delete the vhost, or else ask for a rebuild. An error here must not hide the scenario's failure."""
+    """Delete the vhost, or else ask for a rebuild."""
     try:
         _delete_vhost(stack, vhost)
-    except Exception:
+    except Exception:  # no error here may hide the scenario's failure, and the rebuild removes the vhost too
         stack.needs_rebuild = True
 
 

@@ -27,7 +27,8 @@ MARGIN_AFTER_FAULT = 15.0
 """Seconds before and after a fault in which a disconnection is attributed to it. Clients also move after the heal."""
 GAVE_UP = "given up by the client itself"
 """The value of ``why`` that ``client.patience`` writes when the client closes the connection itself."""
-FaultInterval = tuple[float, float]
+ExcusedPeriod = tuple[float, float]
+"""The start and end of a fault or of a rebuild of the stack, either of which excuses a disconnection."""
 
 
 @dataclass(frozen=True)
@@ -52,22 +53,22 @@ class Wait:
         return end - self.opened
 
 
-def find_fault_intervals(events: Iterable[Event]) -> tuple[FaultInterval, ...]:
+def find_excused_periods(events: Iterable[Event]) -> tuple[ExcusedPeriod, ...]:
     """Return (start, end) of every fault and stack rebuild. The end is infinite until the fault is confirmed gone."""
     begun: dict[str, float] = {}
-    intervals: list[FaultInterval] = []
+    periods: list[ExcusedPeriod] = []
     for event in sorted(events, key=lambda event: event.at):
         if event.kind == EventKind.FAULT_INJECTED:
             begun[event.subject] = event.at
         elif event.kind == EventKind.FAULT_GONE and event.subject in begun:
-            intervals.append((begun.pop(event.subject), event.at))
+            periods.append((begun.pop(event.subject), event.at))
         elif event.kind == EventKind.NOTE and event.subject == "stack":  # a rebuild
-            intervals.append((event.at, event.at))
-    intervals.extend((start, math.inf) for start in begun.values())
-    return tuple(intervals)
+            periods.append((event.at, event.at))
+    periods.extend((start, math.inf) for start in begun.values())
+    return tuple(periods)
 
 
-def idle_client_survives(waits: Sequence[Wait], faults: Sequence[FaultInterval], now: float, budget: Budget) -> Verdict:
+def idle_client_survives(waits: Sequence[Wait], faults: Sequence[ExcusedPeriod], now: float, budget: Budget) -> Verdict:
     """Check that only faults disconnect idle clients before ``budget``, and that one stayed connected that long."""
     idle = [wait for wait in waits if wait.kind == "idle"]
     if not idle:
@@ -110,7 +111,7 @@ def _report_early_disconnects(early: Sequence[Wait], idle_count: int, now: float
 
 
 def silent_client_is_noticed(
-    waits: Sequence[Wait], faults: Sequence[FaultInterval], now: float, budget: Budget
+    waits: Sequence[Wait], faults: Sequence[ExcusedPeriod], now: float, budget: Budget
 ) -> Verdict:
     """Check that a silent client is disconnected within ``budget``. Until then it holds its prefetched messages."""
     silent = [wait for wait in waits if wait.kind == "silent"]
@@ -229,7 +230,7 @@ def _was_closed_by_stack(wait: Wait) -> bool:
     return wait.cut is not None and wait.why != GAVE_UP
 
 
-def _was_closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
+def _was_closed_in_time(wait: Wait, budget: Budget, faults: Sequence[ExcusedPeriod]) -> bool:
     """Return whether the connection was closed within the budget.
 
     During a fault, that counts only if the cause was a heartbeat timeout that always ends within the budget.
@@ -242,7 +243,7 @@ def _was_closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterv
     return not _is_during_fault(wait.cut, faults)
 
 
-def _is_delay_excused(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
+def _is_delay_excused(wait: Wait, budget: Budget, faults: Sequence[ExcusedPeriod]) -> bool:
     """Return whether a fault, and not the heartbeat setting, may explain why the client stayed connected too long."""
     return _overlaps_fault(wait, budget, faults) and not _timed_out_late(wait, budget)
 
@@ -268,11 +269,11 @@ def _compute_earliest_timeout(heartbeat: int) -> float:
     return 2 * heartbeat - 1  # with a second of tolerance
 
 
-def _is_during_fault(at: float, faults: Sequence[FaultInterval], after: float = MARGIN_AFTER_FAULT) -> bool:
+def _is_during_fault(at: float, faults: Sequence[ExcusedPeriod], after: float = MARGIN_AFTER_FAULT) -> bool:
     return any(begin - MARGIN_BEFORE_FAULT <= at <= end + after for begin, end in faults)
 
 
-def _was_closed_by_fault(wait: Wait, faults: Sequence[FaultInterval]) -> bool:
+def _was_closed_by_fault(wait: Wait, faults: Sequence[ExcusedPeriod]) -> bool:
     """Return whether the connection ended during a fault or soon after it."""
     assert wait.cut is not None
     # A client notices a VIP failover at its next heartbeat, which it sends every half timeout.
@@ -280,7 +281,7 @@ def _was_closed_by_fault(wait: Wait, faults: Sequence[FaultInterval]) -> bool:
     return _is_during_fault(wait.cut, faults, after=max(MARGIN_AFTER_FAULT, noticed_within))
 
 
-def _overlaps_fault(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
+def _overlaps_fault(wait: Wait, budget: Budget, faults: Sequence[ExcusedPeriod]) -> bool:
     """Return whether a fault overlapped the budget. It may have left the session on a balancer without the client."""
     deadline = wait.opened + budget.seconds
     return any(
@@ -289,5 +290,7 @@ def _overlaps_fault(wait: Wait, budget: Budget, faults: Sequence[FaultInterval])
 
 
 # Released names.
-Spell = FaultInterval
-spells = find_fault_intervals
+Spell = ExcusedPeriod
+FaultInterval = ExcusedPeriod
+spells = find_excused_periods
+find_fault_intervals = find_excused_periods

@@ -18,9 +18,9 @@ import pytest
 
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.checkers.patience import (
-    FaultInterval,
+    ExcusedPeriod,
     Wait,
-    find_fault_intervals,
+    find_excused_periods,
     idle_client_survives,
     outlasts,
     report_certain_delay,
@@ -67,7 +67,7 @@ SHORT_RESULT_FILE = "/run/rmqha/patience-short.jsonl"
 SAMPLE_WAIT = seconds(20)
 SAMPLE_REQUEST_FILE = "/run/rmqha/patience-sample.json"
 
-Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdict]
+Check = Callable[[Sequence[Wait], Sequence[ExcusedPeriod], float, Budget], Verdict]
 
 
 class IdleClients:
@@ -139,7 +139,7 @@ class IdleClients:
         return tuple(waits)
 
     def _evaluate(self, check: Check, budget: Budget) -> Verdict:
-        return check(self.waits(), find_fault_intervals(self._stack.timeline.events), clock.now(), budget)
+        return check(self.waits(), find_excused_periods(self._stack.timeline.events), clock.now(), budget)
 
     def _run_short(self, kind: str) -> tuple[Wait, ...]:
         """Run one client per broker with a short heartbeat timeout. Return nothing unless all of them connected."""
@@ -158,7 +158,7 @@ class IdleClients:
         with suppress(HarnessError):
             waits = self._read(RESULT_FILE)
             now = clock.now()
-            faults = find_fault_intervals(self._stack.timeline.events)
+            faults = find_excused_periods(self._stack.timeline.events)
             is_undecided = idle_client_survives(waits, faults, now, budget).outcome is Outcome.UNDECIDED
             ages = [wait.lasted(now) for wait in waits if wait.kind == "idle" and wait.cut is None]
             remaining = budget.seconds - max(ages, default=0.0)

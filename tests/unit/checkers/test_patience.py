@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.backends.containers.certificate import generate_pem
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.patience import Wait, idle_client_survives, silent_client_is_noticed, spells
+from pytest_rmqha.checkers.patience import Wait, find_excused_periods, idle_client_survives, silent_client_is_noticed
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience
 from tests.support.fake_handshake import HandshakeBroker
@@ -34,7 +34,7 @@ def test_a_fault_lasts_from_its_injection_until_it_is_gone() -> None:
         Event(30, "note", "stack", "taken down to be built anew"),
     ]
 
-    assert spells(events) == ((10, 15), (30, 30), (20, float("inf")))
+    assert find_excused_periods(events) == ((10, 15), (30, 30), (20, float("inf")))
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ LONGEST_WAIT = 300  # seconds that a message may spend in its queue before it is
     runs_with="partitions",
     traits=["power_cut"],
 )
-@experiment(seconds=20, symptoms=[Symptom.FORMED], under_load=True)
+@experiment(seconds=20, symptoms=[Symptom.CLUSTER_FORMATION], under_load=True)
 def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """The host that leads the user's queues loses power under load. It must boot and rejoin by itself."""
     with user_queues(rmq_stage) as declared:
@@ -91,7 +91,7 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
     runs_with="whole_cluster",
     traits=["restarts_cluster", "power_cut"],
 )
-@experiment(seconds=25, symptoms=[Symptom.FORMED], under_load=True, companion=CLUSTER_KILL)
+@experiment(seconds=25, symptoms=[Symptom.CLUSTER_FORMATION], under_load=True, companion=CLUSTER_KILL)
 def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Every host loses power at once under load, the proxies' too. The stack must boot by itself,
     with its definitions."""

@@ -129,7 +129,7 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
     situation="cluster restarted in stop order",
 )
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
-@experiment(seconds=145, symptoms=[Symptom.FORMED])
+@experiment(seconds=145, symptoms=[Symptom.CLUSTER_FORMATION])
 def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budget, rmq_diagnose):
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
     first, second, third = rmq_stage.cluster.nodes
@@ -153,7 +153,11 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
     waited = all(wait.waited for wait in waits) and not first_has_served
     has_served = first_has_served or any(wait.served for wait in waits)
     # A slow machine can explain a wait that was not observed, but not a broker that served clients.
-    judge(check("each_waits_for_the_last_one", waited, reason, rmq_diagnose(Symptom.FORMED), timed=not has_served))
+    judge(
+        check(
+            "each_waits_for_the_last_one", waited, reason, rmq_diagnose(Symptom.CLUSTER_FORMATION), timed=not has_served
+        )
+    )
     judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(restart, rmq_diagnose))
 

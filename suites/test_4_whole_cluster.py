@@ -68,7 +68,7 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_o
     traits=["restarts_cluster"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
-@experiment(seconds=55, symptoms=[Symptom.FORMED])
+@experiment(seconds=55, symptoms=[Symptom.CLUSTER_FORMATION])
 def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, rmq_budget, rmq_diagnose):
     """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start."""
     first, *others = rmq_stage.cluster.nodes
@@ -93,7 +93,15 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
 
     wait = waits[0]
     reason = f"the broker that was stopped first must wait for its peers; it was {wait}"
-    judge(check("the_first_stopped_waits", wait.waited, reason, rmq_diagnose(Symptom.FORMED), timed=not wait.served))
+    judge(
+        check(
+            "the_first_stopped_waits",
+            wait.waited,
+            reason,
+            rmq_diagnose(Symptom.CLUSTER_FORMATION),
+            timed=not wait.served,
+        )
+    )
     if solo_starts:
         judge(check_solo_start(solo_starts[0], rmq_diagnose))
     judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
@@ -138,8 +146,10 @@ def test_every_queue_runs_after_simultaneous_cluster_restart(rmq_observe, rmq_bu
 
     survived = f"{delivered} of {PERSISTENT} persistent messages survived the restart; all are required"
     judge(
-        restart.check_queues_run("every_durable_queue_runs", rmq_diagnose(Symptom.FORMED)),
-        check("persistent_messages_are_left", delivered == PERSISTENT, survived, rmq_diagnose(Symptom.FORMED)),
+        restart.check_queues_run("every_durable_queue_runs", rmq_diagnose(Symptom.CLUSTER_FORMATION)),
+        check(
+            "persistent_messages_are_left", delivered == PERSISTENT, survived, rmq_diagnose(Symptom.CLUSTER_FORMATION)
+        ),
     )
     verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
 

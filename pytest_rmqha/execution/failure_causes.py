@@ -11,7 +11,7 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.scenarios.stage import LeasedStack, Stage
 
-LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.FORMED, Symptom.SYNCHRONISED, Symptom.LOSS)
+LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.CLUSTER_FORMATION, Symptom.SYNCHRONISED, Symptom.LOSS)
 """The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""
 TICK_TIME_RULES = ("rabbitmq.default-ticktime", "rabbitmq.long-ticktime")
 

@@ -256,7 +256,7 @@ def _audit_logs(stack: ManagedStack, stage: Stage) -> None:
     )
     error.check = LOGS
     if any(ENDED.search(message) for message in messages):
-        error.locations = tuple(stack.suspects([Symptom.FORMED]))
+        error.locations = tuple(stack.suspects([Symptom.CLUSTER_FORMATION]))
     raise error
 
 

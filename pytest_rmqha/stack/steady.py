@@ -179,7 +179,7 @@ class SteadyState:
     def find_hosts(self, problems: Sequence[Problem]) -> list[str]:
         """Return the services behind these problems, including a broker that every balancer has marked DOWN."""
         hosts = find_misbehaving_hosts(problems)
-        has_backend_down = any(problem.symptom == Symptom.UP for problem in problems)
+        has_backend_down = any(problem.symptom == Symptom.NOT_MARKED_UP for problem in problems)
         if not has_backend_down:
             return hosts
 
@@ -196,7 +196,9 @@ class SteadyState:
         problems = []
         for node in self.cluster.nodes:
             if node.state() != ServiceState.RUNNING:
-                problems.append(Problem(f"the container of {node} is {node.state()}", Symptom.FORMED, [node.service]))
+                problems.append(
+                    Problem(f"the container of {node} is {node.state()}", Symptom.CLUSTER_FORMATION, [node.service])
+                )
                 continue
             if node.runs_start_script():
                 problems.append(Problem(f"the start script of {node} has not finished", hosts=[node.service]))
@@ -314,7 +316,7 @@ def _check_backends(balancer: Balancer) -> list[Problem]:
 
     problems = []
     if down:
-        problems.append(Problem(f"{balancer} reports {format_value(down)} as not UP", Symptom.UP))
+        problems.append(Problem(f"{balancer} reports {format_value(down)} as not UP", Symptom.NOT_MARKED_UP))
     if unresolved:
         problems.append(Problem(f"{balancer} cannot resolve the address of {format_value(unresolved)}"))
     if check_pending:
@@ -380,7 +382,7 @@ def _check_membership(view: Mapping[str, Mapping[str, Any]], services: Mapping[s
     has_majority = 2 * len(running) > len(services)
     missing = [service for name, service in services.items() if name not in running]
     text = f"sees {format_value(running)} running instead of {format_value(set(services))}"
-    return [Problem(text, Symptom.FORMED, missing if has_majority else [])]
+    return [Problem(text, Symptom.CLUSTER_FORMATION, missing if has_majority else [])]
 
 
 def _check_partitions_and_alarms(view: Mapping[str, Mapping[str, Any]], services: Mapping[str, str]) -> list[Problem]:

@@ -300,7 +300,7 @@ def _require_one_cluster(nodes: Sequence[Node]) -> None:
         return
     inside = [node.service for node in nodes if node.service not in outside]
     minority = min(outside, inside, key=len)
-    with blaming([Symptom.FORMED], minority):
+    with blaming([Symptom.CLUSTER_FORMATION], minority):
         raise StackNotUp(
             f"timed out waiting for all brokers to join the cluster: a user that was added on {inside[0]} is "
             f"unknown on {', '.join(outside)}"
@@ -373,7 +373,7 @@ def _await_cluster(stack: Parts, all_nodes: frozenset[str], check: Callable[[], 
             if len(view) <= len(all_nodes) / 2:
                 yield service
 
-    with blaming([Symptom.FORMED], find_minority()):
+    with blaming([Symptom.CLUSTER_FORMATION], find_minority()):
         _await_no_problems(describe_incomplete_views, "all brokers to join the cluster")
 
 

@@ -62,7 +62,7 @@ class ExitMonitor:
         """Yield a problem for each container that has exited, and each program that was started and is gone."""
         for node in self._nodes:
             if node.state() == ServiceState.STOPPED:
-                yield Problem(f"RabbitMQ exited on {node}", Symptom.FORMED, [node.service])
+                yield Problem(f"RabbitMQ exited on {node}", Symptom.CLUSTER_FORMATION, [node.service])
         for balancer in self._balancers:
             host = balancer.service
             if balancer.state() == ServiceState.STOPPED:

@@ -90,7 +90,7 @@ def _raise_for_timeout(stack: Parts, closed: Mapping[Node, Sequence[int]], timeo
     """Raise the error that fits: the brokers are still starting, some are unreachable, or none listens."""
     hosts = [node.service for node in closed]
     if not closed or not all(_is_running(stack, node.service) for node in stack.nodes):
-        with blaming([Symptom.FORMED], hosts):
+        with blaming([Symptom.CLUSTER_FORMATION], hosts):
             raise StackNotUp(str(timeout)) from None
     if len(closed) < len(stack.nodes):
         with blaming((), hosts):
@@ -109,7 +109,7 @@ def _raise_for_timeout(stack: Parts, closed: Mapping[Node, Sequence[int]], timeo
 def _raise_if_broker_exited(stack: Parts) -> None:
     for node in stack.nodes:
         if node.state() == ServiceState.STOPPED:
-            with blaming([Symptom.FORMED], [node.service]):
+            with blaming([Symptom.CLUSTER_FORMATION], [node.service]):
                 _raise_if_definitions_rejected(stack, node, "exited while booting")
                 last_lines = stack.engine.logs(node.service, QUOTED_LOG_LINES)
                 raise StackNotUp(f"broker {node} exited while booting\n{last_lines}")
@@ -119,7 +119,7 @@ def _raise_if_boots_keep_failing(stack: Parts, nodes: Iterable[Node]) -> None:
     """Raise StackNotUp for a broker that keeps failing to boot. The restart loop keeps its container running."""
     for node in nodes:
         errors = find_failed_boots(stack.engine.logs(node.service))
-        with blaming([Symptom.FORMED], [node.service]):
+        with blaming([Symptom.CLUSTER_FORMATION], [node.service]):
             if len(errors) > 1 and errors[-1] == errors[-2]:
                 _raise_if_definitions_rejected(stack, node, "failed to boot twice")
                 raise StackNotUp(f"{node} failed to boot twice with the same error: {errors[-1]}")

@@ -12,7 +12,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 class Symptom(StrEnum):
     """What went wrong. ``config.diagnosis.rules`` has the rules that find the suspect lines for each symptom."""
 
-    FORMED = "cold start"  # the brokers do not form one cluster when they boot
+    CLUSTER_FORMATION = "cold start"  # the brokers do not form one cluster when they boot
     HEALED = "healed partition"  # the cluster stays split after a partition
     MEMORY = "memory alarm"
     DISK = "disk alarm"
@@ -20,7 +20,7 @@ class Symptom(StrEnum):
     SYNCHRONISED = "synchronisation"  # a replica does not catch up with its leader
     HELD_ONCE = "VIP held once"  # the VIP does not have exactly one holder in the steady state
     HAPROXY = "haproxy runs"  # HAProxy is not running
-    UP = "servers up"  # HAProxy does not mark a running broker UP
+    NOT_MARKED_UP = "servers up"  # HAProxy does not mark a running broker UP
     CHECKED = "servers checked"  # HAProxy has no health check for a broker
     LISTENING = "listening"  # a broker does not listen on the expected address and port
     IDLE_CLIENT = "idle client"  # a client that sends only heartbeats is disconnected
@@ -42,7 +42,12 @@ class Symptom(StrEnum):
     LOSS = "loss"  # confirmed messages are lost
     POLICY = "policy"  # no mirroring policy applies to a queue
     DROPPED = "dropped"  # a TTL or a length limit discards messages
-    DECLARED_THINGS = "declared things"  # declared queues or exchanges disappear
+    LOST_DECLARATIONS = "declared things"  # declared queues or exchanges disappear
+
+    # Released names.
+    FORMED = CLUSTER_FORMATION
+    UP = NOT_MARKED_UP
+    DECLARED_THINGS = LOST_DECLARATIONS
 
 
 Measure = Symptom  # the released name

@@ -105,7 +105,7 @@ def judge_resources(resources: DeclaredResources, diagnose: Diagnoser) -> None:
                 "declared_things_are_there",
                 not missing,
                 reason,
-                diagnose(Symptom.DECLARED_THINGS),
+                diagnose(Symptom.LOST_DECLARATIONS),
                 count,
                 severity=Severity.RISK,
             )

@@ -31,7 +31,7 @@ def diagnose_recovery(stack: LeasedStack, cut: PowerCut, diagnose: Diagnoser) ->
     if any(_is_mirrored(queue) for queue in suspect_queues):
         diagnoses.append(diagnose(Symptom.SYNCHRONISED))
 
-    diagnoses.append(diagnose(Symptom.FORMED))
+    diagnoses.append(diagnose(Symptom.CLUSTER_FORMATION))
     return _combine(diagnoses)
 
 

@@ -110,7 +110,7 @@ def _observe_restart(stage: Stage, *, transient: int, sudden: bool) -> Steps[Clu
     return ClusterRestart(history=workload.history, left=left, expected=expected, healthy_after=healthy_after)
 
 
-@experiment(seconds=21, symptoms=[Symptom.FORMED])
+@experiment(seconds=21, symptoms=[Symptom.CLUSTER_FORMATION])
 def kill_all_nodes(stage: Stage) -> ClusterRestart:
     """Kill every broker at once under load, and start them again."""
     return restart_under_load(stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True)
@@ -150,12 +150,20 @@ def seconds_since_heal(events: Sequence[Event]) -> float:
 def check_healthy(healthy_after: float, budget: Budgets, diagnose: Diagnoser) -> Verdict:
     """Check that the cluster became healthy within the limit for a cold start."""
     limit = budget.of(COLD_START, "boot")
-    return check_time("whole_again", healthy_after, limit, "the cluster", "become healthy", diagnose(Symptom.FORMED))
+    return check_time(
+        "whole_again", healthy_after, limit, "the cluster", "become healthy", diagnose(Symptom.CLUSTER_FORMATION)
+    )
 
 
 def check_solo_start(start: SoloStart, diagnose: Diagnoser) -> Verdict:
     """Check that the broker that was stopped last did not need the brokers that were still down."""
-    return check("the_last_stopped_starts_alone", start.as_documented, str(start), diagnose(Symptom.FORMED), timed=True)
+    return check(
+        "the_last_stopped_starts_alone",
+        start.as_documented,
+        str(start),
+        diagnose(Symptom.CLUSTER_FORMATION),
+        timed=True,
+    )
 
 
 def check_messages_kept(
@@ -163,7 +171,9 @@ def check_messages_kept(
 ) -> Verdict:
     """Check that each parked queue has exactly the expected number of messages."""
     reason = f"messages after the restart: {format_remaining(restart.left)}; expected {format_names(restart.expected)}"
-    return check(name, bool(restart.left) and restart.left == restart.expected, reason, diagnose(Symptom.FORMED))
+    return check(
+        name, bool(restart.left) and restart.left == restart.expected, reason, diagnose(Symptom.CLUSTER_FORMATION)
+    )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -186,7 +196,7 @@ class OrderedRestart:
     name: ClusterName
 
 
-@experiment(seconds=41, symptoms=[Symptom.FORMED])
+@experiment(seconds=41, symptoms=[Symptom.CLUSTER_FORMATION])
 def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     """Restart in the documented order. If metadata needs a majority, do not wait for the first broker to run."""
     cluster = stage.cluster
@@ -290,7 +300,7 @@ class OneAlone:
     healthy_after: float
 
 
-@experiment(seconds=27, symptoms=[Symptom.FORMED])
+@experiment(seconds=27, symptoms=[Symptom.CLUSTER_FORMATION])
 def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
     """Kill every broker, and start the first one alone. The heal starts the others."""
     first, *others = stage.cluster.nodes

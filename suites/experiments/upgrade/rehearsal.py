@@ -225,7 +225,7 @@ def _record_error(stage: Stage, rehearsal: Rehearsal, error: DiagnosedError) -> 
 
 def locate_failure(error: InvariantNotUpheld, kind: StepKind, sources: Sources) -> Location:
     """Return the line that is most likely to have ended a step."""
-    only_checks_fail = set(error.symptoms) == {Symptom.UP}
+    only_checks_fail = set(error.symptoms) == {Symptom.NOT_MARKED_UP}
     if only_checks_fail and (health_check := sources.find_health_check(CHANGE_CHECK)):
         return health_check
     # Once brokers are being upgraded, their files differ on purpose, so a mere difference is no suspect.

@@ -391,7 +391,7 @@ def drops_early(text: str, _: Context) -> bool:
     id="definitions.not-durable",
     severity=Severity.LOSS,
     pattern=r'.*"durable"\s*:\s*false',
-    symptoms=[Symptom.DECLARED_THINGS],
+    symptoms=[Symptom.LOST_DECLARATIONS],
     warns=True,
     source="rabbitmq.com/docs/queues",
     predicts=Prediction("G11", confirmed_on=("3.10",)),

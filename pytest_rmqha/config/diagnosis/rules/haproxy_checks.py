@@ -62,7 +62,7 @@ _CHECK_PORT = re.compile(r"\bport\s+(\d+)")  # port 15672
     id="haproxy.closed-server-port",
     pattern=SERVER,
     all_sections=True,
-    symptoms=[Symptom.UP],
+    symptoms=[Symptom.NOT_MARKED_UP],
     message="no broker listens on this port",
     fix="Use a port on which the brokers listen.",
     example=Example(
@@ -81,7 +81,7 @@ def uses_a_closed_port(line: str, context: Context) -> bool:
 @rule(
     id="haproxy.closed-check-port",
     pattern=r"\s*tcp-check\s+connect\s+(.*\s)?port\s",
-    symptoms=[Symptom.UP],
+    symptoms=[Symptom.NOT_MARKED_UP],
     message="no broker listens on this port",
     fix="Check the brokers' AMQP port.",
     example=Example(
@@ -259,7 +259,7 @@ def waits_long_for_a_check(line: str, _: Context) -> bool:
     pattern=r".*\s(inter|downinter|rise)\s",
     all_sections=True,
     rank=1,
-    symptoms=[Symptom.UP],
+    symptoms=[Symptom.NOT_MARKED_UP],
     message="a recovered broker is marked UP only after rise times inter",
     fix="Use inter 2s rise 2, or less.",
     edit=edits.check_more_often,

@@ -147,7 +147,7 @@ def misses_the_amqp_port(line: str, context: Context) -> bool:
 @rule(
     id="haproxy.sends-proxy-protocol",
     pattern=r"\s*(default-)?server\s.*\ssend-proxy",
-    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UP],
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.NOT_MARKED_UP],
     message="sends the PROXY protocol, but not every broker expects it",
     fix="Set proxy_protocol = true on the brokers, or remove send-proxy.",
     edit=edits.stop_sending_proxy,

@@ -189,7 +189,7 @@ def _has_public_listener(context: Context, include_tls: bool) -> bool:
     id="rabbitmq.expects-proxy-protocol",
     pattern=r"\s*proxy_protocol\s*=\s*true",
     rank=1,
-    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UP],
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.NOT_MARKED_UP],
     message="the broker expects the PROXY protocol, but not every balancer sends it",
     fix="Add send-proxy to HAProxy's AMQP servers, or remove this line.",
     edit=edits.stop_expecting_proxy,
@@ -270,7 +270,7 @@ def pauses_slowly(line: str, _: Context) -> bool:
 @rule(
     id="rabbitmq.short-table-wait",
     pattern=r"\s*mnesia_table_loading_retry_(limit|timeout)\b",
-    symptoms=[Symptom.FORMED],
+    symptoms=[Symptom.CLUSTER_FORMATION],
     message="shortens the time that a booting broker waits for its peers",
     fix="Let the retry limit times the retry timeout be at least 300 seconds.",
     edit=edits.restore_table_wait,
@@ -319,7 +319,7 @@ rule(
     file="rabbitmq-env.conf",
     pattern=r".*\bforce_(boot|load)\b",
     rank=1,
-    symptoms=[Symptom.FORMED, Symptom.LOSS],
+    symptoms=[Symptom.CLUSTER_FORMATION, Symptom.LOSS],
     message="the broker boots without its peers, so their newer data is lost",
     fix="Force a boot only by hand, when the peers are permanently lost.",
     edit=edits.stop_forcing_boot,
@@ -333,7 +333,13 @@ rule(
     severity=Severity.LOSS,
     file=START_SCRIPTS,
     pattern=r"(?=.*\brabbitmqctl\b).*\b(force_)?reset\b",  # rabbitmqctl -n rabbit@mq2 reset
-    symptoms=[Symptom.FORMED, Symptom.LOSS, Symptom.REPLICAS, Symptom.SYNCHRONISED, Symptom.DECLARED_THINGS],
+    symptoms=[
+        Symptom.CLUSTER_FORMATION,
+        Symptom.LOSS,
+        Symptom.REPLICAS,
+        Symptom.SYNCHRONISED,
+        Symptom.LOST_DECLARATIONS,
+    ],
     message="a reset at each start deletes the broker's messages and its replicas of quorum queues",
     fix="Form the cluster with peer discovery, or reset only a broker that has never joined.",
     example=Example(

@@ -136,7 +136,7 @@ def test_failed_start_points_at_the_cluster_formation_settings(monkeypatch: pyte
 
     with pytest.raises(StackNotUp, match="every broker to listen on 5672 and 15672") as caught:
         listening.await_listeners(stack)
-    assert caught.value.symptoms == (Symptom.FORMED,)
+    assert caught.value.symptoms == (Symptom.CLUSTER_FORMATION,)
 
 
 def boot(error: str) -> str:

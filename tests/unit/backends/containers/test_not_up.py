@@ -36,7 +36,7 @@ LINES = ("3.10", "4.0", "4.3")
 UNHEALTHY = [
     Symptom[name]
     for name in (
-        "FORMED",
+        "CLUSTER_FORMATION",
         "HEALED",
         "MEMORY",
         "DISK",
@@ -44,7 +44,7 @@ UNHEALTHY = [
         "SYNCHRONISED",
         "HELD_ONCE",
         "HAPROXY",
-        "UP",
+        "NOT_MARKED_UP",
         "CHECKED",
     )
 ]
@@ -210,7 +210,7 @@ def test_unclustered_brokers_point_at_their_peer_lists(monkeypatch: pytest.Monke
     with pytest.raises(StackNotUp, match="all brokers to join the cluster") as raised:
         bring_up.import_topology(stack)
     assert raised.value.hosts == ("a", "b")
-    assert raised.value.symptoms == (Symptom.FORMED,)
+    assert raised.value.symptoms == (Symptom.CLUSTER_FORMATION,)
 
 
 @pytest.mark.parametrize(
@@ -291,12 +291,20 @@ def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) 
         ),
         (Symptom.CHECKED, Replaced(CFG, "40:15672 check", "40:15672"), "server rmq1 198.18.40.40:15672"),
         (
-            Symptom.UP,
+            Symptom.NOT_MARKED_UP,
             Replaced(CFG, "40:15672 check", "40:15673 check"),
             "40:15673 check (no broker listens on this port)",
         ),
-        (Symptom.UP, Replaced(CFG, "40:5672 check", "40:5672 check port 5673"), "check port 5673 (no broker listens"),
-        (Symptom.UP, Replaced(CFG, "connect port 5672", "connect port 5673"), "tcp-check connect port 5673 (no broker"),
+        (
+            Symptom.NOT_MARKED_UP,
+            Replaced(CFG, "40:5672 check", "40:5672 check port 5673"),
+            "check port 5673 (no broker listens",
+        ),
+        (
+            Symptom.NOT_MARKED_UP,
+            Replaced(CFG, "connect port 5672", "connect port 5673"),
+            "tcp-check connect port 5673 (no broker",
+        ),
         (
             Symptom.HEALED,
             Replaced(CONF, "cluster_partition_handling = pause_minority\n", ""),
@@ -317,11 +325,16 @@ def test_each_symptom_has_rules() -> None:
 
 
 def test_error_lists_each_failed_symptom_once() -> None:
-    problems = [Problem("a", Symptom.DISK), Problem("b"), Problem("c", Symptom.DISK), Problem("d", Symptom.UP)]
+    problems = [
+        Problem("a", Symptom.DISK),
+        Problem("b"),
+        Problem("c", Symptom.DISK),
+        Problem("d", Symptom.NOT_MARKED_UP),
+    ]
 
     with pytest.raises(InvariantNotUpheld) as raised, blaming(problem.symptom for problem in problems):
         raise InvariantNotUpheld("not whole")
-    assert raised.value.symptoms == (Symptom.DISK, Symptom.UP)
+    assert raised.value.symptoms == (Symptom.DISK, Symptom.NOT_MARKED_UP)
     assert re.fullmatch(r"rmq1: a", problems[0].of("rmq1")) and problems[0].of("rmq1").symptom == Symptom.DISK
 
 

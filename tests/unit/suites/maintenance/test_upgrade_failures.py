@@ -33,7 +33,10 @@ def suites(monkeypatch):
 
 @pytest.mark.parametrize(
     ("symptoms", "text"),
-    [([Symptom.UP, Symptom.UP], "option tcp-check"), ([Symptom.FORMED, Symptom.UP], "no line is known")],
+    [
+        ([Symptom.NOT_MARKED_UP, Symptom.NOT_MARKED_UP], "option tcp-check"),
+        ([Symptom.CLUSTER_FORMATION, Symptom.NOT_MARKED_UP], "no line is known"),
+    ],
 )
 def test_health_check_is_blamed_only_if_the_broker_has_rejoined(symptoms, text):
     sources = Sources(Configuration.of_deployment(load_deployment(ROOT / "examples/five-hosts")))

@@ -248,7 +248,7 @@ def read_recovery(stage: Stage, units: list[tuple[str, str]]) -> HostRecovery:
     stopped_units = describe_stopped_units(stage, units)
     if stopped_units:
         return HostRecovery(stopped_units, problems=[])
-    return HostRecovery(stopped_units=[], problems=list(stage.stack.steady.problems()))
+    return HostRecovery(stopped_units=[], problems=[problem.text for problem in stage.stack.steady.problems()])
 
 
 def check_serves_again(stage: Stage, services: tuple[str, ...], limit: Budget, event: str, remedy: str) -> Verdict:

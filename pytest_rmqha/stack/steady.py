@@ -197,13 +197,13 @@ class SteadyState:
         for node in self.cluster.nodes:
             if node.state() != ServiceState.RUNNING:
                 problems.append(
-                    Problem(f"the container of {node} is {node.state()}", Symptom.CLUSTER_FORMATION, [node.service])
+                    Problem(f"the container of {node} is {node.state()}", Symptom.CLUSTER_FORMATION, (node.service,))
                 )
                 continue
             if node.runs_start_script():
-                problems.append(Problem(f"the start script of {node} has not finished", hosts=[node.service]))
+                problems.append(Problem(f"the start script of {node} has not finished", hosts=(node.service,)))
             for problem in _run_probe(partial(_check_view, node, services)):
-                problems.append(problem.of(str(node)))
+                problems.append(problem.as_reported_by(str(node)))
         return problems
 
     def _check_proxies(self) -> list[Problem]:
@@ -212,7 +212,7 @@ class SteadyState:
         for proxy in self.opaque_proxies:
             if dialling.time_greeting(proxy.address, port, GREETING_TIMEOUT) is None:
                 text = f"no broker answers through {proxy} on port {port} (entry_port in rmqha.yaml)"
-                problems.append(Problem(text, hosts=[proxy.service]))
+                problems.append(Problem(text, hosts=(proxy.service,)))
         return problems
 
     def _check_queues(self) -> list[Problem]:
@@ -284,9 +284,9 @@ class SteadyState:
 
 
 def _check_vip(vip: Vip) -> list[Problem]:
-    holders = [holder.service for holder in vip.holders()]
+    holders = tuple(holder.service for holder in vip.holders())
     if not holders:
-        balancers = [str(balancer) for balancer in vip.balancers]
+        balancers = tuple(str(balancer) for balancer in vip.balancers)
         return [Problem(f"no balancer holds the VIP {vip.address}", Symptom.HAPROXY, balancers)]
     if len(holders) > 1:
         quantifier = "both" if len(holders) == 2 else "all"
@@ -364,7 +364,7 @@ def _check_keepalived(balancer: Balancer) -> list[Problem]:
     """Check keepalived itself: on the standby balancer, its death would go unnoticed until a failover."""
     if balancer.runs("keepalived"):
         return []
-    return [Problem(f"keepalived is not running on {balancer}", hosts=[balancer.service])]
+    return [Problem(f"keepalived is not running on {balancer}", hosts=(balancer.service,))]
 
 
 def _check_view(node: Node, services: Mapping[str, str]) -> list[Problem]:
@@ -380,15 +380,15 @@ def _check_membership(view: Mapping[str, Mapping[str, Any]], services: Mapping[s
 
     # A broker in the majority points at the missing ones; one in a minority is itself the suspect.
     has_majority = 2 * len(running) > len(services)
-    missing = [service for name, service in services.items() if name not in running]
+    missing = tuple(service for name, service in services.items() if name not in running)
     text = f"sees {format_value(running)} running instead of {format_value(set(services))}"
-    return [Problem(text, Symptom.CLUSTER_FORMATION, missing if has_majority else [])]
+    return [Problem(text, Symptom.CLUSTER_FORMATION, missing if has_majority else ())]
 
 
 def _check_partitions_and_alarms(view: Mapping[str, Mapping[str, Any]], services: Mapping[str, str]) -> list[Problem]:
     problems = []
     for name, entry in view.items():
-        hosts = [services[name]] if name in services else []
+        hosts = (services[name],) if name in services else ()
         if entry.get("running") and not STATISTICS_KEYS.issubset(entry):
             text = f"has not yet reported partitions and alarms for {name}"
             problems.append(Problem(text, hosts=hosts, is_statistics_lag=True))
@@ -417,7 +417,7 @@ def _blame_queue(queue: Mapping[str, Any], predicate: str, symptom: Symptom | st
 
 
 def _format_problems(problems: Sequence[Problem]) -> str:
-    text = "; ".join(problems[:MAX_REPORTED])
+    text = "; ".join(problem.text for problem in problems[:MAX_REPORTED])
     if len(problems) > MAX_REPORTED:
         text += "; and " + format_count(len(problems) - MAX_REPORTED, "more problem")
     return text

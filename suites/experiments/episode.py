@@ -256,7 +256,8 @@ def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
 def _diagnose_failed_recovery(stage: Stage, limit: Budget) -> Verdict:
     """Return a failed verdict that names the remaining problems and their suspect lines."""
     problems = stage.stack.steady.problems()
-    cause = "; ".join(problems[:PROBLEMS_SHOWN]) or "the brokers are healthy, but not every publisher receives confirms"
+    details = "; ".join(problem.text for problem in problems[:PROBLEMS_SHOWN])
+    cause = details or "the brokers are healthy, but not every publisher receives confirms"
     symptoms = {problem.symptom for problem in problems if problem.symptom}
     diagnosis = stage.stack.diagnose(symptoms, (), stage.started)
     reason = f"the stack did not recover within {limit} after the last heal: {cause}"

@@ -38,7 +38,7 @@ class ExitMonitor:
         self._balancers = balancers
         self._clock = clock
         self._checked_at: float | None = None
-        self._absent_since: dict[str, float] = {}  # when each current problem was first seen
+        self._absent_since: dict[Problem, float] = {}  # when each current problem was first seen
 
     def check(self) -> None:
         """Raise StackNotUp if a program has exited and nothing has restarted it."""
@@ -51,7 +51,7 @@ class ExitMonitor:
             self._update_absences(absent, checked_at)
             if any(checked_at - since >= GRACE.seconds for since in self._absent_since.values()):
                 with blaming((problem.symptom for problem in absent), find_misbehaving_hosts(absent)):
-                    raise StackNotUp("; ".join(absent))
+                    raise StackNotUp("; ".join(problem.text for problem in absent))
 
     def _update_absences(self, absent: Sequence[Problem], checked_at: float) -> None:
         """Start timing the new absences, and forget those of programs that have come back."""
@@ -62,13 +62,13 @@ class ExitMonitor:
         """Yield a problem for each container that has exited, and each program that was started and is gone."""
         for node in self._nodes:
             if node.state() == ServiceState.STOPPED:
-                yield Problem(f"RabbitMQ exited on {node}", Symptom.CLUSTER_FORMATION, [node.service])
+                yield Problem(f"RabbitMQ exited on {node}", Symptom.CLUSTER_FORMATION, (node.service,))
         for balancer in self._balancers:
             host = balancer.service
             if balancer.state() == ServiceState.STOPPED:
-                yield Problem(f"the container of {host} exited", hosts=[host])
+                yield Problem(f"the container of {host} exited", hosts=(host,))
                 continue
             for program, started in self._programs.items():
                 if not balancer.runs(program) and started.search(balancer.service_control.logs(host)):
                     symptom = Symptom.HAPROXY if program == "haproxy" else ""
-                    yield Problem(f"{program} exited on {host}", symptom, [host])
+                    yield Problem(f"{program} exited on {host}", symptom, (host,))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import KW_ONLY, dataclass, replace
 from enum import StrEnum
 
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
@@ -53,45 +54,31 @@ class Symptom(StrEnum):
 Measure = Symptom  # the released name
 
 
-class Problem(str):
-    """A description of what is unhealthy.
+@dataclass(frozen=True)
+class Problem:
+    """Something that is unhealthy. ``str()`` returns its ``text``."""
 
-    ``symptom`` is empty if no rule applies. ``hosts`` are the services that misbehave.
-    """
-
-    __slots__ = ("hosts", "is_statistics_lag", "queue", "symptom")
-    hosts: tuple[str, ...]
-    symptom: Symptom | str
-    queue: tuple[str, str] | None
+    text: str
+    symptom: Symptom | str = ""
+    """Empty if no rule applies."""
+    hosts: tuple[str, ...] = ()
+    """The services that misbehave."""
+    _: KW_ONLY
+    queue: tuple[str, str] | None = None
     """The vhost and the name of the unhealthy queue, if the problem concerns one."""
-    is_statistics_lag: bool
+    is_statistics_lag: bool = False
     """Whether a broker merely has no statistics yet. They appear some seconds after it boots."""
 
-    def __new__(
-        cls,
-        text: str,
-        symptom: Symptom | str = "",
-        hosts: Iterable[str] = (),
-        *,
-        queue: tuple[str, str] | None = None,
-        is_statistics_lag: bool = False,
-    ) -> Problem:
-        problem = super().__new__(cls, text)
-        problem.symptom = symptom
-        problem.hosts = tuple(hosts)
-        problem.queue = queue
-        problem.is_statistics_lag = is_statistics_lag
-        return problem
+    def __str__(self) -> str:
+        return self.text
 
-    def of(self, member: str) -> Problem:
+    def as_reported_by(self, member: str) -> Problem:
         """Return the problem as reported by ``member``, which is also its host unless it names another."""
-        return self.attribute_to([member], prefix=f"{member}: ")
+        return replace(self.attribute_to((member,)), text=f"{member}: {self.text}")
 
-    def attribute_to(self, hosts: Iterable[str], prefix: str = "") -> Problem:
+    def attribute_to(self, hosts: tuple[str, ...]) -> Problem:
         """Return the problem with these hosts, unless it names its own."""
-        return Problem(
-            prefix + self, self.symptom, self.hosts or hosts, queue=self.queue, is_statistics_lag=self.is_statistics_lag
-        )
+        return replace(self, hosts=self.hosts or hosts)
 
 
 def find_misbehaving_hosts(problems: Iterable[Problem]) -> list[str]:

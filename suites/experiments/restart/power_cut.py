@@ -158,7 +158,7 @@ def _await_healthy(stage: Stage, limit: Budget) -> Sequence[Problem]:
         )
     if remaining and early_end.reason:
         first, *others = remaining  # a message may show only the first few
-        explained = Problem(f"{first} ({early_end.describe()})", first.symptom, first.hosts, queue=first.queue)
+        explained = replace(first, text=f"{first.text} ({early_end.describe()})")
         return [explained, *others]
     return remaining
 

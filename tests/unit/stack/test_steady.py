@@ -29,6 +29,10 @@ def steady(world: World) -> SteadyState:
     return SteadyState(world.cluster, world.balancers, world.vip, world.links)
 
 
+def describe_problems(steady: SteadyState) -> list[str]:
+    return [problem.text for problem in steady.problems()]
+
+
 def mirrored(**changes: Any) -> dict[str, Any]:
     return {
         "type": "classic",
@@ -69,32 +73,32 @@ def test_single_broker_is_steady() -> None:
 def test_stopped_container_is_reported(world: World, steady: SteadyState, state: str) -> None:
     world.containers.states["rmq2"] = state
 
-    assert steady.problems() == [f"the container of rmq2 is {state}"]
+    assert describe_problems(steady) == [f"the container of rmq2 is {state}"]
 
 
 def test_missing_peer_is_reported(world: World, steady: SteadyState) -> None:
     world.apis[2].seen[A]["running"] = False
 
-    assert steady.problems() == [f"rmq3: sees {B} and {C} running instead of {A}, {B} and {C}"]
+    assert describe_problems(steady) == [f"rmq3: sees {B} and {C} running instead of {A}, {B} and {C}"]
 
 
 def test_unknown_peer_is_reported(world: World, steady: SteadyState) -> None:
     world.apis[0].seen["rabbit@odd"] = {**world.apis[0].seen[A], "name": "rabbit@odd"}
 
-    assert steady.problems() == [f"rmq1: sees {A}, {B}, {C} and rabbit@odd running instead of {A}, {B} and {C}"]
+    assert describe_problems(steady) == [f"rmq1: sees {A}, {B}, {C} and rabbit@odd running instead of {A}, {B} and {C}"]
 
 
 def test_partition_is_reported(world: World, steady: SteadyState) -> None:
     world.apis[0].seen[B]["partitions"] = [C]
 
-    assert steady.problems() == [f"rmq1: sees {B} partitioned from {C}"]
+    assert describe_problems(steady) == [f"rmq1: sees {B} partitioned from {C}"]
 
 
 @pytest.mark.parametrize("alarm", ["mem", "disk_free"])
 def test_alarm_is_reported(world: World, steady: SteadyState, alarm: str) -> None:
     world.apis[1].seen[C][f"{alarm}_alarm"] = True
 
-    assert steady.problems() == [f"rmq2: sees a {'memory' if alarm == 'mem' else 'disk'} alarm on {C}"]
+    assert describe_problems(steady) == [f"rmq2: sees a {'memory' if alarm == 'mem' else 'disk'} alarm on {C}"]
 
 
 # queues
@@ -136,7 +140,7 @@ def test_degraded_queue_is_reported(
 ) -> None:
     world.has_queue("q", **queue)
 
-    assert steady.problems() == problems
+    assert describe_problems(steady) == problems
 
 
 @pytest.mark.parametrize(
@@ -186,7 +190,7 @@ def test_a_quorum_queue_begins_with_three_members_on_five_brokers_as_well() -> N
     world.has_queue("wide", **quorum(arguments={"x-quorum-initial-group-size": 5}))
     world.has_queue("poor", **quorum(members=[A, B], online=[A, B]))
 
-    assert steady.problems() == [
+    assert describe_problems(steady) == [
         "queue wide in vhost / has 3 replicas instead of 5",
         "queue poor in vhost / has 2 replicas instead of 3",
     ]
@@ -200,7 +204,7 @@ def test_small_quorum_queue_does_not_stop_the_start_but_must_keep_its_members(wo
     assert started.problems() == []
     world.has_queue("small", **quorum(members=[A], online=[A]))
     world.has_queue("later", **quorum(members=[A, B], online=[A, B]))
-    assert started.problems() == [
+    assert describe_problems(started) == [
         "queue small in vhost / has 1 replica instead of 2",
         "queue later in vhost / has 2 replicas instead of 3",
     ]
@@ -234,7 +238,9 @@ def test_small_default_size_applies_only_to_queues_that_do_not_state_theirs(worl
     world.has_queue("theirs", **quorum(members=[A, B], online=[A, B]))
     world.has_queue("stated", **quorum(members=[A, B], online=[A, B], arguments={"x-quorum-initial-group-size": 3}))
 
-    assert SteadyState(cluster, (), None, None).problems() == ["queue stated in vhost / has 2 replicas instead of 3"]
+    assert describe_problems(SteadyState(cluster, (), None, None)) == [
+        "queue stated in vhost / has 2 replicas instead of 3"
+    ]
 
 
 @pytest.mark.parametrize(("default_size", "stated_size"), [(2, 3), (3, None)])
@@ -259,7 +265,7 @@ def test_no_queue_needs_more_replicas_than_there_are_brokers(world: World, stead
 def test_differing_definitions_are_reported(world: World, steady: SteadyState) -> None:
     world.apis[1].exported = {"users": [{"name": "extra"}]}
 
-    (problem,) = steady.problems()
+    (problem,) = describe_problems(steady)
     assert problem.startswith("definitions differ between nodes: rmq1 ")
     assert ", rmq2 " in problem
 
@@ -272,14 +278,14 @@ def test_vip_without_exactly_one_holder_is_reported(
 ) -> None:
     world.holders[:] = holders
 
-    assert steady.problems() == [f"{expected} the VIP {world.vip.address}"]
+    assert describe_problems(steady) == [f"{expected} the VIP {world.vip.address}"]
 
 
 def test_backends_that_are_not_up_are_reported(world: World, steady: SteadyState) -> None:
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq3": "DOWN", "amqp/rmq2": "NOLB"}
     world.pages["lb2"].servers = {}
 
-    assert steady.problems() == ["lb1 reports amqp/rmq2 and amqp/rmq3 as not UP", "lb2 has no backends"]
+    assert describe_problems(steady) == ["lb1 reports amqp/rmq2 and amqp/rmq3 as not UP", "lb2 has no backends"]
 
 
 def test_servers_of_other_services_are_not_judged(world: World, steady: SteadyState) -> None:
@@ -295,10 +301,10 @@ def test_servers_of_other_services_are_not_judged(world: World, steady: SteadySt
 def test_server_may_be_disabled_but_must_have_an_address(world: World, steady: SteadyState) -> None:
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "MAINT", "amqp/rmq3": "DRAIN"}
     world.pages["lb2"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "MAINT (resolution)"}
-    assert steady.problems() == ["lb2 cannot resolve the address of amqp/rmq2"]
+    assert describe_problems(steady) == ["lb2 cannot resolve the address of amqp/rmq2"]
 
     world.pages["lb2"].servers = {"amqp/rmq1": "MAINT"}
-    assert steady.problems() == ["lb2 has no backends in service"]
+    assert describe_problems(steady) == ["lb2 has no backends in service"]
 
 
 def test_cut_or_slowed_link_is_reported(world: World, steady: SteadyState) -> None:
@@ -306,7 +312,7 @@ def test_cut_or_slowed_link_is_reported(world: World, steady: SteadyState) -> No
     first.close()
     second.delay(100)
 
-    assert steady.problems() == [
+    assert describe_problems(steady) == [
         f"the link from {one.source} to {one.target} is still cut or slowed" for one in (first, second)
     ]
 
@@ -317,14 +323,14 @@ def test_cut_or_slowed_link_is_reported(world: World, steady: SteadyState) -> No
 def test_a_node_that_does_not_answer_is_a_problem_and_no_error(world: World, steady: SteadyState) -> None:
     world.apis[1].mute = True
 
-    assert steady.problems() == ["rmq2: no answer", "no answer"]
+    assert describe_problems(steady) == ["rmq2: no answer", "no answer"]
 
 
 def test_cluster_that_does_not_answer_is_reported(world: World, steady: SteadyState) -> None:
     for api in world.apis:
         api.mute = True
 
-    problems = steady.problems()
+    problems = describe_problems(steady)
     assert "no broker's management API responds (tried rmq1, rmq2 and rmq3)" in problems
     assert {"rmq1: no answer", "rmq3: no answer"} < set(problems)
 
@@ -332,13 +338,13 @@ def test_cluster_that_does_not_answer_is_reported(world: World, steady: SteadySt
 def test_a_page_that_does_not_answer_is_a_problem(world: World, steady: SteadyState) -> None:
     world.pages["lb2"].servers = None
 
-    assert steady.problems() == ["no page"]
+    assert describe_problems(steady) == ["no page"]
 
 
 def test_a_key_that_is_missing_is_a_problem(world: World, steady: SteadyState) -> None:
     world.apis[0].found.append({"vhost": "/"})
 
-    assert steady.problems() == ["not found: name"]
+    assert describe_problems(steady) == ["not found: name"]
 
 
 def test_harness_error_is_not_a_problem_of_the_stack(
@@ -371,19 +377,19 @@ def test_wait_ends_at_steady_state(steady: SteadyState) -> None:
 def test_node_without_a_partition_report_is_not_steady(world: World, steady: SteadyState) -> None:
     del world.apis[0].seen["rabbit@host2"]["partitions"]
 
-    assert steady.problems() == ["rmq1: has not yet reported partitions and alarms for rabbit@host2"]
+    assert describe_problems(steady) == ["rmq1: has not yet reported partitions and alarms for rabbit@host2"]
 
 
 def test_dead_keepalived_on_the_standby_is_reported(world: World, steady: SteadyState) -> None:
     world.stopped.add(("lb2", "keepalived"))
 
-    assert steady.problems() == ["keepalived is not running on lb2"]
+    assert describe_problems(steady) == ["keepalived is not running on lb2"]
 
 
 def test_servers_that_haproxy_has_not_checked_are_reported(world: World, steady: SteadyState) -> None:
     world.pages["lb2"].check = "INI"
 
-    assert steady.problems() == ["lb2 has not finished its first health check of amqp/rmq1 and amqp/rmq2"]
+    assert describe_problems(steady) == ["lb2 has not finished its first health check of amqp/rmq1 and amqp/rmq2"]
 
 
 @pytest.mark.parametrize("state", ["syncing", "down", None])
@@ -415,4 +421,4 @@ def test_each_address_that_the_balancers_move_has_one_holder(world: World) -> No
     other = Vip("192.0.2.101", world.balancers)
     steady = SteadyState(world.cluster, world.balancers, world.vip, world.links, (other,))
 
-    assert steady.problems() == ["no balancer holds the VIP 192.0.2.101"]
+    assert describe_problems(steady) == ["no balancer holds the VIP 192.0.2.101"]

@@ -140,7 +140,7 @@ def test_boot_after_a_power_cut_is_awaited_while_anything_may_recover(
 
     assert waited() == expected
     assert problems[0].queue == ("/", "q")
-    assert ("because ha-sync-mode" in problems[0]) == bool(holders)
+    assert ("because ha-sync-mode" in problems[0].text) == bool(holders)
 
 
 @pytest.mark.parametrize(("victim", "expected"), [("rmq1", 6), ("rmq2", 30)])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import SimpleNamespace
@@ -335,7 +334,7 @@ def test_error_lists_each_failed_symptom_once() -> None:
     with pytest.raises(InvariantNotUpheld) as raised, blaming(problem.symptom for problem in problems):
         raise InvariantNotUpheld("not whole")
     assert raised.value.symptoms == (Symptom.DISK, Symptom.NOT_MARKED_UP)
-    assert re.fullmatch(r"rmq1: a", problems[0].of("rmq1")) and problems[0].of("rmq1").symptom == Symptom.DISK
+    assert problems[0].as_reported_by("rmq1") == Problem("rmq1: a", Symptom.DISK, ("rmq1",))
 
 
 @pytest.mark.parametrize("suspects", [(), (Location("config/rabbitmq.conf", 9, "disk_free_limit.absolute = 9TB"),)])

@@ -16,6 +16,7 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.service import crashed, rebooted
+from pytest_rmqha.model.expectations.problems import Problem
 from pytest_rmqha.model.protocols import UnitDescription
 from pytest_rmqha.model.queues.plan import Inventory
 from pytest_rmqha.model.queues.queue import Queue
@@ -44,7 +45,7 @@ def stage():
         ("running", [], Outcome.HELD, "edge1 took"),
         ("dead", [], Outcome.BROKEN, "on edge1, keepalived.service is not started after its reboot"),
         ("failed", [], Outcome.BROKEN, "on edge1, keepalived.service is failed"),
-        ("running", ["mq1 is DOWN"], Outcome.BROKEN, "mq1 is DOWN"),
+        ("running", [Problem("mq1 is DOWN")], Outcome.BROKEN, "mq1 is DOWN"),
     ],
 )
 def test_host_must_serve_again_by_itself(suite, stage, state, problems, outcome, reason):

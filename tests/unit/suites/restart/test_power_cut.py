@@ -153,6 +153,6 @@ def test_unhealthy_queue_is_not_read_back_whatever_the_wording():
     load = Mock(readable=[log, orders], collect=lambda: (None, None))
     problem = Problem(f"unlike {orders} it is down", queue=(log.vhost, log.name))
 
-    module()._read_back(load, [problem.of("rmq1")])
+    module()._read_back(load, [problem.as_reported_by("rmq1")])
 
     assert load.readable == [orders]

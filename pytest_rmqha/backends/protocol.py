@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Protocol, cast
 
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
@@ -232,7 +232,7 @@ class ManagedStack(LeasedStack, Protocol):
 
     def replace_stalled_watchers(self) -> tuple[str, ...]: ...
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]: ...
-    def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]: ...
+    def diagnoses(self, since: float, until: float | None = None) -> tuple[BrokerBugs, ...]: ...
 
     def disconnect(self) -> None:
         """Stop watching the stack, and leave it running."""

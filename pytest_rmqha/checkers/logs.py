@@ -105,41 +105,70 @@ _TWO_SOCKETS_TO_PEER = re.compile(
     r"\{failed_to_start_child,\s*rabbit_mgmt_external_stats,(?s:.{0,600}?)\{rabbit_net,\s*dist_info"
 )
 
-NOT_RESUMED = (
-    "a paused broker did not resume, because its management agent crashed on a stale socket "
-    "(seen on 3.10.8; fixed by 3.13.7)"
-)
-"""This bug occurs with a tick time of 10 s as well as the default, so that setting is no suspect for it."""
 
-DEFECTS: Mapping[re.Pattern[str], str] = {
-    _GLOBAL_HANG: "the boot hangs in Erlang's global module (rabbitmq-server issue 6034, fixed in 3.10.9)",
-    _PEER_WITHOUT_FLAGS: (
-        "the boot failed because a peer booting at the same time had no feature flags yet (code removed in 3.12)"
+@dataclass(frozen=True)
+class KnownBug:
+    """A RabbitMQ bug, and the pattern that proves it in a broker's log."""
+
+    pattern: re.Pattern[str]
+    description: str
+    unrelated_rules: tuple[str, ...] = ()
+    """The ids of diagnosis rules whose lines are no suspects for this bug, because it also occurs without them."""
+
+
+@dataclass(frozen=True)
+class BrokerBugs:
+    """The known bugs that one broker's log proves. ``str()`` describes them."""
+
+    broker: str
+    bugs: tuple[KnownBug, ...]
+
+    def __str__(self) -> str:
+        descriptions = "; ".join(bug.description for bug in self.bugs)
+        return f"{self.broker}: {descriptions}"
+
+
+NOT_RESUMED = KnownBug(
+    _TWO_SOCKETS_TO_PEER,
+    "a paused broker did not resume, because its management agent crashed on a stale socket "
+    "(seen on 3.10.8; fixed by 3.13.7)",
+    unrelated_rules=("rabbitmq.default-ticktime", "rabbitmq.long-ticktime"),  # it occurs with a tick time of 10 s too
+)
+KNOWN_BUGS = (
+    KnownBug(_GLOBAL_HANG, "the boot hangs in Erlang's global module (rabbitmq-server issue 6034, fixed in 3.10.9)"),
+    KnownBug(
+        _PEER_WITHOUT_FLAGS,
+        "the boot failed because a peer booting at the same time had no feature flags yet (code removed in 3.12)",
     ),
-    _MNESIA_CHECK_FAILED: (
+    KnownBug(
+        _MNESIA_CHECK_FAILED,
         "the boot failed because the temporary Mnesia instance for checking a peer did not start "
-        "(Mnesia was removed in 4.3)"
+        "(Mnesia was removed in 4.3)",
     ),
-    _HUNG_QUEUE_KILLED: (
+    KnownBug(
+        _HUNG_QUEUE_KILLED,
         "pausing the node waited classic_queue_shutdown_timeout for a hung mirrored queue "
-        "(mirrored queues were removed in 4.0)"
+        "(mirrored queues were removed in 4.0)",
     ),
-    _MIRRORS_STOPPED: (
+    KnownBug(
+        _MIRRORS_STOPPED,
         "a mirrored queue was stopped on every node because its leader shut down without a synchronised mirror "
-        "(mirrored queues were removed in 4.0)"
+        "(mirrored queues were removed in 4.0)",
     ),
-    _ZEROED_SEGMENT: (
-        "a stream cannot start, because a power cut has left zeros at the end of its segment (seen on 3.10.8)"
+    KnownBug(
+        _ZEROED_SEGMENT,
+        "a stream cannot start, because a power cut has left zeros at the end of its segment (seen on 3.10.8)",
     ),
-    _TWO_SOCKETS_TO_PEER: NOT_RESUMED,
-    _VOTE_DECLINED_REPEATEDLY: (
+    NOT_RESUMED,
+    KnownBug(
+        _VOTE_DECLINED_REPEATEDLY,
         "a quorum queue elects no leader: a member declined the same candidate at least five times "
-        "(Ra issue 439, fixed in 3.13)"
+        "(Ra issue 439, fixed in 3.13)",
     ),
-}
+)
 """RabbitMQ bugs that a broker's log proves. They explain a failure but never excuse it."""
 KNOWN = "A defect of this RabbitMQ version, not of the files"
-"""The start of a failure message for which a broker's log shows one of ``DEFECTS``."""
+"""The start of a failure message for which a broker's log shows one of ``KNOWN_BUGS``."""
 
 
 @dataclass(frozen=True)
@@ -204,10 +233,10 @@ def find_failed_boots(text: str) -> tuple[str, ...]:
     return tuple(errors)
 
 
-def find_known_bugs(text: str) -> tuple[str, ...]:
+def find_known_bugs(text: str) -> tuple[KnownBug, ...]:
     """Return the known RabbitMQ bugs that a broker's log proves, ignoring lines logged during an orderly shutdown."""
     without_shutdowns = _SHUTDOWN.sub("(stopped on purpose)\n", text)
-    return tuple(meaning for pattern, meaning in DEFECTS.items() if pattern.search(without_shutdowns))
+    return tuple(bug for bug in KNOWN_BUGS if bug.pattern.search(without_shutdowns))
 
 
 def blamed_on_the_version(known: Iterable[str], error: object) -> str:

@@ -6,14 +6,13 @@ import contextlib
 
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers.logs import NOT_RESUMED, blamed_on_the_version
+from pytest_rmqha.checkers.logs import BrokerBugs, blamed_on_the_version
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.scenarios.stage import LeasedStack, Stage
 
 LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.CLUSTER_FORMATION, Symptom.SYNCHRONISED, Symptom.LOSS)
 """The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""
-TICK_TIME_RULES = ("rabbitmq.default-ticktime", "rabbitmq.long-ticktime")
 
 
 def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
@@ -41,7 +40,7 @@ def _add_unhealthy_hosts(stack: LeasedStack, error: StackNotUp | InvariantNotUph
 
 def explain_unsteady_state(stack: ManagedStack, stage: Stage, error: InvariantNotUpheld) -> InvariantNotUpheld:
     """Add a diagnosis to the error. Return it, or a new failure if known RabbitMQ bugs are to blame."""
-    known_bugs: tuple[str, ...] = ()
+    known_bugs: tuple[BrokerBugs, ...] = ()
     with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict
         known_bugs = stack.diagnoses(stage.started)
     add_diagnosis(stack, error, stage)
@@ -51,19 +50,29 @@ def explain_unsteady_state(stack: ManagedStack, stage: Stage, error: InvariantNo
 
 
 def explain_by_known_bugs(
-    stack: LeasedStack, error: InvariantNotUpheld, defects: tuple[str, ...]
+    stack: LeasedStack, error: InvariantNotUpheld, known_bugs: tuple[BrokerBugs, ...]
 ) -> InvariantNotUpheld:
     """Attribute a failure to the RabbitMQ bugs in the logs, unless a suspect setting may have led to them."""
     suspects = _find_suspects(stack, error)
     has_failed_checks = bool(error.verdicts)  # such as a long outage, which the tick time does explain
-    if not has_failed_checks and any(NOT_RESUMED in defect for defect in defects):
-        suspects = tuple(suspect for suspect in suspects if suspect.rule not in TICK_TIME_RULES)
+    if not has_failed_checks:
+        unrelated_rules = _collect_unrelated_rules(known_bugs)
+        suspects = tuple(suspect for suspect in suspects if suspect.rule not in unrelated_rules)
 
+    defects = tuple(str(broker_bugs) for broker_bugs in known_bugs)
     error.locations = suspects
     if not suspects:
         return blame_version(error, defects)
     error.findings += tuple(f"known RabbitMQ behaviour in the log of {defect}" for defect in defects)
     return error
+
+
+def _collect_unrelated_rules(known_bugs: tuple[BrokerBugs, ...]) -> set[str]:
+    rules: set[str] = set()
+    for broker_bugs in known_bugs:
+        for bug in broker_bugs.bugs:
+            rules.update(bug.unrelated_rules)
+    return rules
 
 
 def _find_suspects(stack: LeasedStack, error: InvariantNotUpheld) -> tuple[Location, ...]:

@@ -19,6 +19,7 @@ import pytest
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
+from pytest_rmqha.checkers.logs import BrokerBugs
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode, name_check
@@ -251,7 +252,7 @@ class Episodes:
             if _is_worse(verdict, worst) and _counts_as_pass(verdict):
                 self._worst_passes[verdict.checker] = replace(verdict, reason=f"{episode.name}: {verdict.reason}")
 
-    def _report_unsuccessful(self, episode: Episode, bugs: tuple[str, ...] = ()) -> None:
+    def _report_unsuccessful(self, episode: Episode, bugs: tuple[BrokerBugs, ...] = ()) -> None:
         """Record an unsuccessful episode at once, so that it counts even if the process is killed."""
         self._keep_problems(episode, bugs)
         file = self._save_for_replay(episode)
@@ -261,7 +262,7 @@ class Episodes:
             outcome = "failed" if episode.failed_checks else "is undecided"
             reporter.write_line(clean(f"\nrmqha: {episode.name} {outcome}: {file}"))
 
-    def _keep_problems(self, episode: Episode, bugs: tuple[str, ...]) -> None:
+    def _keep_problems(self, episode: Episode, bugs: tuple[BrokerBugs, ...]) -> None:
         """Add the episode's problems to the test's. ``bugs`` are the known RabbitMQ bugs that its logs show."""
         name = f"{FOLDER}/{episode.name}.yaml"
         # With several faults, a known bug in a log does not prove that the configuration is sound.

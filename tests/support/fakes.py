@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.base import waiting
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
+from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.protocols import ClientWire
@@ -363,13 +363,13 @@ class FakeStack:
                 reports.append(format_log_lines(member, lines))
         return tuple(reports)
 
-    def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]:
+    def diagnoses(self, since: float, until: float | None = None) -> tuple[BrokerBugs, ...]:
         reports = []
         for member, (role, text) in self.logged.items():
             if role != "broker":
                 continue
             if bugs := find_known_bugs(text):
-                reports.append(f"{member}: {'; '.join(bugs)}")
+                reports.append(BrokerBugs(member, bugs))
         return tuple(reports)
 
     def dump(self, name: str, error: str) -> None:

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from pytest_rmqha.base.timeline import EventKind, Timeline
-from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
+from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
 
@@ -77,11 +77,11 @@ class MemberLogs:
                 messages.append(format_log_lines(service, lines))
         return tuple(messages)
 
-    def diagnosed(self, since: float, until: float | None = None) -> tuple[str, ...]:
-        """Return a message for each broker whose log shows a known problem in that period."""
+    def diagnosed(self, since: float, until: float | None = None) -> tuple[BrokerBugs, ...]:
+        """Return the known bugs of each broker whose log shows any in that period."""
         logs = self._read([broker.service for broker in self.topology.brokers], since, until)
         known_bugs = {service: find_known_bugs(log) for service, log in logs.items()}
-        return tuple(f"{service}: {'; '.join(bugs)}" for service, bugs in known_bugs.items() if bugs)
+        return tuple(BrokerBugs(service, bugs) for service, bugs in known_bugs.items() if bugs)
 
     def record_changes(self, since: float, vhost: str) -> None:
         """Add the peer changes, and the leader changes in ``vhost``, from the brokers' logs to the timeline."""

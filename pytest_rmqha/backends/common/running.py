@@ -17,7 +17,7 @@ from pytest_rmqha.backends.common.watchers import Watchers
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -185,7 +185,7 @@ class RunningStack:
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         return self.logs.unexplained(since, allowed)
 
-    def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]:
+    def diagnoses(self, since: float, until: float | None = None) -> tuple[BrokerBugs, ...]:
         return self.logs.diagnosed(since, until)
 
     def note_changes(self, since: float, vhost: str) -> None:

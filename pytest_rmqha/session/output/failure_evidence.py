@@ -10,6 +10,7 @@ import traceback
 from pathlib import Path
 
 from pytest_rmqha.backends.protocol import ManagedStack
+from pytest_rmqha.checkers.logs import BrokerBugs
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report import allure
 
@@ -45,7 +46,7 @@ def take_tail(text: str, path: str) -> str:
 
 def save_for_experiment(
     stack: ManagedStack, folder: Path, experiment: str, error: BaseException, since: float, until: float | None = None
-) -> tuple[str, ...]:
+) -> tuple[BrokerBugs, ...]:
     """Save and attach evidence when an experiment completed but one of its tests failed. It is saved only once.
 
     Return the known RabbitMQ bugs that the logs show between ``since`` and ``until`` (monotonic seconds), unless the

@@ -173,8 +173,8 @@ def format_declined_votes(candidate: str, index: int, term: int) -> str:
 def test_repeatedly_rejected_candidate_is_a_known_broker_defect() -> None:
     log = "".join(format_declined_votes("rmq2", 141, term) for term in range(5, 10))
 
-    [known] = find_known_bugs(log)
-    assert "Ra issue 439" in known
+    [bug] = find_known_bugs(log)
+    assert "Ra issue 439" in bug.description
 
 
 AT = "2026-12-18T15:11:06.929Z 2026-12-18 15:11:06.929593+00:00 [error] <0.3539.0>"
@@ -219,7 +219,7 @@ def test_a_defect_is_proved_by_its_own_lines(log: str, known: str) -> None:
     matches = find_known_bugs(f"Starting RabbitMQ\n{log}\nall is well again\n")
 
     assert len(matches) == bool(known)
-    assert known in "".join(matches)
+    assert known in "".join(bug.description for bug in matches)
 
 
 @pytest.mark.parametrize(
@@ -245,5 +245,5 @@ def test_a_crash_dump_that_a_kill_cut_off_is_expected():
 def test_broker_that_does_not_resume_because_of_a_stale_socket_is_a_known_bug():
     crash = "{{case_clause,[#Port<0.711>,#Port<0.1803>]},\n [{rabbit_net,dist_info,4,"
     [bug] = find_known_bugs(f"{{failed_to_start_child,rabbit_mgmt_external_stats,\n {crash}")
-    assert "did not resume" in bug
+    assert "did not resume" in bug.description
     assert find_known_bugs(crash) == ()

@@ -9,7 +9,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.delivery import LOSS, PHANTOM
-from pytest_rmqha.checkers.logs import NOT_RESUMED
+from pytest_rmqha.checkers.logs import NOT_RESUMED, BrokerBugs, find_known_bugs
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import ONE_HOLDER, TRANSITION, one_holder_outside_transitions, vip_is_not_held_twice
 from pytest_rmqha.client import sabotage
@@ -175,10 +175,12 @@ def test_starvation_still_excuses_a_slow_failover():
 
 
 def test_a_known_bug_is_blamed_only_while_no_setting_is_suspect(stack):
+    bugs = find_known_bugs("Stopping all nodes on master shutdown since no synchronised mirror")
+
     def explain():
         error = InvariantNotUpheld("10 messages were lost")
         error.verdicts = (Verdict(BROKEN, LOSS, "10 messages were lost"),)
-        return explain_by_known_bugs(stack, error, ("rmq1: a mirrored queue was stopped",))
+        return explain_by_known_bugs(stack, error, (BrokerBugs("rmq1", bugs),))
 
     assert "not of the files" in str(explain())
     stack.files[Symptom.HEALED] = unset = Location("rabbitmq.conf", 0, "cluster_partition_handling is not set")
@@ -189,6 +191,7 @@ def test_a_known_bug_is_blamed_only_while_no_setting_is_suspect(stack):
 
 
 UNSET_TICK_TIME = Location("rabbitmq.conf", 0, "net_ticktime is not set", rule="rabbitmq.default-ticktime")
+RMQ2_NOT_RESUMED = (BrokerBugs("rmq2", (NOT_RESUMED,)),)
 
 
 def test_other_suspects_stand_although_a_broker_did_not_resume(stack):
@@ -196,7 +199,7 @@ def test_other_suspects_stand_although_a_broker_did_not_resume(stack):
     error = InvariantNotUpheld("clients are not served")
     error.locations = (UNSET_TICK_TIME, no_check)
 
-    explained = explain_by_known_bugs(stack, error, (f"rmq2: {NOT_RESUMED}",))
+    explained = explain_by_known_bugs(stack, error, RMQ2_NOT_RESUMED)
 
     assert (explained.locations, explained.known_defects) == ((no_check,), ())
 
@@ -205,11 +208,21 @@ def test_tick_time_is_no_suspect_for_a_broker_that_a_bug_kept_from_resuming(stac
     stack.files[Symptom.PARTITION] = unset = UNSET_TICK_TIME
     error = InvariantNotUpheld("the stack did not recover")
     error.locations = (unset,)
-    defects = (f"rmq2: {NOT_RESUMED}",)
 
-    explained = explain_by_known_bugs(stack, error, defects)
+    explained = explain_by_known_bugs(stack, error, RMQ2_NOT_RESUMED)
 
-    assert (explained.locations, explained.known_defects) == ((), defects)
+    assert (explained.locations, explained.known_defects) == ((), (f"rmq2: {NOT_RESUMED.description}",))
+
+
+def test_tick_time_remains_a_suspect_for_other_bugs(stack):
+    error = InvariantNotUpheld("the stack did not recover")
+    error.locations = (UNSET_TICK_TIME,)
+    bugs = find_known_bugs("Global hang workaround: global state on rabbit@rmq1 seems broken")
+
+    explained = explain_by_known_bugs(stack, error, (BrokerBugs("rmq1", bugs),))
+
+    assert explained.locations == (UNSET_TICK_TIME,)
+    assert "rmq1: the boot hangs" in str(explained)
 
 
 def test_failed_check_keeps_its_suspect_although_a_broker_did_not_resume(stack):
@@ -217,7 +230,7 @@ def test_failed_check_keeps_its_suspect_although_a_broker_did_not_resume(stack):
     error = InvariantNotUpheld("clients waited for 70 s")
     error.verdicts = (Verdict(BROKEN, "outage", "clients waited for 70 s"),)
 
-    explained = explain_by_known_bugs(stack, error, (f"rmq2: {NOT_RESUMED}",))
+    explained = explain_by_known_bugs(stack, error, RMQ2_NOT_RESUMED)
 
     assert (explained.locations, explained.known_defects) == ((unset,), ())
 

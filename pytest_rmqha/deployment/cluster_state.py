@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.config.source.deployment import Deployment, FeatureFlagNote
 from pytest_rmqha.deployment.collected import read_collected
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.overrides import Overrides, read_overrides
@@ -95,4 +95,4 @@ def describe_disabled_flags(flags: Mapping[str, bool]) -> list[str]:
     disabled = [name for name, is_enabled in flags.items() if not is_enabled and name != KHEPRI_FLAG]
     if not disabled:
         return []
-    return [f"The copy enables feature flags that the servers have not: {', '.join(disabled)}."]
+    return [FeatureFlagNote(f"The copy enables feature flags that the servers have not: {', '.join(disabled)}.")]

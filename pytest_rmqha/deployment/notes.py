@@ -35,5 +35,5 @@ def _format_notes(services_by_text: Mapping[str, list[str]]) -> tuple[str, ...]:
     for text, services in services_by_text.items():
         names = ", ".join(dict.fromkeys(services))
         sentence = f"{names}: {text}" if names else text
-        sentences.append(type(text)(sentence))  # a UsualSubstitution or an UntestedPart stays one
+        sentences.append(type(text)(sentence))  # it keeps its kind, such as UntestedPart
     return tuple(sentences)

@@ -9,8 +9,14 @@ from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
-from pytest_rmqha.config.source.deployment import Deployment, UntestedPart, UsualSubstitution
-from pytest_rmqha.deployment.cluster_state import describe_disabled_flags
+from pytest_rmqha.config.source.deployment import (
+    BalancerImageNote,
+    BrokerImageNote,
+    Deployment,
+    FeatureFlagNote,
+    UntestedPart,
+    UsualSubstitution,
+)
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.describe import Description, describe
 from pytest_rmqha.model.expectations.series import parse_version
@@ -19,25 +25,21 @@ from pytest_rmqha.settings.image_spec import image_specs
 from pytest_rmqha.settings.settings import Settings
 
 OPTIONS = {"broker": "--rmq-image", "balancer": "--rmq-balancer-image"}
+IMAGE_NOTES: dict[str, type[str]] = {"broker": BrokerImageNote, "balancer": BalancerImageNote}
 
 
 def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
     """Describe the deployment as it runs with these settings, whose release series must be resolved."""
     description = describe(deployment)
-    option_images = _get_option_images(deployment, settings)
-    obsolete_notes: set[str] = set()
-    for role in option_images:
-        obsolete_notes.update(deployment.image_notes.get(role, ()))
-    if settings.upgrade_first:  # the rehearsal starts with the deployment's own flags
-        obsolete_notes.update(describe_disabled_flags(deployment.feature_flags))
-    assumptions = [text for text in description.assumptions if text not in obsolete_notes]
-    substitutions = [text for text in description.substitutions if text not in obsolete_notes]
+    obsolete_kinds = _list_obsolete_kinds(deployment, settings)
+    assumptions = [note for note in description.assumptions if not isinstance(note, obsolete_kinds)]
+    substitutions = [note for note in description.substitutions if not isinstance(note, obsolete_kinds)]
 
     series = settings.broker_series
     stated_images = dict(deployment.topology.images)
     is_other_series = parse_version(deployment.version) != parse_version(series)
     if is_other_series and "broker" in stated_images and not settings.image:
-        assumptions = [text for text in assumptions if text not in deployment.image_notes.get("broker", ())]
+        assumptions = [note for note in assumptions if not isinstance(note, BrokerImageNote)]
         assumptions.append(f"{stated_images['broker']} is RabbitMQ {series}. The run stops if it is not.")
     elif is_other_series and deployment.version:
         substitutions.append(f"RabbitMQ {series} replaces the deployment's version, {deployment.version}.")
@@ -50,6 +52,14 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
         assumptions=tuple(assumptions),
         substitutions=tuple(substitutions),
     )
+
+
+def _list_obsolete_kinds(deployment: Deployment, settings: Settings) -> tuple[type[str], ...]:
+    """Return the kinds of the importer's notes that do not hold with these settings."""
+    kinds = [IMAGE_NOTES[role] for role in _get_option_images(deployment, settings)]
+    if settings.upgrade_first:  # the rehearsal starts with the deployment's own flags
+        kinds.append(FeatureFlagNote)
+    return tuple(kinds)
 
 
 def _get_option_images(deployment: Deployment, settings: Settings) -> dict[str, str]:

@@ -110,6 +110,24 @@ class UntestedPart(str):
     __slots__ = ()
 
 
+class BrokerImageNote(str):
+    """An assumption or a substitution that holds only while no option replaces the brokers' image."""
+
+    __slots__ = ()
+
+
+class BalancerImageNote(str):
+    """An assumption or a substitution that holds only while no option replaces the balancers' image."""
+
+    __slots__ = ()
+
+
+class FeatureFlagNote(str):
+    """A substitution that holds only if the copy starts with every stable feature flag."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True)
 class Deployment:
     """Everything needed to run a private copy of a stack, and to say how the copy differs from it."""
@@ -132,8 +150,6 @@ class Deployment:
     """The names of unrelated files and services."""
     skipped_setup: tuple[str, ...] = ()
     """The jobs and files that set policies or definitions in the deployment, but not in the run."""
-    image_notes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """By role, the assumptions and substitutions that hold only while no option replaces the role's image."""
     store: str = ""
     """The metadata store of the servers that the folder was collected from."""
     software: BrokerSoftware = BrokerSoftware.IMAGE

@@ -69,7 +69,6 @@ def build_deployment(context: ImportContext, services: ProjectServices, stack: I
         needs_cookie=generates_cookie,
         assumptions=image_notes.assumptions + context.notes.assumptions,
         substitutions=image_notes.substitutions + context.notes.substitutions,
-        image_notes={"broker": image_notes.assumptions + image_notes.substitutions},
         ignored=tuple(f"service {service.name}" for service in ignored),
         skipped_setup=tuple(skipped_setup),
     )

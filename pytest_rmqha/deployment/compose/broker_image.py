@@ -15,6 +15,7 @@ from pytest_rmqha.base.advice import (
     Draft,
     advise,
 )
+from pytest_rmqha.config.source.deployment import BrokerImageNote
 from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
 from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.notes import Notes
@@ -66,10 +67,10 @@ def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes
     image, version = choose_management_image(image, stated_version, notes)
     for broker in brokers:
         if broker.replaced_image:
-            notes.substitute(f"{image} replaces {broker.replaced_image}.", broker.name)
+            notes.substitute(BrokerImageNote(f"{image} replaces {broker.replaced_image}."), broker.name)
         elif broker.image != image:
             reason = "" if "management" in broker.image else ", because the checks read the management API"
-            notes.substitute(f"{image} replaces {broker.image}{reason}.", broker.name)
+            notes.substitute(BrokerImageNote(f"{image} replaces {broker.image}{reason}."), broker.name)
     return BrokerImageChoice(image, version)
 
 
@@ -109,9 +110,8 @@ def choose_management_image(official_image: str, stated_version: str, notes: Not
         number = stated_version
         version = stated_version
     elif is_floating_tag:
-        notes.assume(
-            f"{official_image} is RabbitMQ {version}. The tag floats; state 'version:' in rmqha.yaml to pin it."
-        )
+        text = f"{official_image} is RabbitMQ {version}. The tag floats; state 'version:' in rmqha.yaml to pin it."
+        notes.assume(BrokerImageNote(text))
 
     image = name_management_image(official_image, number)
     if image == f"{repository}:{tag}":

@@ -15,7 +15,7 @@ from pytest_rmqha.base.advice import (
     advise,
     quote_path,
 )
-from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.config.source.deployment import BrokerImageNote, Service
 from pytest_rmqha.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image, read_version
 from pytest_rmqha.deployment.compose.brokers import enable_management, list_amqp_ports, name_broker_files
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
@@ -130,7 +130,7 @@ def _read_own_version(context: ImportContext, broker: Candidate, notes: Notes) -
     installed = find_installed_version(context, broker)
     if installed is None:
         return read_version(broker.image)
-    notes.assume(f"The brokers run RabbitMQ {installed.version}, which {installed.place} names.")
+    notes.assume(BrokerImageNote(f"The brokers run RabbitMQ {installed.version}, which {installed.place} names."))
     return installed.version
 
 

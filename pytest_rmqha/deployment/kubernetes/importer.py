@@ -14,7 +14,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable, r
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles, find_file, read_file
-from pytest_rmqha.config.source.deployment import Deployment, Service, UntestedPart
+from pytest_rmqha.config.source.deployment import BrokerImageNote, Deployment, Service, UntestedPart
 from pytest_rmqha.deployment.compose.broker_image import (
     BrokerImageChoice,
     choose_management_image,
@@ -126,7 +126,6 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
         version=image.version,
         assumptions=image_notes.assumptions + notes.assumptions,
         substitutions=image_notes.substitutions + notes.substitutions,
-        image_notes={"broker": image_notes.assumptions + image_notes.substitutions},
         ignored=tuple(_list_ignored(workload, references)),
         skipped_setup=() if source.overrides.definitions else skipped_setup,
         main_file=workload.resource.path,
@@ -151,19 +150,21 @@ def _choose_image(
     image = workload.image
     if workload.is_bitnami or BITNAMI.search(image):
         choice = choose_management_image(f"rabbitmq:{read_version(image) or 'latest'}", stated_version, notes)
-        notes.substitute(f"{choice.image} replaces {image}.")
+        notes.substitute(BrokerImageNote(f"{choice.image} replaces {image}."))
         return choice
     if own_image is not None and own_image.is_replaceable:
         base = own_image.stage.build.base
         choice = choose_management_image(base, stated_version, notes)
-        notes.substitute(f"{choice.image}, with what {own_image.dockerfile} adds to {base}, replaces {image}.")
+        text = f"{choice.image}, with what {own_image.dockerfile} adds to {base}, replaces {image}."
+        notes.substitute(BrokerImageNote(text))
         return choice
     if own_image is not None:
         return BrokerImageChoice(image, stated_version or own_image.version or read_version(image))
     if not image:
         image = f"rabbitmq:{stated_version or NEWEST_SERIES}-management"
         if not stated_version:
-            notes.assume(f"The operator chooses the image, taken to be {image}. State 'version:' in {FILE_NAME}.")
+            text = f"The operator chooses the image, taken to be {image}. State 'version:' in {FILE_NAME}."
+            notes.assume(BrokerImageNote(text))
     if is_private_build(image):
         return BrokerImageChoice(image, stated_version)
     if not is_official(image):
@@ -173,7 +174,7 @@ def _choose_image(
     if choice.image != image:
         is_only_variant = "management" not in image and choice.version == read_version(image)
         reason = ", because the checks read the management API" if is_only_variant else ""
-        notes.substitute(f"{choice.image} replaces {image}{reason}.")
+        notes.substitute(BrokerImageNote(f"{choice.image} replaces {image}{reason}."))
     return choice
 
 

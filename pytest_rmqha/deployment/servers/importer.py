@@ -9,7 +9,7 @@ from pytest_rmqha.base.advice import Draft, VerifyCommand
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
-from pytest_rmqha.config.source.deployment import BrokerSoftware, Deployment, Service, UntestedPart
+from pytest_rmqha.config.source.deployment import BalancerImageNote, BrokerSoftware, Deployment, Service, UntestedPart
 from pytest_rmqha.deployment.discovery import find_peers, reject_external_discovery, strip_domain
 from pytest_rmqha.deployment.importer import ImportRefused, Source
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
@@ -49,7 +49,6 @@ from pytest_rmqha.model.topology import (
 )
 
 NGINX_IMAGE = "nginx:stable"
-NGINX_NOTE = f"nginx runs from the image {NGINX_IMAGE}."
 
 
 def import_servers(source: Source) -> Deployment:
@@ -148,7 +147,6 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
         substitutions=members.notes.substitutions,
         skipped_setup=() if export else _list_skipped_setup(members),
         software=BrokerSoftware.DEBIAN_PACKAGE if overrides.build == DEBIAN else BrokerSoftware.UPSTREAM_PACKAGE,
-        image_notes={"balancer": (NGINX_NOTE,)},
         ignored=listing.summarise_unused(used_paths),
     )
 
@@ -281,7 +279,7 @@ def _note_defaults(members: Members, topology: Topology) -> None:
     """Note what the run chooses because the files do not state it."""
     notes = members.notes
     if NGINX_IMAGE in dict(topology.images).values():
-        notes.substitute(NGINX_NOTE)
+        notes.substitute(BalancerImageNote(f"nginx runs from the image {NGINX_IMAGE}."))
     unconfigured = ", ".join(broker.hostname for broker in members.brokers if not broker.has_settings)
     if unconfigured:
         notes.assume(f"The folder has no RabbitMQ settings for {unconfigured}, so RabbitMQ's defaults apply.")

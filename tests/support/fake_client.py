@@ -20,7 +20,7 @@ class FakeClient:
     - ``asked``: every request, in order.
     - ``steps``: the (confirms, deliveries) that each progress request adds to a stream; (1, 1) by default.
     - ``missing``: the number of missing messages that each drain reports. The last value repeats.
-    - ``fuller``: the queues that are still not empty after a ``get``.
+    - ``undrained``: the queues that are still not empty after a ``get``.
     - ``fails``: the exception to raise for a verb.
     - ``gone``: the client has exited.
 
@@ -36,7 +36,7 @@ class FakeClient:
         self.disconnected: set[str] = set()
         self.ended: set[str] = set()
         self.missing = [0]
-        self.fuller: set[str] = set()
+        self.undrained: set[str] = set()
         self.fails: dict[str, Exception] = {}
         self.gone = False
         self.opened = opened
@@ -102,5 +102,5 @@ class FakeClient:
         if verb == "dump":
             return {"ok": True, "dump": {**self.ledger.dump(), **Meter().dump()}}
         if verb == "get":
-            return {"ok": True, "found": 1, "is_empty": arguments["queue"] not in self.fuller}
+            return {"ok": True, "found": 1, "is_empty": arguments["queue"] not in self.undrained}
         return {"ok": True}

@@ -42,7 +42,8 @@ def publish(start: float, end: float, role: str = "p.q") -> TrafficGap:
 
 def served(*tries: tuple[float, float, bool], within: float = 5) -> Verdict:
     connects = tuple(
-        Connect("prober", at, took, ok, "" if ok else "timed out", "rmq1" if ok else "") for at, took, ok in tries
+        Connect("prober", at, duration, ok, "" if ok else "timed out", "rmq1" if ok else "")
+        for at, duration, ok in tries
     )
     return new_connections_are_served_within(seconds(within))(history(connects=connects))
 
@@ -103,7 +104,7 @@ def test_late_redelivery_from_a_dead_session_is_not_a_stall(start: float) -> Non
     assert gaps_under_load(late, "deliver") == ()
 
 
-def test_a_publisher_that_gets_no_confirm_any_more_stalls_to_the_end() -> None:
+def test_publisher_without_further_confirms_stalls_until_the_end() -> None:
     assert publishing_stalls_for_at_most(seconds(5))(history(publish(20, END), last_confirm=20)).measured == 40
 
 
@@ -145,7 +146,7 @@ def every_third_hangs(start: float, end: float) -> list[tuple[float, float, bool
     return tries
 
 
-def test_a_minute_in_which_every_third_try_hangs_is_one_outage() -> None:
+def test_minute_in_which_every_third_attempt_hangs_is_one_outage() -> None:
     verdict = served((0, 0.1, True), *every_third_hangs(10, 70), within=10)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 59.1)
@@ -158,10 +159,10 @@ def test_a_minute_in_which_every_third_try_hangs_is_one_outage() -> None:
 
 def test_five_seconds_without_a_failure_separate_two_outages() -> None:
     first, last = (10, 1, False), (16, 2, False)
-    good = [(11 + n, 0.1, True) for n in range(5)]
+    successes = [(11 + n, 0.1, True) for n in range(5)]
 
-    assert served(first, *good, last, (18, 0.5, True)).measured == 2.5
-    assert served(first, *good, (15.9, 2, False), (18, 0.5, True)).measured == 8.5
+    assert served(first, *successes, last, (18, 0.5, True)).measured == 2.5
+    assert served(first, *successes, (15.9, 2, False), (18, 0.5, True)).measured == 8.5
 
 
 def test_time_without_attempts_does_not_count_as_stable_service() -> None:
@@ -196,7 +197,7 @@ def test_client_that_never_reconnects_fails_with_an_outage_up_to_the_end() -> No
     assert verdict.evidence == (expected,)
 
 
-def test_one_clients_success_does_not_end_anothers_wait() -> None:
+def test_success_of_one_client_does_not_end_the_outage_of_another() -> None:
     connects = (
         Connect("p.q", 10, 1, False, "refused", ""),
         Connect("prober", 11, 0.1, True, "", "rmq2"),
@@ -207,10 +208,10 @@ def test_one_clients_success_does_not_end_anothers_wait() -> None:
 
 
 def test_no_attempts_or_no_successes_is_undecided() -> None:
-    never = served((0, 5, False), (6, 5, False))
+    unserved = served((0, 5, False), (6, 5, False))
 
     assert served().reason == "not measured: no client tried to connect"
-    assert (never.outcome, never.reason) == (
+    assert (unserved.outcome, unserved.reason) == (
         Outcome.UNDECIDED,
         "no connection succeeded in 2 attempts; last error: timed out",
     )
@@ -265,8 +266,8 @@ def test_check_cannot_pass_if_waits_were_discarded() -> None:
     assert stalls(history(*short, publish(20, 40))).outcome is Outcome.BROKEN
 
 
-def with_a_fault(load: History, *activity: tuple[str, float, float]) -> History:
-    clients = tuple(Interval("client", *one) for one in activity)
+def add_fault(load: History, *activity: tuple[str, float, float]) -> History:
+    clients = tuple(Interval("client", *fields) for fields in activity)
     return dataclasses.replace(load, faults=(Interval("lb1 killed", "fault", 20, 30),), activity=clients)
 
 
@@ -275,13 +276,13 @@ def with_a_fault(load: History, *activity: tuple[str, float, float]) -> History:
 )
 @pytest.mark.parametrize(("start", "end", "measured"), [(0, END, 0.0), (31, END, None), (0, 19, None)])
 def test_a_stall_is_measured_only_by_a_client_that_ran_during_the_fault(kind, checker, start, end, measured) -> None:
-    verdict = checker(seconds(5))(with_a_fault(history(), (kind, start, end)))
+    verdict = checker(seconds(5))(add_fault(history(), (kind, start, end)))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.UNDECIDED if measured is None else Outcome.HELD, measured)
 
 
 def test_a_consumer_with_nothing_to_receive_measures_nothing() -> None:
-    load = with_a_fault(history(last_confirm=10), ("deliver", 0, END))
+    load = add_fault(history(last_confirm=10), ("deliver", 0, END))
 
     assert delivery_stalls_for_at_most(seconds(5))(load).outcome is Outcome.UNDECIDED
 
@@ -293,11 +294,11 @@ def test_a_load_that_is_consumed_after_it_was_published_measures_no_delivery_sta
 
 
 def test_a_measured_stall_fails_even_if_a_fault_had_no_client() -> None:
-    assert publishing_stalls_for_at_most(seconds(5))(with_a_fault(history(publish(1, 9)))).outcome is Outcome.BROKEN
+    assert publishing_stalls_for_at_most(seconds(5))(add_fault(history(publish(1, 9)))).outcome is Outcome.BROKEN
 
 
 @pytest.mark.parametrize(("at", "outcome"), [(1, Outcome.UNDECIDED), (25, Outcome.HELD), (40, Outcome.UNDECIDED)])
 def test_connections_count_only_if_one_was_tried_during_the_fault(at, outcome) -> None:
-    load = with_a_fault(history(connects=(Connect("prober", at, 0.1, True),)))
+    load = add_fault(history(connects=(Connect("prober", at, 0.1, True),)))
 
     assert new_connections_are_served_within(seconds(5))(load).outcome is outcome

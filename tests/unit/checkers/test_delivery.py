@@ -72,7 +72,7 @@ def test_delivery_of_all_confirmed_messages_passes_and_counts_the_others() -> No
     assert (verdict.measured, verdict.budget) == (0, 0)
 
 
-def test_a_confirmed_message_that_never_came_is_lost() -> None:
+def test_confirmed_message_that_is_never_delivered_is_lost() -> None:
     verdict = nothing_confirmed_is_lost(
         history(
             stream("p.ha", 10, confirmed=range(10), delivered=[0, 1, 5, 6, 7, 8]),
@@ -88,8 +88,8 @@ def test_a_confirmed_message_that_never_came_is_lost() -> None:
 
 def test_message_found_by_a_sweep_is_not_lost() -> None:
     def load(*late: int) -> Stream:
-        found = stream(attempted=3, confirmed=range(3), delivered=[0])
-        return dataclasses.replace(found, late=Bitmap.of(*late))
+        partly_delivered = stream(attempted=3, confirmed=range(3), delivered=[0])
+        return dataclasses.replace(partly_delivered, late=Bitmap.of(*late))
 
     assert nothing_confirmed_is_lost(history(load(1, 2))).outcome is Outcome.HELD
     assert nothing_confirmed_is_lost(history(load(1))).measured == 1
@@ -99,16 +99,19 @@ def test_message_found_by_a_sweep_is_not_lost() -> None:
 
 def test_undrained_queue_is_undecided_and_hides_no_loss_elsewhere() -> None:
     slow = stream("p.slow", 3, confirmed=range(3), delivered=[0])
-    found = history(slow, stream("p.q", 1, confirmed=[0])).with_more_in({"slow"})
+    undrained = history(slow, stream("p.q", 1, confirmed=[0])).with_more_in({"slow"})
 
-    verdict = nothing_confirmed_is_lost(History(found.streams[:1]))
+    verdict = nothing_confirmed_is_lost(History(undrained.streams[:1]))
     assert (verdict.outcome, verdict.measured) == (Outcome.UNDECIDED, None)
     assert verdict.reason.startswith("2 of 3 confirmed messages did not arrive, and slow could not be drained")
-    assert nothing_confirmed_is_lost(found).measured == 1
-    assert [loss_is_seen(found.streams[0], most).outcome for most in (2, 3)] == [Outcome.UNDECIDED, Outcome.BROKEN]
+    assert nothing_confirmed_is_lost(undrained).measured == 1
+    assert [loss_is_seen(undrained.streams[0], count).outcome for count in (2, 3)] == [
+        Outcome.UNDECIDED,
+        Outcome.BROKEN,
+    ]
 
 
-def test_a_stream_without_a_confirm_beside_others_is_named() -> None:
+def test_stream_without_confirms_is_named_if_others_have_some() -> None:
     verdict = nothing_confirmed_is_lost(
         history(
             stream("p.a", 2, confirmed=[0, 1], delivered=[0, 1]),
@@ -149,7 +152,7 @@ def test_deliveries_of_attempted_messages_pass() -> None:
 
 def test_duplicates_are_judged_by_the_redelivered_flag() -> None:
     flagged = redeliveries_are_flagged(history(stream(attempted=9, delivered=range(9), repeated=[3, 4])))
-    none = redeliveries_are_flagged(history(stream(attempted=9, delivered=range(9))))
+    no_duplicates = redeliveries_are_flagged(history(stream(attempted=9, delivered=range(9))))
     unflagged = redeliveries_are_flagged(
         history(stream(attempted=9, delivered=range(9), repeated=[3, 4, 7], unflagged=(3, 4)))
     )
@@ -158,7 +161,7 @@ def test_duplicates_are_judged_by_the_redelivered_flag() -> None:
         Outcome.HELD,
         "every duplicate had the redelivered flag (9 delivered, 2 duplicated)",
     )
-    assert (none.outcome, none.reason) == (
+    assert (no_duplicates.outcome, no_duplicates.reason) == (
         Outcome.HELD,
         "no message arrived more than once (9 delivered, 0 duplicated)",
     )
@@ -167,7 +170,7 @@ def test_duplicates_are_judged_by_the_redelivered_flag() -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "message"),
+    ("items", "message"),
     [
         ({"rmq2", "rmq1"}, "rmq1, rmq2"),
         ({"rmq2": 3, "rmq1": None}, "rmq1: None, rmq2: 3"),
@@ -176,5 +179,5 @@ def test_duplicates_are_judged_by_the_redelivered_flag() -> None:
         ({"rmq1": ()}, "rmq1: none"),
     ],
 )
-def test_a_verdict_names_what_was_found_in_words(found: Iterable[object], message: str) -> None:
-    assert format_names(found) == message
+def test_a_verdict_names_what_was_found_in_words(items: Iterable[object], message: str) -> None:
+    assert format_names(items) == message

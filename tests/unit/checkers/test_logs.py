@@ -70,9 +70,9 @@ def test_log_lines_caused_by_faults_are_not_crashes(role: str, line: str) -> Non
 def test_mnesia_dump_is_a_crash_unless_mnesia_was_stopping(reason: str, is_crash: bool) -> None:
     dump = '[error] Mnesia(rabbit@mq3): ** ERROR ** (core dumped to file: "MnesiaCore.rabbit@mq3_1798")'
 
-    found = find_unexpected_lines("broker", f"{dump}\n[error]  ** FATAL ** {reason}\n")
+    unexpected = find_unexpected_lines("broker", f"{dump}\n[error]  ** FATAL ** {reason}\n")
 
-    assert found == ((dump,) if is_crash else ())
+    assert unexpected == ((dump,) if is_crash else ())
 
 
 def test_only_the_lines_that_a_scenario_causes_are_excused() -> None:
@@ -215,7 +215,7 @@ NO_FLAGS_YET = (FLAGS, "{badrpc,", "{'EXIT',", "{{badmap,undefined},", "[{maps,g
         (f"{AT} mnesia_event got {{inconsistent_database, running_partitioned_network, rabbit@rmq1}}", ""),
     ],
 )
-def test_a_defect_is_proved_by_its_own_lines(log: str, known: str) -> None:
+def test_known_bug_is_recognised_only_by_its_own_log_lines(log: str, known: str) -> None:
     matches = find_known_bugs(f"Starting RabbitMQ\n{log}\nall is well again\n")
 
     assert len(matches) == bool(known)

@@ -52,7 +52,7 @@ def test_a_fault_lasts_from_its_injection_until_it_is_gone() -> None:
         ([wait("silent", 800, 809)], (), Outcome.UNDECIDED),
     ],
 )
-def test_an_idle_client_must_live_unless_a_fault_ends_it(waits: Any, faults: Any, outcome: Outcome) -> None:
+def test_idle_client_may_be_disconnected_only_by_a_fault(waits: Any, faults: Any, outcome: Outcome) -> None:
     assert idle_client_survives(waits, faults, NOW, IDLE).outcome is outcome
 
 
@@ -100,26 +100,26 @@ def test_refusal_names_the_handshake_step_that_was_reached(before: int, named: s
 
 
 def test_heartbeats_are_sent_until_the_close_is_reported() -> None:
-    ours, peer_socket = socket.socketpair()
-    heard = b""
+    client_socket, peer_socket = socket.socketpair()
+    received = b""
 
-    def hear() -> None:
-        nonlocal heard
-        heard = peer_socket.recv(64)
+    def receive() -> None:
+        nonlocal received
+        received = peer_socket.recv(64)
         peer_socket.close()
 
-    threading.Thread(target=hear, daemon=True).start()
+    threading.Thread(target=receive, daemon=True).start()
 
-    assert patience.read_until_closed(ours, every=0.05)
-    assert heard.startswith(patience.HEARTBEAT)
+    assert patience.read_until_closed(client_socket, every=0.05)
+    assert received.startswith(patience.HEARTBEAT)
 
 
 def test_opening_and_disconnection_are_both_recorded(tmp_path: Path) -> None:
     place = tmp_path / "told"
-    book = patience.Log(place)
+    event_log = patience.Log(place)
 
-    book.write(kind="idle", cut=None)
-    book.write(kind="idle", cut=1.5)
+    event_log.write(kind="idle", cut=None)
+    event_log.write(kind="idle", cut=1.5)
 
     assert place.read_text().splitlines() == ['{"kind": "idle", "cut": null}', '{"kind": "idle", "cut": 1.5}']
 

@@ -32,7 +32,7 @@ def test_promotion_is_judged_by_the_new_leader(
 
 
 @pytest.mark.parametrize(
-    ("after", "took", "outcome"),
+    ("after", "duration", "outcome"),
     [
         (B, 1.2, Outcome.HELD),
         (B, 11.0, Outcome.BROKEN),
@@ -43,9 +43,9 @@ def test_promotion_is_judged_by_the_new_leader(
     ],
 )
 def test_election_is_judged_by_the_new_leader_and_its_time(
-    after: str | None, took: float | None, outcome: Outcome
+    after: str | None, duration: float | None, outcome: Outcome
 ) -> None:
-    assert election(A, after, frozenset({A, B, C}), took=took, within=seconds(10)).outcome is outcome
+    assert election(A, after, frozenset({A, B, C}), took=duration, within=seconds(10)).outcome is outcome
 
 
 def test_an_election_without_a_budget_needs_no_time() -> None:

@@ -25,7 +25,7 @@ def build_history(gaps, timer=TIMER):
     return History((stream,), gaps=tuple(gaps), activity=(timer,), window=(0, 60))
 
 
-def test_a_miss_within_the_last_timer_is_undecided_and_keeps_its_measurement():
+def test_missed_limit_within_the_last_timer_is_undecided_and_keeps_its_value():
     verdict = check(build_history([STALL]))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.UNDECIDED, 12)
@@ -43,7 +43,7 @@ def test_a_miss_within_the_last_timer_is_undecided_and_keeps_its_measurement():
         pytest.param([TrafficGap("p", "publish", 48, math.inf)], Interval("p", "timer", 48, 59.9), id="never served"),
     ],
 )
-def test_a_miss_that_the_timers_do_not_explain_fails(gaps, timer):
+def test_missed_limit_fails_if_the_timers_do_not_explain_it(gaps, timer):
     assert check(build_history(gaps, timer)).outcome is Outcome.BROKEN
 
 
@@ -60,7 +60,7 @@ def test_an_agreed_deviation_is_still_accepted(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("took", "gaps", "outcome"),
+    ("duration", "gaps", "outcome"),
     [
         (11, [STALL], Outcome.UNDECIDED),
         (15, [STALL], Outcome.BROKEN),
@@ -69,8 +69,8 @@ def test_an_agreed_deviation_is_still_accepted(monkeypatch):
         (11, [STALL, dataclasses.replace(STALL, role="other")], Outcome.BROKEN),
     ],
 )
-def test_a_slow_return_is_excused_only_if_every_slow_client_is(took, gaps, outcome):
-    missed = Verdict(Outcome.BROKEN, "served_again", "too slow", measured=took, budget=10)
+def test_a_slow_return_is_excused_only_if_every_slow_client_is(duration, gaps, outcome):
+    missed = Verdict(Outcome.BROKEN, "served_again", "too slow", measured=duration, budget=10)
 
     assert excuse_slow_return(missed, build_history(gaps)).outcome is outcome
 

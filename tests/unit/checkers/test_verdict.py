@@ -56,10 +56,10 @@ def test_undecided_verdict_raises_a_harness_error() -> None:
     assert not isinstance(caught.value, AssertionError)
 
 
-@pytest.mark.parametrize("nothing", [lambda: verify(EMPTY), judge])
-def test_verify_without_checkers_gives_no_verdict(nothing: Checker) -> None:
+@pytest.mark.parametrize("empty_checker", [lambda: verify(EMPTY), judge])
+def test_verify_without_checkers_gives_no_verdict(empty_checker: Checker) -> None:
     with pytest.raises(NoVerdict, match="nothing was asserted"):
-        nothing()  # type: ignore[call-arg]
+        empty_checker()  # type: ignore[call-arg]
 
 
 def test_a_checker_that_crashes_is_undecided_and_the_others_still_run() -> None:
@@ -82,7 +82,7 @@ def test_a_checker_factory_that_was_not_called_is_named() -> None:
         verify(EMPTY, stalls_for_at_most)  # type: ignore[arg-type]
 
 
-def test_recordings_get_every_verdict_nested_ones_too_also_when_verify_raises() -> None:
+def test_nested_recordings_get_every_verdict_even_if_verify_raises() -> None:
     with recording() as outer:
         with recording() as inner, pytest.raises(InvariantNotUpheld):
             verify(EMPTY, make_checker(Outcome.BROKEN, "a"))

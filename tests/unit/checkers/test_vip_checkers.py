@@ -97,7 +97,7 @@ def test_each_address_has_its_own_holder() -> None:
     assert "70.0 s (no holder; limit" in verdict.reason
 
 
-def test_a_move_there_and_back_is_counted() -> None:
+def test_failover_and_failback_are_both_counted() -> None:
     events = [
         *START,
         vip(20, "lb1", "not held"),
@@ -130,7 +130,7 @@ def test_unknown_final_holder_is_undecided() -> None:
     assert holder_moved(events, VIP, before="lb1", after="lb2").outcome is Outcome.UNDECIDED
 
 
-def test_the_time_for_a_takeover_excuses_no_second_holder() -> None:
+def test_takeover_budget_does_not_excuse_a_second_holder() -> None:
     def judged(*events: Event) -> Outcome:
         return one_holder_outside_transitions([*START, *events, END], seconds(5), unheld=seconds(10)).outcome
 

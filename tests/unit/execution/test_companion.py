@@ -122,7 +122,7 @@ def test_companion_joins_only_the_first_fault_that_it_accepts(pair):
 @pytest.mark.parametrize(
     ("phase", "omit"), [("before", None), ("during", None), ("during", "recovery"), ("after", None)]
 )
-def test_failure_of_the_companion_is_its_result_and_spares_the_lead(pair, phase, omit):
+def test_failure_of_the_companion_does_not_fail_the_lead(pair, phase, omit):
     pair.fails_in = phase
 
     lead = pair.run(omit=omit)
@@ -164,7 +164,7 @@ def test_companion_has_no_result_if_the_lead_hands_over_too_late(pair, monkeypat
 
 
 @pytest.mark.parametrize("omit", [None, "during", "recovery"])
-def test_loss_of_the_companion_stands_and_is_not_the_leads(pair, omit):
+def test_loss_of_the_companion_is_attributed_only_to_it(pair, omit):
     pair.lost = 10
 
     lead = pair.run(omit=omit)
@@ -174,7 +174,7 @@ def test_loss_of_the_companion_stands_and_is_not_the_leads(pair, omit):
     assert not lead.safety
 
 
-def test_loss_of_the_lead_is_not_the_companions(pair):
+def test_loss_of_the_lead_is_not_attributed_to_the_companion(pair):
     with pair.lead() as lead:
         publish(lead, lost=10)
         pair.strike(lead)

@@ -70,13 +70,16 @@ def test_experiment_runs_once_however_often_it_is_requested(leases: Leases) -> N
 def test_each_experiment_has_its_own_observation(leases: Leases) -> None:
     observations = Observations()
 
-    def one(_stage: Stage) -> int:
+    def first_experiment(_stage: Stage) -> int:
         return 1
 
-    def two(_stage: Stage) -> int:
+    def second_experiment(_stage: Stage) -> int:
         return 2
 
-    assert [observations.of(experiment, leases.open).outcome() for experiment in (one, two, one)] == [1, 2, 1]
+    assert [
+        observations.of(experiment, leases.open).outcome()
+        for experiment in (first_experiment, second_experiment, first_experiment)
+    ] == [1, 2, 1]
     assert leases.opened == 2
 
 

@@ -39,7 +39,7 @@ def measure(monkeypatch, busy, waiting, stolen=0):
         (2, 90, None, 0, ""),
     ],
 )
-def test_a_busy_machine_is_not_yet_a_starved_one(monkeypatch, queues, busy, waiting, stolen, expected):
+def test_busy_machine_does_not_count_as_starved(monkeypatch, queues, busy, waiting, stolen, expected):
     measure(monkeypatch, busy, waiting, stolen)
 
     description = overload.CpuMonitor(queues).describe_overload()

@@ -20,12 +20,12 @@ class Unbuildable:
     """A minimal stack whose rebuild always fails."""
 
     def __init__(self) -> None:
-        self.needs_rebuild, self.leases, self.failed_rebuilds, self.tried = True, 1, 0, 0
+        self.needs_rebuild, self.leases, self.failed_rebuilds, self.attempts = True, 1, 0, 0
         self.disposable = self
 
     def rebuild(self, _variant: str | None) -> None:
         self.failed_rebuilds += 1
-        self.tried += 1
+        self.attempts += 1
         raise StackNotUp("no broker came up")
 
 
@@ -38,12 +38,12 @@ def test_session_stops_after_two_failed_rebuilds() -> None:
     with pytest.raises(pytest.exit.Exception, match="rebuilding the stack failed 2 times in a row") as ended:
         make_ready(cast(Any, stack), cast(Any, marks))
 
-    assert (stack.tried, ended.value.returncode) == (2, pytest.ExitCode.TESTS_FAILED)
+    assert (stack.attempts, ended.value.returncode) == (2, pytest.ExitCode.TESTS_FAILED)
 
 
 def test_interrupt_during_disconnect_still_removes_the_stack(monkeypatch: pytest.MonkeyPatch) -> None:
-    did: list[str] = []
-    monkeypatch.setattr(leftovers, "take_down", did.append)
+    calls: list[str] = []
+    monkeypatch.setattr(leftovers, "take_down", calls.append)
 
     def interrupted() -> None:
         raise KeyboardInterrupt
@@ -53,7 +53,7 @@ def test_interrupt_during_disconnect_still_removes_the_stack(monkeypatch: pytest
     with pytest.raises(KeyboardInterrupt):
         Stack.down(cast(Any, stack))
 
-    assert did == ["r1"]
+    assert calls == ["r1"]
 
 
 def test_files_edited_during_a_run_do_not_affect_it(tmp_path: Path) -> None:

@@ -71,7 +71,7 @@ def test_a_phantom_is_found_even_where_loss_is_expected(stack):
 
 
 @pytest.mark.parametrize(("stream", "expected"), [("unsafe.1", []), ("safe", [(LOSS, BROKEN)])])
-def test_only_the_declared_streams_may_lose(stack, stream, expected):
+def test_only_the_declared_streams_may_lose_messages(stack, stream, expected):
     def scenario(stage):
         stage.expect_loss("unsafe.*", reason="shown on purpose")
         publish(stage, lost=5, stream=stream)
@@ -88,7 +88,7 @@ def test_lossy_queues_exempts_only_the_queues_of_the_user(stack, options, expect
     assert run(stack, scenario) == expected
 
 
-def test_an_undrained_queue_is_undecided_and_a_deleted_one_has_lost(stack):
+def test_undrained_queue_is_undecided_and_deleted_queue_is_a_loss(stack):
     assert run(stack, lambda stage: publish(stage, lost=5, holds=lambda _: True)) == [(LOSS, UNDECIDED)]
     assert run(stack, lambda stage: publish(stage, lost=5, holds=lambda _: {}["q"])) == [(LOSS, BROKEN)]
 
@@ -114,7 +114,7 @@ def test_an_abort_does_not_hide_a_loss_from_a_queue_that_was_swept(stack, monkey
     monkeypatch.setattr(type(stage.cluster.any_answering().api), "queues", lambda *_: queues)
     stack.needs_rebuild = case == "worn"
 
-    assert [(one.checker, one.outcome) for one in check_safety(stage)] == [(LOSS, outcome)]
+    assert [(verdict.checker, verdict.outcome) for verdict in check_safety(stage)] == [(LOSS, outcome)]
 
 
 def test_a_workload_that_is_never_collected_is_undecided(stack):
@@ -145,7 +145,7 @@ def split(timeline, start, end):
         (-310, -98, True, True),
     ],
 )
-def test_two_holders_fail_outside_a_declared_fault(stack, start, end, declared, fails):
+def test_two_vip_holders_fail_outside_a_declared_fault(stack, start, end, declared, fails):
     with lease(stack, "x", lambda: Chaos(stack.timeline)) as stage:
         pass
     stage.started -= 350
@@ -155,7 +155,7 @@ def test_two_holders_fail_outside_a_declared_fault(stack, start, end, declared, 
     if declared:
         stage.expect_two_holders(SimpleNamespace(title="VRRP dropped"))
 
-    assert [(one.checker, one.outcome) for one in check_safety(stage)] == [(ONE_HOLDER, BROKEN)] * fails
+    assert [(verdict.checker, verdict.outcome) for verdict in check_safety(stage)] == [(ONE_HOLDER, BROKEN)] * fails
 
 
 @pytest.mark.parametrize("checker", [one_holder_outside_transitions, vip_is_not_held_twice])
@@ -194,7 +194,7 @@ UNSET_TICK_TIME = Location("rabbitmq.conf", 0, "net_ticktime is not set", rule="
 RMQ2_NOT_RESUMED = (BrokerBugs("rmq2", (NOT_RESUMED,)),)
 
 
-def test_other_suspects_stand_although_a_broker_did_not_resume(stack):
+def test_other_suspects_remain_although_a_broker_did_not_resume(stack):
     no_check = Location("haproxy.cfg", 12, "server rmq1 rmq1:5672", rule="haproxy.no-check")
     error = InvariantNotUpheld("clients are not served")
     error.locations = (UNSET_TICK_TIME, no_check)
@@ -204,7 +204,7 @@ def test_other_suspects_stand_although_a_broker_did_not_resume(stack):
     assert (explained.locations, explained.known_defects) == ((no_check,), ())
 
 
-def test_tick_time_is_no_suspect_for_a_broker_that_a_bug_kept_from_resuming(stack):
+def test_tick_time_is_not_suspected_if_a_bug_kept_a_broker_from_resuming(stack):
     stack.files[Symptom.PARTITION] = unset = UNSET_TICK_TIME
     error = InvariantNotUpheld("the stack did not recover")
     error.locations = (unset,)

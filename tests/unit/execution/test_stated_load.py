@@ -24,7 +24,7 @@ from pytest_rmqha.workload.load import Load, LoadRun
 from tests.support.fake_amqp import FakeAmqp
 from tests.support.fakes import FakeApi
 
-ASKED = Load(rate=300, message_size=512, backlog=100, connections=5)
+STATED_LOAD = Load(rate=300, message_size=512, backlog=100, connections=5)
 LOSS = History((Stream("p", "q", 1, confirmed=Bitmap.first(1)),))
 
 
@@ -34,7 +34,7 @@ class PipeWire:
 
     def ask(self, verb, within=30, **arguments):
         print(json.dumps({"id": 1, "do": verb, **arguments}), file=self.process.stdin, flush=True)
-        answer = next(one for one in map(json.loads, self.process.stdout) if "id" in one)
+        answer = next(message for message in map(json.loads, self.process.stdout) if "id" in message)
         assert answer["ok"], answer
         return answer
 
@@ -65,17 +65,17 @@ def stage(server, monkeypatch):
 
 
 def test_the_load_is_measured_outlasts_a_reset_and_is_accounted_for(stage):
-    with carry_load(stage, ASKED):
+    with carry_load(stage, STATED_LOAD):
         stage.workload().prepare()
 
-    assert replace(stage.load.achieved, rate=300) == ASKED
+    assert replace(stage.load.achieved, rate=300) == STATED_LOAD
     assert stage.load.achieved.rate == pytest.approx(300, rel=0.25)
     assert sum(s.delivered.count() for s in stage.load.history.streams if "backlog" in s.name) == 100
     judge_load(stage.load, [LOSS])  # the scenario judges its own messages
 
 
 def test_a_message_that_leaves_the_backlog_fails(stage, server):
-    with carry_load(stage, ASKED):
+    with carry_load(stage, STATED_LOAD):
         server.queues["rmqha-stated.backlog.a"].pop()
 
     with pytest.raises(InvariantNotUpheld, match=r"1 of \d+ confirmed messages were lost"):
@@ -83,7 +83,7 @@ def test_a_message_that_leaves_the_backlog_fails(stage, server):
 
 
 def test_the_load_is_accounted_for_when_the_experiment_has_no_verdict(stage, server):
-    with pytest.raises(NoVerdict), carry_load(stage, ASKED):
+    with pytest.raises(NoVerdict), carry_load(stage, STATED_LOAD):
         server.queues["rmqha-stated.backlog.a"].pop()
         raise NoVerdict("precondition not met")
 
@@ -102,7 +102,7 @@ def test_a_rate_that_is_not_reached_is_undecided_unless_a_message_was_lost(stage
 
 
 def test_connections_beyond_a_limit_are_left_out_and_the_limit_is_named(stage):
-    with carry_load(stage, ASKED, excess="the files allow 4"):
+    with carry_load(stage, STATED_LOAD, excess="the files allow 4"):
         pass
 
     assert stage.load.achieved.connections == 0
@@ -117,7 +117,7 @@ def test_without_a_stated_load_the_stage_is_untouched():
 
 def test_messages_that_could_not_be_drained_are_undecided():
     with pytest.raises(NoVerdict, match="q could not be drained"):
-        judge_load(LoadRun(ASKED, history=LOSS.with_more_in(["q"])), [])
+        judge_load(LoadRun(STATED_LOAD, history=LOSS.with_more_in(["q"])), [])
 
 
 @pytest.mark.parametrize(
@@ -129,8 +129,8 @@ def test_messages_that_could_not_be_drained_are_undecided():
         ("connections", 4, "4 of 5 connections (last error: refused)"),
     ],
 )
-def test_each_figure_can_fall_short(field, value, text):
-    assert f": {text}. " in describe_shortfall(ASKED, replace(ASKED, **{field: value}), "refused")
+def test_shortfall_of_each_figure_is_detected(field, value, text):
+    assert f": {text}. " in describe_shortfall(STATED_LOAD, replace(STATED_LOAD, **{field: value}), "refused")
 
 
 def test_a_machine_that_the_load_saturates_cannot_judge_time_limits(monkeypatch):

@@ -9,7 +9,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.budgets import Budgets
 
 
-def test_a_stated_budget_wins_and_the_others_keep_their_default() -> None:
+def test_stated_budget_overrides_only_its_own_default() -> None:
     budget = Budgets({"publishing": 5})
 
     assert budget("publishing", seconds(15)) == seconds(5)

@@ -187,11 +187,11 @@ def test_recording_is_disabled_without_alluredir(tmp_path: Path) -> None:
 def test_a_step_in_another_thread_still_runs_its_block() -> None:
     ran: list[str] = []
 
-    def act() -> None:
+    def run_step() -> None:
         with allure.step("inject", "x"):
             ran.append("x")
 
-    thread = threading.Thread(target=act)
+    thread = threading.Thread(target=run_step)
     thread.start()
     thread.join()
 

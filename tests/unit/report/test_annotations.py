@@ -90,10 +90,10 @@ def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsy
 
     issues = json.loads(run_report(capsys, "annotations", folder, "--format=gitlab"))
 
-    places = [(one["location"]["path"], one["location"]["lines"]["begin"], one["severity"]) for one in issues]
+    places = [(issue["location"]["path"], issue["location"]["lines"]["begin"], issue["severity"]) for issue in issues]
     assert places == [("ops/rmq/rabbitmq.conf", 2, "critical"), ("ops/rmq", 1, "critical"), ("ops/rmq", 1, "info")]
-    assert all({"description", "check_name", "fingerprint"} <= one.keys() for one in issues)
-    assert len({one["fingerprint"] for one in issues}) == 3
+    assert all({"description", "check_name", "fingerprint"} <= issue.keys() for issue in issues)
+    assert len({issue["fingerprint"] for issue in issues}) == 3
 
 
 def test_passing_run_shows_only_what_was_not_tested(

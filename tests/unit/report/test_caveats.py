@@ -29,10 +29,10 @@ COUNTS = "1 known risk, 2 assumptions, 3 substitutions, 1 lossy queue, 3 unteste
 SINGLE = "High availability was not tested, because the stack has one broker."
 
 
-def run_of(outcome="passed", ids=("N1",), changes=None, **more):
+def run_of(outcome="passed", ids=("N1",), changes=None, **fields):
     tests = [scenario(name, outcome, ids=ids) for name in ("t.py::a", "t.py::b")]
-    run = parse(manifest("run-1", *tests, **{"promises": [], **more}))
-    return run.model_copy(update={"scenarios": [replace(one, **changes or {}) for one in run.scenarios]})
+    run = parse(manifest("run-1", *tests, **{"promises": [], **fields}))
+    return run.model_copy(update={"scenarios": [replace(record, **changes or {}) for record in run.scenarios]})
 
 
 @pytest.mark.parametrize(("outcome", "start"), [("passed", "SAFE: every promise passed."), ("failed", "NOT SAFE: ")])
@@ -50,9 +50,9 @@ def test_each_caveat_is_counted_once_and_listed(tmp_path, outcome, start):
         assert [text for text in ("a race", "a guess", "the third", "queue e") if text not in report] == []
 
 
-@pytest.mark.parametrize("how", [{"settings": {"topology": "1node"}}, {"ids": ("B13",)}])
-def test_a_safe_single_broker_says_that_high_availability_was_not_tested(tmp_path, how):
-    run = run_of(**how)
+@pytest.mark.parametrize("fields", [{"settings": {"topology": "1node"}}, {"ids": ("B13",)}])
+def test_a_safe_single_broker_says_that_high_availability_was_not_tested(tmp_path, fields):
+    run = run_of(**fields)
     page.write(run, tmp_path)
 
     [line] = format_final_lines(run)
@@ -75,7 +75,7 @@ def test_an_unsupported_setting_is_undecided_and_named_once(status):
 
 
 @pytest.mark.parametrize(
-    ("how", "is_advised"),
+    ("fields", "is_advised"),
     [
         ({}, True),
         ({"changes": {"exception": Error("NoVerdict", "starved")}}, True),
@@ -86,8 +86,8 @@ def test_an_unsupported_setting_is_undecided_and_named_once(status):
         ({"exit_status": 4}, False),
     ],
 )
-def test_resume_is_advised_only_where_the_same_input_can_become_safe(how, is_advised):
-    run = run_of("undecided", not_reached=["t.py::c"], **how)
+def test_resume_is_advised_only_where_the_same_input_can_become_safe(fields, is_advised):
+    run = run_of("undecided", not_reached=["t.py::c"], **fields)
     run.scenarios.append(replace(run.scenarios[0], nodeid="t.py::d", kind="promise", outcome="undecided"))
 
     assert ("--rmq-resume=run-1" in format_final_lines(run)[-1]) == is_advised

@@ -27,8 +27,8 @@ SLOW = Check("x", "failed", "too slow", 9.0, "s", 5)
 KUBERNETES = Description("bus", (), "", "", orchestrator="Kubernetes")
 
 
-def make_manifest(*records: ScenarioRecord, **more: Any) -> Manifest:
-    return Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **more})
+def make_manifest(*records: ScenarioRecord, **fields: Any) -> Manifest:
+    return Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **fields})
 
 
 def render(folder: Path, manifest: Manifest, **options: Any) -> str:
@@ -40,7 +40,7 @@ def read_cover(folder: Path, manifest: Manifest, **options: Any) -> str:
     return ParsedPage(render(folder, manifest, **options).partition("<nav")[0]).text
 
 
-def test_cover_has_all_that_is_needed_to_sign(tmp_path: Path) -> None:
+def test_cover_has_everything_needed_for_sign_off(tmp_path: Path) -> None:
     manifest = make_manifest(
         replace(KILL, notes=(Note("known_risk", "a race"),)),
         make_record("B3", play="restart", outage=36.0),
@@ -142,7 +142,7 @@ def test_note_without_names_applies_to_the_whole_stack(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("brokers", [1, 3, 5, 7, 12])
 @pytest.mark.parametrize(("proxies", "vip"), [(0, ""), (1, ""), (2, "10.0.0.9"), (5, "10.0.0.9")])
-def test_boxes_fit_the_diagram_and_tell_long_names_apart(brokers: int, proxies: int, vip: str) -> None:
+def test_boxes_fit_the_diagram_and_distinguish_long_names(brokers: int, proxies: int, vip: str) -> None:
     hosts = [StackHost(f"rabbitmq-production-{number}.example.org", brokers=1) for number in range(brokers)]
     hosts += [StackHost(f"lb{number}", proxies=("haproxy",)) for number in range(proxies)]
 

@@ -43,7 +43,7 @@ def deploy(tmp_path):
         ("nothing", []),
     ],
 )
-def test_each_container_gets_what_makes_it_see_the_file(project, deploy, pattern, commands):
+def test_each_container_gets_the_command_that_applies_the_changed_file(project, deploy, pattern, commands):
     assert deploy(project, pattern) == commands
 
 
@@ -93,7 +93,7 @@ def test_one_container_with_both_programs_is_restarted(project, deploy):
     assert deploy(project, "built/haproxy.cfg") == [f"{RESTART} gate"]
 
 
-def test_an_image_that_is_built_by_hand_is_built_so(project, deploy):
+def test_manually_built_image_gets_its_build_command(project, deploy):
     write_plain_project(project, "image: our-haproxy")
 
     assert deploy(project, "built/haproxy.cfg") == ["docker build -t our-haproxy built", f"{RECREATE} gate"]

@@ -13,7 +13,9 @@ from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE, list_promis
 from tests.support.manifests import NOT_CHOSEN, manifest, parse
 
 NOT_UP = "this configuration does not come up"
-SEE = '; see reference/definitions.json:12: "ha-sync-mode": "manual" (by hand only), my files/x.cfg:3: retries 0'
+SUSPECT_LINES = (
+    '; see reference/definitions.json:12: "ha-sync-mode": "manual" (by hand only), my files/x.cfg:3: retries 0'
+)
 
 
 def record(
@@ -38,14 +40,16 @@ KILL = record("N1", outage=4.25, experiment="kill")
 SHOWN = record("S1", kind=DEMONSTRATION, outage=90.0, lost=500, experiment="restarts")
 
 
-def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **more: Any) -> Manifest:
+def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **fields: Any) -> Manifest:
     """Return the manifest of a run whose profile requires exactly these tests."""
-    scenarios, out = [asdict(one) for one in records], [asdict(one) for one in left_out]
-    return parse(manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **more}))
+    scenarios, out = [asdict(entry) for entry in records], [asdict(entry) for entry in left_out]
+    return parse(manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **fields}))
 
 
-def render_final_lines(*records: ScenarioRecord, **more: Any) -> str:
-    return "\n".join(format_final_lines(run_of(*records, **more))).replace(" Tested: the reference stack (3node).", "")
+def render_final_lines(*records: ScenarioRecord, **fields: Any) -> str:
+    return "\n".join(format_final_lines(run_of(*records, **fields))).replace(
+        " Tested: the reference stack (3node).", ""
+    )
 
 
 def test_passing_run_is_safe_and_shows_its_worst_figures() -> None:
@@ -63,7 +67,7 @@ def test_unmeasured_figures_are_omitted() -> None:
 
 def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
     losing = record(
-        "N1", FAILED, reason=f"3 were never delivered{SEE} (measured 3, budget 1)", lost=3, experiment="kill"
+        "N1", FAILED, reason=f"3 were never delivered{SUSPECT_LINES} (measured 3, budget 1)", lost=3, experiment="kill"
     )
     assert render_final_lines(losing, COLD) == (
         "NOT SAFE: 1 promise failed (N1): 3 confirmed messages were lost (queue leader killed). "
@@ -83,7 +87,7 @@ def test_other_failed_promise_shows_its_observation() -> None:
 def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
     text = (
         "InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. "
-        f"Seen: rmq1 is away{SEE}"
+        f"Seen: rmq1 is away{SUSPECT_LINES}"
     )
     assert render_final_lines(record("B5", FAILED, error=text)) == (
         "NOT SAFE: 1 promise failed "
@@ -93,9 +97,9 @@ def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
 
 def test_stack_that_never_started_is_reported_once() -> None:
     text = f"InvariantNotUpheld: {NOT_UP}: 2 holders; see lb1/keepalived.conf:22: virtual_router_id differs"
-    reds = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]
+    failures = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]
     assert (
-        render_final_lines(*reds)
+        render_final_lines(*failures)
         == "NOT SAFE: the stack did not start with this configuration. See lb1/keepalived.conf:22."
     )
 
@@ -107,8 +111,10 @@ def test_undecided_run_is_neither_safe_nor_unsafe() -> None:
 
 
 def test_demonstration_never_counts_against_the_configuration() -> None:
-    blind = record("S1", FAILED, kind=DEMONSTRATION, reason="nothing was lost")
-    assert render_final_lines(KILL, blind).startswith("UNDECIDED: no promise failed, but a demonstration did not show")
+    failed_demonstration = record("S1", FAILED, kind=DEMONSTRATION, reason="nothing was lost")
+    assert render_final_lines(KILL, failed_demonstration).startswith(
+        "UNDECIDED: no promise failed, but a demonstration did not show"
+    )
     assert render_final_lines(SHOWN).startswith("INCOMPLETE: nothing failed, but only demonstrations ran.")
 
 
@@ -116,17 +122,17 @@ CHOICE = (Deselected("a", ("P2", "G1"), NOT_CHOSEN), Deselected("b", ("S1",), NO
 
 
 @pytest.mark.parametrize(
-    ("left_out", "holes"),
+    ("left_out", "gaps"),
     [
         (CHOICE, "2 promises were deselected on the command line (G1 P2)"),
         ((Deselected("a", ("N2",), "belongs to shard 2/3"),), "1 promise was left to other shards (N2)"),
     ],
 )
-def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Deselected, ...], holes: str) -> None:
-    assert render_final_lines(KILL, left_out=left_out) == f"INCOMPLETE: nothing failed, but {holes}."
+def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Deselected, ...], gaps: str) -> None:
+    assert render_final_lines(KILL, left_out=left_out) == f"INCOMPLETE: nothing failed, but {gaps}."
 
     first, last = render_final_lines(record("N1", FAILED, reason="x"), left_out=left_out).splitlines()
-    assert first == f"The run is also incomplete: {holes}."
+    assert first == f"The run is also incomplete: {gaps}."
     assert last == "NOT SAFE: 1 promise failed (N1): x. The cause is unknown."
 
 
@@ -153,7 +159,7 @@ def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
 
 
 @pytest.mark.parametrize(
-    ("more", "holes"),
+    ("fields", "gaps"),
     [
         (
             {"not_reached": ["a"], "promises": ["N1", "N2"]},
@@ -167,8 +173,8 @@ def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
         ({"exit_status": 3}, "run-1 ended with exit status 3"),
     ],
 )
-def test_final_line_is_safe_only_if_the_document_is(more: dict[str, Any], holes: str) -> None:
-    assert render_final_lines(KILL, **more) == f"INCOMPLETE: nothing failed, but {holes}."
+def test_final_line_is_safe_only_if_the_document_is(fields: dict[str, Any], gaps: str) -> None:
+    assert render_final_lines(KILL, **fields) == f"INCOMPLETE: nothing failed, but {gaps}."
 
 
 def test_custom_scenarios_alone_do_not_make_a_run_safe() -> None:
@@ -186,7 +192,7 @@ def test_failure_of_an_earlier_run_is_kept() -> None:
     )
 
 
-def test_a_run_without_scenarios_says_nothing() -> None:
+def test_run_without_scenarios_has_no_final_line() -> None:
     assert render_final_lines() == render_final_lines(left_out=CHOICE) == ""
 
 

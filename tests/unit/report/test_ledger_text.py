@@ -57,9 +57,9 @@ def test_worst_gap_of_each_client_is_shown_in_scenario_time() -> None:
 
 
 def test_republished_duplicate_is_marked() -> None:
-    twice = Stream("p.a", "a", 2, delivered=Bitmap.first(2), repeated=Bitmap.of(0, 1), republished=Bitmap.of(1))
+    duplicated = Stream("p.a", "a", 2, delivered=Bitmap.first(2), repeated=Bitmap.of(0, 1), republished=Bitmap.of(1))
 
-    assert "duplicated 2 (1 republished by the publisher)" in format_ledger(History((twice,)))
+    assert "duplicated 2 (1 republished by the publisher)" in format_ledger(History((duplicated,)))
 
 
 def test_unread_messages_are_shown_beside_lost_ones() -> None:

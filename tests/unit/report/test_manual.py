@@ -21,14 +21,12 @@ from pytest_rmqha.report.html.manual import to_web_url
         ("https://[bad", ""),
     ],
 )
-def test_a_clone_address_leads_to_its_web_page_without_the_login(cloned: str, page: str) -> None:
+def test_clone_url_maps_to_its_web_page_without_credentials(cloned: str, page: str) -> None:
     assert to_web_url(cloned) == page
 
 
 @pytest.mark.parametrize(("source", "address"), [(("", ""), ""), (("https://a.example/b", "abc"), "#N1")])
-def test_an_id_leads_to_its_row_or_nowhere(
-    monkeypatch: pytest.MonkeyPatch, source: tuple[str, str], address: str
-) -> None:
+def test_only_a_known_id_links_to_a_row(monkeypatch: pytest.MonkeyPatch, source: tuple[str, str], address: str) -> None:
     monkeypatch.setattr(manual, "_find_source", lambda: source)
 
     assert manual.build_url("N1").endswith(address)

@@ -126,9 +126,9 @@ def test_open_gap_is_shown_as_ongoing() -> None:
 
 
 def test_a_fault_that_was_never_healed_lasts_to_the_end() -> None:
-    (spell,) = find_fault_intervals([event(120, "fault.injected", "f")], AXIS.start, AXIS.end)
+    (interval,) = find_fault_intervals([event(120, "fault.injected", "f")], AXIS.start, AXIS.end)
 
-    assert (spell.injected, spell.healed, spell.gone) == (120, 160, 160)
+    assert (interval.injected, interval.healed, interval.gone) == (120, 160, 160)
 
 
 def test_repeated_fault_is_drawn_as_two_intervals() -> None:
@@ -161,16 +161,16 @@ def test_unobserved_state_is_drawn_as_unknown() -> None:
 
 
 def test_outages_with_overlapping_labels_get_separate_lanes() -> None:
-    far, near, next_to = (
+    far, near, adjacent = (
         OutageMilestones("f", at, (Milestone(MilestoneKind.FIRST_CONFIRM, 2),), (0, 2)) for at in (101, 152, 104)
     )
 
     assert len(list(phase_lanes([far, near], AXIS))) == 1
-    assert len(list(phase_lanes([far, next_to], AXIS))) == 2
+    assert len(list(phase_lanes([far, adjacent], AXIS))) == 2
     assert list(phase_lanes([OutageMilestones("f", 101, ())], AXIS)) == []
 
 
-def test_a_peer_that_was_never_missed_has_no_lane() -> None:
+def test_peer_that_never_went_down_has_no_lane() -> None:
     events = [event(90, "peer", f"rmq1/rabbit@rmq{n}", "up", state="up") for n in (2, 3)]
     events.append(event(120, "peer", "rmq1/rabbit@rmq2", "down", state="down"))
 

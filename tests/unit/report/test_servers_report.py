@@ -34,12 +34,12 @@ DEPLOYMENT = {
 }
 
 
-def make_run(name="run-1", outcome="passed", **more):
+def make_run(name="run-1", outcome="passed", **fields):
     record = asdict(ScenarioRecord(("N1",), "t.py::test_kill", "promise", outcome, 1.0, error="AssertionError: no"))
-    return manifest(name, record, promises=[], deployment=DEPLOYMENT, **more)
+    return manifest(name, record, promises=[], deployment=DEPLOYMENT, **fields)
 
 
-def on_servers(traces, name="run-1", outcome="passed", **more):
+def on_servers(traces, name="run-1", outcome="passed", **fields):
     servers = {
         "cluster": "orders",
         "hosts": [{"name": "mq1", "address": "198.18.0.1", "system": f"OS {MARKUP}", "versions": {"erlang": "25"}}],
@@ -47,7 +47,7 @@ def on_servers(traces, name="run-1", outcome="passed", **more):
         "traces": traces,
     }
     settings = {"servers": "/my stack", "confirm": "orders"}
-    return parse(make_run(name, outcome, **{"servers": servers, "settings": settings, **more}))
+    return parse(make_run(name, outcome, **{"servers": servers, "settings": settings, **fields}))
 
 
 @pytest.mark.parametrize(

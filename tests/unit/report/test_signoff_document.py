@@ -27,18 +27,18 @@ from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import ANY_STACK, EXPERIMENT, LEDGER, measured, old_manifest, write_run
 
 
-def render_document(place: Path, found: dict[str, Any], **more: Any) -> ParsedPage:
-    folder = write_run(place, found)
-    page.write(parse_manifest(found, folder), folder, **more)
+def render_document(place: Path, manifest: dict[str, Any], **fields: Any) -> ParsedPage:
+    folder = write_run(place, manifest)
+    page.write(parse_manifest(manifest, folder), folder, **fields)
     return ParsedPage((folder / DOCUMENT).read_text(encoding="utf-8"))
 
 
 def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
     own = {"value": "/srv/stack", "source": "option"}
     commit = {"commit": "abc123", "changed": True}
-    found = old_manifest(config_commit=commit)
-    found["settings"]["config"] = own
-    text = render_document(tmp_path, found).text
+    manifest = old_manifest(config_commit=commit)
+    manifest["settings"]["config"] = own
+    text = render_document(tmp_path, manifest).text
 
     wanted = (
         (
@@ -70,9 +70,11 @@ def test_promise_is_shown_with_its_value_and_limit(tmp_path: Path) -> None:
 
 
 def test_the_picture_has_each_outage_in_its_phases(tmp_path: Path) -> None:
-    found = render_document(tmp_path, old_manifest())
-    assert "rmq3 killed N1 new leader 5.54 s first confirm 0.78 s 6.3 s longest phase: new leader, 5.5 s" in found.text
-    assert "lb1 killed" not in found.text, "after that fault no client stalled"
+    rendered = render_document(tmp_path, old_manifest())
+    assert (
+        "rmq3 killed N1 new leader 5.54 s first confirm 0.78 s 6.3 s longest phase: new leader, 5.5 s" in rendered.text
+    )
+    assert "lb1 killed" not in rendered.text, "after that fault no client stalled"
 
 
 def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
@@ -83,16 +85,16 @@ def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
     )
     text = render_document(tmp_path, old_manifest("old", measured(outcome="failed", verdicts=[message]))).text
 
-    story = text[text.rindex("Failures") : text.rindex(". Outages")]
-    assert "failed N1 a synchronised" in story
-    assert "Injected faults 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed" in story
-    assert "What happened lb1 took the VIP not at all, budget 10 s" in story
-    assert "The outage lasted 6.3 s. Its longest phase: new leader, 5.5 s." in story
+    failure_section = text[text.rindex("Failures") : text.rindex(". Outages")]
+    assert "failed N1 a synchronised" in failure_section
+    assert "Injected faults 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed" in failure_section
+    assert "What happened lb1 took the VIP not at all, budget 10 s" in failure_section
+    assert "The outage lasted 6.3 s. Its longest phase: new leader, 5.5 s." in failure_section
     assert (
         "Where to look lb1/keepalived.conf:25 : advert_int 10 Why: three of them pass, then config/check.sh : nothing"
-        in story
+        in failure_section
     )
-    assert f"scenarios/{EXPERIMENT}.svg" in story and "evidence/" not in story
+    assert f"scenarios/{EXPERIMENT}.svg" in failure_section and "evidence/" not in failure_section
 
 
 def test_demonstrations_are_listed_separately(tmp_path: Path) -> None:
@@ -107,9 +109,12 @@ def test_demonstrations_are_listed_separately(tmp_path: Path) -> None:
 
 
 def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
-    more = [left_out("a", "3node has 3 brokers, it takes exactly 1", ("B13",)), left_out("b", "belongs to shard 2/3")]
+    deselected = [
+        left_out("a", "3node has 3 brokers, it takes exactly 1", ("B13",)),
+        left_out("b", "belongs to shard 2/3"),
+    ]
     text = render_document(
-        tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *more], not_reached=["x.py::test_it_holds"])
+        tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *deselected], not_reached=["x.py::test_it_holds"])
     ).text
     assert "x.py::test_it_holds not reached before the run ended" in text
     assert "promises of the nightly profile (1) N3 killing a mirror or follower does not move the queue leader" in text
@@ -124,13 +129,15 @@ def test_checksum_covers_the_checksum_file_which_omits_the_document(tmp_path: Pa
     assert DOCUMENT.encode() not in sums
 
 
-@pytest.mark.parametrize("harm", ["timeline.jsonl", f"scenarios/{EXPERIMENT}.txt"])
-def test_altered_evidence_does_not_pass(tmp_path: Path, harm: str) -> None:
+@pytest.mark.parametrize("alteration", ["timeline.jsonl", f"scenarios/{EXPERIMENT}.txt"])
+def test_altered_evidence_does_not_pass(tmp_path: Path, alteration: str) -> None:
     folder = write_run(tmp_path, old_manifest())
-    (folder / harm).write_text("better numbers")
+    (folder / alteration).write_text("better numbers")
     doc = page.write(parse_manifest(old_manifest(), folder), folder)
     assert doc.overall.state == "incomplete"
-    assert f"Files were changed or removed after the run: {harm}" in ParsedPage((folder / DOCUMENT).read_text()).text
+    assert (
+        f"Files were changed or removed after the run: {alteration}" in ParsedPage((folder / DOCUMENT).read_text()).text
+    )
 
 
 def test_checksum_paths_outside_the_folder_are_not_followed(tmp_path: Path) -> None:
@@ -145,12 +152,12 @@ def test_checksum_paths_outside_the_folder_are_not_followed(tmp_path: Path) -> N
 
 
 def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
-    found = old_manifest(unfinished=True, exit_status=None, not_reached=["x.py::test_more"])
+    manifest = old_manifest(unfinished=True, exit_status=None, not_reached=["x.py::test_more"])
     for key in ("stack", "images", "image_tags", "config_sha256"):
-        found.pop(key)
+        manifest.pop(key)
     folder = tmp_path / "old"
     folder.mkdir()
-    doc = page.write(parse_manifest(found, folder), folder)
+    doc = page.write(parse_manifest(manifest, folder), folder)
     text = ParsedPage((folder / DOCUMENT).read_text()).text
     assert doc.overall.state == "incomplete"
     assert "the stack did not start" in text and "The run ended before it wrote its checksums" in text
@@ -179,7 +186,7 @@ def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
         "seconds": 2.0,
         "phases": [{"label": HOSTILE_TEXT, "seconds": 2.0}],
     }
-    found = old_manifest(
+    manifest = old_manifest(
         "old",
         failing,
         shown,
@@ -198,9 +205,9 @@ def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
         started=HOSTILE_TEXT,
         versions={"pytest-rmqha": HOSTILE_TEXT},
     )
-    found["settings"]["config"] = {"value": HOSTILE_TEXT, "source": "option"}
+    manifest["settings"]["config"] = {"value": HOSTILE_TEXT, "source": "option"}
     read = render_document(
-        tmp_path, found, lang=lang, deviations=[AcceptedFailure("d", HOSTILE_TEXT, HOSTILE_TEXT, HOSTILE_TEXT)]
+        tmp_path, manifest, lang=lang, deviations=[AcceptedFailure("d", HOSTILE_TEXT, HOSTILE_TEXT, HOSTILE_TEXT)]
     )
 
     assert not FETCHING_TAGS & set(read.tags)
@@ -218,7 +225,7 @@ def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
 )
 def test_passwords_never_appear(tmp_path: Path, message: str, secret: str) -> None:
     failing = measured(outcome="failed", error=message, verdicts=[f"BROKEN x: {message}; see {message}"])
-    found = old_manifest(
+    manifest = old_manifest(
         "old",
         failing,
         again=f"{message}\n{message}",
@@ -226,8 +233,8 @@ def test_passwords_never_appear(tmp_path: Path, message: str, secret: str) -> No
         merged=[message],
         lacking=[message],
     )
-    folder = write_run(tmp_path, found)
-    page.write(parse_manifest(found, folder), folder)
+    folder = write_run(tmp_path, manifest)
+    page.write(parse_manifest(manifest, folder), folder)
     markup = (folder / DOCUMENT).read_text()
     assert secret not in markup
     assert markup.count("***") > 4
@@ -242,11 +249,11 @@ def test_document_is_self_contained(tmp_path: Path) -> None:
     assert not re.search(r"url\(|@import|//", style)
 
 
-def test_the_language_is_that_of_the_run_or_the_one_asked_for(tmp_path: Path) -> None:
-    found = old_manifest()
-    found["settings"]["lang"] = {"value": "zh", "source": "option"}
-    assert "通过" in render_document(tmp_path / "a", found).text
-    assert "SAFE Every" in render_document(tmp_path / "b", found, lang="en").text
+def test_language_is_that_of_the_run_unless_another_is_requested(tmp_path: Path) -> None:
+    manifest = old_manifest()
+    manifest["settings"]["lang"] = {"value": "zh", "source": "option"}
+    assert "通过" in render_document(tmp_path / "a", manifest).text
+    assert "SAFE Every" in render_document(tmp_path / "b", manifest, lang="en").text
 
 
 @pytest.mark.parametrize(
@@ -265,18 +272,18 @@ def test_checker_line_is_split_into_its_parts(line: str, wanted: tuple[object, .
 
 
 def test_sample_run_resembles_a_real_one() -> None:
-    assert {name for one in old_manifest()["scenarios"] for name in one["ids"]} == {*ANY_STACK, "N1"}
+    assert {name for record in old_manifest()["scenarios"] for name in record["ids"]} == {*ANY_STACK, "N1"}
     assert "by phases" in LEDGER and json.dumps(scenario("a"))
 
 
-def test_undecided_messages_stand_beside_the_lost_ones(tmp_path: Path) -> None:
-    found = old_manifest()
+def test_undecided_messages_are_shown_beside_lost_ones(tmp_path: Path) -> None:
+    manifest = old_manifest()
     unread = {"undecided": 12, "why_undecided": "big could not be read to the end"}
-    found["scenarios"][0]["measured"].update(unread)
+    manifest["scenarios"][0]["measured"].update(unread)
 
     assert (
         "confirmed messages lost 0 12 could not be verified: big could not be read to the end"
-        in render_document(tmp_path, found).text
+        in render_document(tmp_path, manifest).text
     )
 
 
@@ -332,12 +339,12 @@ def test_without_a_workload_nothing_is_shown_as_measured(tmp_path: Path) -> None
         {**measured(("S1",), outcome="failed"), "kind": "demonstration"},
     ],
 )
-@pytest.mark.parametrize("more", [{}, {"not_reached": ["t::x"]}])
-def test_the_result_is_the_word_of_the_final_line(tmp_path: Path, record: dict[str, Any], more: dict[str, Any]) -> None:
-    found = old_manifest("old", record, **more)
-    word = format_final_lines(parse_manifest(found, tmp_path))[-1].partition(":")[0]
+@pytest.mark.parametrize("fields", [{}, {"not_reached": ["t::x"]}])
+def test_result_matches_the_final_line(tmp_path: Path, record: dict[str, Any], fields: dict[str, Any]) -> None:
+    manifest = old_manifest("old", record, **fields)
+    word = format_final_lines(parse_manifest(manifest, tmp_path))[-1].partition(":")[0]
 
-    assert render_document(tmp_path, found).text.strip().startswith(f"{word} – ")
+    assert render_document(tmp_path, manifest).text.strip().startswith(f"{word} – ")
 
 
 def test_the_allure_page_masks_and_escapes() -> None:

@@ -70,7 +70,7 @@ def render(request, tmp_path):
     return render
 
 
-def test_hosts_needs_are_in_every_report_and_the_terminal_only_counts_the_changes(render, tmp_path, request):
+def test_every_report_lists_host_requirements_and_the_terminal_counts_changes(render, tmp_path, request):
     files = load_files(write_cluster(tmp_path / "shop"))
     config = SimpleNamespace(stash={CONFIGURATION: files})
     steps = plan_upgrade(Series("3.13"), [Waypoint("4.3")])

@@ -47,9 +47,12 @@ def test_manual_quotes_the_noise_rule_exactly() -> None:
 
 
 def test_identical_runs_have_no_differences(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    one, two = write_run(tmp_path, old_manifest("one")), write_run(tmp_path, old_manifest("two", settings={"seed": 6}))
+    first, second = (
+        write_run(tmp_path, old_manifest("one")),
+        write_run(tmp_path, old_manifest("two", settings={"seed": 6})),
+    )
 
-    code, output = compare(capsys, one, two)
+    code, output = compare(capsys, first, second)
 
     assert code == 0
     assert output[0] == "before: one, topology 3node, version 3.10, profile gate: SAFE"
@@ -196,10 +199,10 @@ def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.
 
 
 def test_bad_input_is_reported_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    one = write_run(tmp_path, old_manifest("one"))
+    first = write_run(tmp_path, old_manifest("one"))
     for others, expected in (
-        ([str(one), str(one)], f"rmqha: rmqha report compare: got {one} twice; expected two runs. To do: "),
-        ([str(one), str(tmp_path / "none")], "rmqha: rmqha report compare: got none; expected the name of a run"),
+        ([str(first), str(first)], f"rmqha: rmqha report compare: got {first} twice; expected two runs. To do: "),
+        ([str(first), str(tmp_path / "none")], "rmqha: rmqha report compare: got none; expected the name of a run"),
     ):
         assert cli.main(["report", "compare", *others]) == 2
         output = capsys.readouterr()

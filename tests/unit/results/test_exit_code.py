@@ -41,12 +41,12 @@ FAILED_RECORD = measured(outcome="failed")
         ({**old_manifest(), "scenarios": [], "exit_status": 5}, NOTHING_RAN),
     ],
 )
-def test_a_run_ends_with_its_verdict(manifest: dict[str, Any], code: int) -> None:
+def test_exit_code_of_a_run_follows_its_verdict(manifest: dict[str, Any], code: int) -> None:
     assert get_exit_code(parse(manifest)) == code
 
 
 @pytest.mark.parametrize(("outcome", "code"), [("passed", SAFE), ("failed", UNSAFE), ("harness", NO_VERDICT)])
-def test_a_merge_ends_with_the_verdict_of_the_whole(outcome: str, code: int) -> None:
+def test_exit_code_of_a_merge_follows_the_combined_verdict(outcome: str, code: int) -> None:
     assert (
         get_exit_code(
             parse(merge([old_manifest("one"), old_manifest("two", measured(("N2",), outcome=outcome))], "whole"))

@@ -50,7 +50,7 @@ KILLED = [
 
 
 def test_totals_cover_all_streams() -> None:
-    one = Stream(
+    first = Stream(
         "p.a",
         "a",
         10,
@@ -61,10 +61,10 @@ def test_totals_cover_all_streams() -> None:
         repeated=Bitmap.of(1, 6),
         republished=Bitmap.of(6),
     )
-    two = Stream("p.b", "b", 3, confirmed=Bitmap.first(3), delivered=Bitmap.first(3))
+    second = Stream("p.b", "b", 3, confirmed=Bitmap.first(3), delivered=Bitmap.first(3))
     connects = (Connect("probe", 1, 0.1, True), Connect("probe", 2, 5, False, "timeout"))
 
-    f = figures(History((one, two), Sample(2, ("x", "y")), connects=connects), [])
+    f = figures(History((first, second), Sample(2, ("x", "y")), connects=connects), [])
 
     assert (f.attempted, f.confirmed, f.refused, f.unknown) == (13, 7, 2, 4)
     assert (f.delivered, f.lost, f.recovered, f.duplicated, f.resent) == (7, 1, 1, 2, 1)
@@ -96,7 +96,7 @@ def test_longest_gap_is_per_client_and_the_total_merges_overlaps() -> None:
     assert f.longest_delivery_gap is None, "no consumer ran"
 
 
-def test_a_gap_that_never_ended_lasts_until_the_loads_end() -> None:
+def test_open_gap_lasts_until_the_end_of_the_workload() -> None:
     assert closed_gaps(make_history(TrafficGap("a", "publish", 150, math.inf)), "publish") == (
         TrafficGap("a", "publish", 150, 160.0),
     )
@@ -167,13 +167,13 @@ def test_the_milestones_of_an_outage_come_in_order_of_time() -> None:
 
 
 def test_a_client_that_the_fault_did_not_touch_does_not_shorten_the_outage() -> None:
-    lucky = [
+    unaffected = [
         event(120.2, "client", "p.other", "connected", again=True),
         event(120.3, "client", "p.other", "first_confirm"),
     ]
     history = make_history(TrafficGap("p.q", "publish", 119.9, 124), TrafficGap("p.other", "publish", 119.9, 120.3))
 
-    (outage,) = outages(history, [*KILLED, *lucky])
+    (outage,) = outages(history, [*KILLED, *unaffected])
 
     assert ("first confirm", 4.0) in list_milestones(outage)
     assert ("client reconnected", 3.5) in list_milestones(outage)
@@ -186,7 +186,7 @@ def test_a_stall_that_never_ended_has_no_first_confirm() -> None:
 
 
 def test_leader_change_after_recovery_is_not_a_milestone() -> None:
-    events = [one for one in KILLED if one.at not in (121,)]
+    events = [item for item in KILLED if item.at not in (121,)]
 
     assert "new leader" not in dict(list_milestones(outages(make_history(), events)[0]))
 
@@ -194,10 +194,10 @@ def test_leader_change_after_recovery_is_not_a_milestone() -> None:
 def test_each_fault_has_its_own_milestones_up_to_the_next() -> None:
     second = [event(150, "fault.injected", "vip gone"), event(151, "vip", "10.0.0.9", "held", member="lb1", held=True)]
 
-    found = outages(make_history(), [*KILLED, *second])
+    fault_outages = outages(make_history(), [*KILLED, *second])
 
-    assert [outage.fault for outage in found] == [KILL, "vip gone"]
-    assert list_milestones(found[1]) == [("VIP moved", 1.0)]
+    assert [outage.fault for outage in fault_outages] == [KILL, "vip gone"]
+    assert list_milestones(fault_outages[1]) == [("VIP moved", 1.0)]
 
 
 def test_management_backends_give_no_milestones() -> None:

@@ -21,9 +21,9 @@ NO_MIRRORS = "line 4.3 has no mirrored queues, lines 3.8 to 3.13 have"
 NIGHTLY = "profile gate has it not, nightly has"
 
 
-def of_line(name: str, version: str, *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
-    settings = {"version": version, **more.pop("settings", {})}
-    return old_manifest(name, *scenarios, settings=settings, **more)
+def make_series_manifest(name: str, version: str, *scenarios: dict[str, Any], **fields: Any) -> dict[str, Any]:
+    settings = {"version": version, **fields.pop("settings", {})}
+    return old_manifest(name, *scenarios, settings=settings, **fields)
 
 
 def shard(index: int, *scenarios: dict[str, Any]) -> dict[str, Any]:
@@ -38,11 +38,14 @@ def matrix(capsys: pytest.CaptureFixture[str], reports: Path, *names: str) -> tu
 @pytest.fixture
 def lines(tmp_path: Path) -> Path:
     """Three series: one passed, one has a failed and an undecided promise, and one ended early."""
-    write_run(tmp_path, of_line("new", "4.3", measured(("V1",)), left_out=[left_out("t::n1", NO_MIRRORS, ("N1",))]))
+    write_run(
+        tmp_path,
+        make_series_manifest("new", "4.3", measured(("V1",)), left_out=[left_out("t::n1", NO_MIRRORS, ("N1",))]),
+    )
     failing = measured(outcome="failed", verdicts=["BROKEN order_is_kept: 3 messages out of order; see a.conf:1: x"])
     open_ = scenario("t::v1", "undecided", ids=("V1",))
-    write_run(tmp_path, of_line("middle", "4.0", failing, open_, settings={"store": "khepri"}))
-    write_run(tmp_path, of_line("old", "3.10", measured(), scenario("t::v1", ids=("V1",))))
+    write_run(tmp_path, make_series_manifest("middle", "4.0", failing, open_, settings={"store": "khepri"}))
+    write_run(tmp_path, make_series_manifest("old", "3.10", measured(), scenario("t::v1", ids=("V1",))))
     return tmp_path
 
 
@@ -142,7 +145,7 @@ def test_bad_input_is_reported_once(tmp_path: Path, capsys: pytest.CaptureFixtur
 
 # running the matrix
 
-LEAVES_A_RUN = """
+WRITE_RUN_SCRIPT = """
 import sys
 from pathlib import Path
 from tests.support.run_folders import write_run, measured, old_manifest
@@ -160,7 +163,7 @@ def test_matrix_continues_after_a_failure_and_shows_a_series_without_a_run(
         if line.name == "4.0":
             return [[sys.executable, "-c", "raise SystemExit('ERROR: no image')"], ["never", "reached"]]
         outcome = "failed" if line.name == "3.8" else "passed"
-        return [[sys.executable, "-c", LEAVES_A_RUN, line.name, outcome, str(folder)]]
+        return [[sys.executable, "-c", WRITE_RUN_SCRIPT, line.name, outcome, str(folder)]]
 
     monkeypatch.setattr(series, "commands", commands)
     code = series.main(["3.8", "4.0:khepri", "4.3", "--rmq-deadline=9", "--reports", str(tmp_path)])
@@ -180,7 +183,7 @@ def test_matrix_continues_after_a_failure_and_shows_a_series_without_a_run(
 def test_failing_exit_code_outranks_a_passing_manifest(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    late = f"{LEAVES_A_RUN}\nraise SystemExit('ERROR: the stack is still there')".replace(
+    late = f"{WRITE_RUN_SCRIPT}\nraise SystemExit('ERROR: the stack is still there')".replace(
         "raise SystemExit(outcome", "(outcome"
     )
     monkeypatch.setattr(
@@ -194,7 +197,7 @@ def test_interrupt_stops_the_matrix_and_keeps_the_results_so_far(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def run_for(_command: list[str], output: Path, _longest: float) -> tuple[int, bool, bool]:
-        write_run(output.parent, of_line("cut", "3.8", measured(), exit_status=2, not_reached=["t::v1"]))
+        write_run(output.parent, make_series_manifest("cut", "3.8", measured(), exit_status=2, not_reached=["t::v1"]))
         output.write_text("!!! KeyboardInterrupt !!!")
         return 2, True, True
 

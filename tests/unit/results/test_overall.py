@@ -24,38 +24,38 @@ def result_of(data: dict[str, Any], accepted: Collection[str] = ()) -> OverallRe
 
 
 def test_run_passes_if_every_promise_ran_and_passed() -> None:
-    found = result_of(old_manifest())
-    assert (found.state, found.failed, found.open) == ("passed", (), ())
+    result = result_of(old_manifest())
+    assert (result.state, result.failed, result.open) == ("passed", (), ())
 
 
 @pytest.mark.parametrize("outcome", ["failed", "harness", "undecided"])
 def test_a_demonstration_never_counts_against_the_stack(outcome: str) -> None:
     shown = {**scenario("s", outcome, ids=("S1",)), "kind": "demonstration"}
-    found = result_of(old_manifest("old", measured(), shown))
-    assert (found.state, found.failed, found.verdict) == ("incomplete", (), "undecided")
-    assert [(one.why, one.ids) for one in found.open] == [("blind", ("S1",))], "a loss may go unseen"
+    result = result_of(old_manifest("old", measured(), shown))
+    assert (result.state, result.failed, result.verdict) == ("incomplete", (), "undecided")
+    assert [(item.why, item.ids) for item in result.open] == [("blind", ("S1",))], "a loss may go unseen"
 
 
 def test_one_failed_promise_fails_even_an_incomplete_run() -> None:
-    found = result_of(old_manifest("old", measured(outcome="failed"), not_reached=["x"]))
-    assert (found.state, found.failed, found.verdict) == ("failed", ("N1",), "not_safe")
-    assert [one.why for one in found.open] == ["not_reached"]
+    result = result_of(old_manifest("old", measured(outcome="failed"), not_reached=["x"]))
+    assert (result.state, result.failed, result.verdict) == ("failed", ("N1",), "not_safe")
+    assert [item.why for item in result.open] == ["not_reached"]
 
 
 def test_scenario_passes_when_all_its_tests_pass() -> None:
-    both = (measured(("P2",)), {**measured(("P2",), outcome="failed"), "nodeid": "another"})
-    found = result_of(old_manifest("old", *both))
-    assert found.failed == ("P2",)
+    records = (measured(("P2",)), {**measured(("P2",), outcome="failed"), "nodeid": "another"})
+    result = result_of(old_manifest("old", *records))
+    assert result.failed == ("P2",)
 
 
 def test_accepted_deviation_makes_the_pass_conditional() -> None:
     failing = measured(outcome="failed")
-    found = result_of(old_manifest("old", failing), {failing["nodeid"]})
-    assert (found.state, found.failed, found.verdict) == ("conditions", (), "conditions")
+    result = result_of(old_manifest("old", failing), {failing["nodeid"]})
+    assert (result.state, result.failed, result.verdict) == ("conditions", (), "conditions")
 
 
 @pytest.mark.parametrize(
-    ("more", "why", "ids"),
+    ("fields", "why", "ids"),
     [
         ({"left_out": [left_out("n", NOT_CHOSEN)]}, "not_chosen", ("N2",)),
         ({"left_out": [left_out("n", "belongs to shard 2/3")]}, "shard", ("N2",)),
@@ -70,52 +70,54 @@ def test_accepted_deviation_makes_the_pass_conditional() -> None:
         ({"exit_status": 1}, "ended", ()),
     ],
 )
-def test_a_promise_without_an_answer_leaves_the_run_incomplete(
-    more: dict[str, Any], why: str, ids: tuple[str, ...]
+def test_promise_without_a_result_leaves_the_run_incomplete(
+    fields: dict[str, Any], why: str, ids: tuple[str, ...]
 ) -> None:
-    found = result_of(old_manifest(**more))
-    assert (found.state, [(one.why, one.ids) for one in found.open]) == ("incomplete", [(why, ids)])
+    result = result_of(old_manifest(**fields))
+    assert (result.state, [(item.why, item.ids) for item in result.open]) == ("incomplete", [(why, ids)])
 
 
 def test_reason_for_an_early_end_is_reported() -> None:
-    found = result_of(old_manifest(not_reached=["n"], ended_by="the deadline of 5 minutes has passed", exit_status=2))
-    assert [(one.why, one.detail) for one in found.open] == [
+    result = result_of(old_manifest(not_reached=["n"], ended_by="the deadline of 5 minutes has passed", exit_status=2))
+    assert [(item.why, item.detail) for item in result.open] == [
         ("not_reached", "1"),
         ("ended", "the deadline of 5 minutes has passed"),
     ]
 
 
 def test_an_undecided_promise_leaves_the_run_incomplete() -> None:
-    found = result_of(old_manifest("old", measured(outcome="undecided")))
-    assert (found.state, [(one.why, one.ids) for one in found.open]) == ("incomplete", [("undecided", ("N1",))])
+    result = result_of(old_manifest("old", measured(outcome="undecided")))
+    assert (result.state, [(item.why, item.ids) for item in result.open]) == ("incomplete", [("undecided", ("N1",))])
 
 
-def test_a_demonstration_that_was_not_chosen_leaves_nothing_open() -> None:
-    unchosen = {**left_out("n", NOT_CHOSEN, ("V6",)), "kind": "demonstration"}
-    assert result_of(old_manifest(left_out=[unchosen])).state == "passed"
-    assert result_of(old_manifest(left_out=[{**unchosen, "kind": "promise"}])).state == "incomplete"
+def test_deselected_demonstration_is_not_an_open_item() -> None:
+    deselected = {**left_out("n", NOT_CHOSEN, ("V6",)), "kind": "demonstration"}
+    assert result_of(old_manifest(left_out=[deselected])).state == "passed"
+    assert result_of(old_manifest(left_out=[{**deselected, "kind": "promise"}])).state == "incomplete"
 
 
-def test_a_failed_verdict_of_the_run_that_was_resumed_stays() -> None:
+def test_failure_in_the_resumed_run_is_kept() -> None:
     failing = left_out("n", "FAILED already in run-1: a verdict is never retried")
-    found = result_of(old_manifest(left_out=[failing], exit_status=1))
-    assert (found.state, found.failed) == ("failed", ("N2",))
+    result = result_of(old_manifest(left_out=[failing], exit_status=1))
+    assert (result.state, result.failed) == ("failed", ("N2",))
 
 
 def test_demonstration_that_failed_in_the_resumed_run_still_counts() -> None:
     failing = {**left_out("n", "FAILED already in run-1: a verdict is never retried", ("S1",)), "kind": "demonstration"}
-    assert [one.why for one in result_of(old_manifest(left_out=[failing], exit_status=1)).open] == ["blind"]
+    assert [item.why for item in result_of(old_manifest(left_out=[failing], exit_status=1)).open] == ["blind"]
 
 
 def test_a_run_without_a_promise_has_not_passed() -> None:
     shown = {**old_manifest(), "scenarios": [], "promises": []}
-    assert [one.why for one in result_of(shown).open] == ["nothing"]
+    assert [item.why for item in result_of(shown).open] == ["nothing"]
 
 
 def test_a_run_and_the_one_that_resumed_it_pass_together() -> None:
     first = old_manifest("one", measured(), not_reached=["n"], exit_status=2)
-    rest = [left_out(one["nodeid"], "passed already in one", tuple(one["ids"])) for one in first["scenarios"]]
-    second = {**old_manifest("two"), "scenarios": [scenario("n", ids=("N2",))], "left_out": rest}
+    deselected = [
+        left_out(record["nodeid"], "passed already in one", tuple(record["ids"])) for record in first["scenarios"]
+    ]
+    second = {**old_manifest("two"), "scenarios": [scenario("n", ids=("N2",))], "left_out": deselected}
 
     assert {result_of(first).state, result_of(second).state} == {"incomplete"}
     assert result_of(merge([first, second], "whole")).state == "passed"
@@ -123,32 +125,34 @@ def test_a_run_and_the_one_that_resumed_it_pass_together() -> None:
 
 def test_catalogue_lists_the_promises_of_the_suites() -> None:
     """The catalogue must match the markers, so that a partial run knows which promises it lacks."""
-    found: dict[str, set[str]] = {profile: set() for profile in PROFILES}
+    ids_by_profile: dict[str, set[str]] = {profile: set() for profile in PROFILES}
     for file in sorted({*SUITES.glob("test_*.py")} - {SUITES / "test_9_campaign.py"}):  # which is in no profile
         text = file.read_text(encoding="utf-8")
-        of_file = re.search(r'^pytestmark = (?:.+\n)*?.*rmq_profile\("(\w+)"\)', text, re.MULTILINE)
-        default = ast.Constant(of_file[1] if of_file else "gate")
+        file_profile = re.search(r'^pytestmark = (?:.+\n)*?.*rmq_profile\("(\w+)"\)', text, re.MULTILINE)
+        default = ast.Constant(file_profile[1] if file_profile else "gate")
         for node in ast.parse(text).body:
             marks = _marks(node) if isinstance(node, ast.FunctionDef) else {}
             profile = marks["rmq_profile"].args[0] if "rmq_profile" in marks else default
             for call in (inner for mark in marks.values() for inner in ast.walk(mark)):  # also in pytest.param
                 if isinstance(call, ast.Call) and getattr(call.func, "attr", "") == "rmq_scenario":
-                    found[ast.literal_eval(profile)] |= _promised(call)
+                    ids_by_profile[ast.literal_eval(profile)] |= _promised(call)
 
     message = "a profile in catalogue.SHIPPED differs from the markers in suites/: run make scenarios"
-    assert set(catalogue.list_promises("gate")) == found["gate"], message
-    assert set(catalogue.list_promises("nightly")) == found["gate"] | found["nightly"], message
-    assert set(catalogue.list_promises("weekly")) == set().union(*found.values()), message
+    assert set(catalogue.list_promises("gate")) == ids_by_profile["gate"], message
+    assert set(catalogue.list_promises("nightly")) == ids_by_profile["gate"] | ids_by_profile["nightly"], message
+    assert set(catalogue.list_promises("weekly")) == set().union(*ids_by_profile.values()), message
 
 
 def _marks(function: ast.FunctionDef) -> dict[str, ast.Call]:
     calls = [
-        one for one in function.decorator_list if isinstance(one, ast.Call) and isinstance(one.func, ast.Attribute)
+        decorator
+        for decorator in function.decorator_list
+        if isinstance(decorator, ast.Call) and isinstance(decorator.func, ast.Attribute)
     ]
     return {call.func.attr: call for call in calls if isinstance(call.func, ast.Attribute)}
 
 
 def _promised(call: ast.Call) -> set[str]:
-    stated = next((ast.literal_eval(one.value) for one in call.keywords if one.arg == "kind"), None)
-    ids = [ast.literal_eval(one) for one in call.args]
+    stated = next((ast.literal_eval(keyword.value) for keyword in call.keywords if keyword.arg == "kind"), None)
+    ids = [ast.literal_eval(argument) for argument in call.args]
     return {name for name in ids if (stated or catalogue.CATALOGUE[name].kind) == catalogue.PROMISE}

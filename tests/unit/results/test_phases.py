@@ -79,10 +79,10 @@ def test_an_outage_is_split_without_gap_or_overlap() -> None:
 @pytest.mark.parametrize("kind", ["peer", "leader", "backend", "vip", "client"])
 def test_phase_without_its_event_is_merged_into_the_next(kind: str) -> None:
     names = {"peer": "brokers notice", "leader": "new leader", "backend": "balancer notices", "vip": "VIP moves"}
-    found = split([e for e in KILLED if e.kind != kind], *BOTH)
+    phases = split([e for e in KILLED if e.kind != kind], *BOTH)
 
-    assert names.get(kind, "reconnect") not in dict(found)
-    assert sum(seconds for _, seconds in found) == pytest.approx(4.55)
+    assert names.get(kind, "reconnect") not in dict(phases)
+    assert sum(seconds for _, seconds in phases) == pytest.approx(4.55)
 
 
 def test_probe_of_the_harness_is_not_a_phase() -> None:
@@ -97,12 +97,12 @@ def test_only_the_leader_of_the_stalled_queue_counts() -> None:
     assert "other on rmq1" in [m.detail for m in outages(make_history(*BOTH), events)[0].milestones]
 
 
-def test_a_client_that_is_connected_again_waits_for_no_balancer() -> None:
+def test_reconnected_client_has_no_balancer_phase() -> None:
     early = [e for e in KILLED if e.text != "connected"] + [event(120.5, "client", "p.q", "connected", again=True)]
 
-    found = split(early, BOTH[0])
+    phases = split(early, BOTH[0])
 
-    assert [label for label, _ in found] == [
+    assert [label for label, _ in phases] == [
         "client notices",
         "brokers notice",
         "reconnect",
@@ -111,7 +111,7 @@ def test_a_client_that_is_connected_again_waits_for_no_balancer() -> None:
     ]
 
 
-def test_an_outage_that_only_the_heal_ended_says_so() -> None:
+def test_outage_that_lasts_until_the_heal_is_labelled() -> None:
     outage = outages(make_history(TrafficGap("p.q", "publish", 120, 146)), [KILLED[2], KILLED[3], *KILLED[-2:]])[0]
 
     assert [(p.kind, p.seconds) for p in outage.phases] == [("fault lasts", 20), ("healing", 4), ("first confirm", 2)]
@@ -119,7 +119,7 @@ def test_an_outage_that_only_the_heal_ended_says_so() -> None:
     assert outage.dominating.kind == "fault lasts"
 
 
-def test_a_stall_that_never_ended_has_no_confirm_but_an_end() -> None:
+def test_open_stall_ends_without_a_confirm_phase() -> None:
     assert split(KILLED, TrafficGap("p.q", "publish", 120, 200))[-1] == ("not served again", 56.0)
 
 
@@ -167,7 +167,7 @@ def test_refused_client_waits_for_the_stack_to_heal() -> None:
 
 
 @pytest.mark.parametrize(("stopped_at", "phase"), [(200.5, "first delivery"), (200, "not served again")])
-def test_stall_that_the_last_delivery_ends_was_served(stopped_at: float, phase: str) -> None:
+def test_stall_ended_by_the_last_delivery_counts_as_served(stopped_at: float, phase: str) -> None:
     consuming = Interval("c.q", "deliver", 100, stopped_at)
     history = replace(make_history(TrafficGap("c.q", "deliver", 190, 200)), activity=(consuming,))
 
@@ -209,11 +209,11 @@ def test_stalls_at_different_times_are_not_one_outage() -> None:
 def test_a_gap_belongs_to_the_fault_that_struck_nearest_to_its_start() -> None:
     events = [*KILLED, event(150, "fault.injected", "vip gone"), event(155, "fault.gone", "vip gone")]
 
-    found = outages(
+    fault_outages = outages(
         make_history(TrafficGap("p.q", "publish", 120, 124), TrafficGap("p.q", "publish", 149.2, 151)), events
     )
 
-    assert [outage.seconds for outage in found] == pytest.approx([4, 1.8])
+    assert [outage.seconds for outage in fault_outages] == pytest.approx([4, 1.8])
 
 
 def test_state_repeated_after_a_watcher_gap_is_not_a_change() -> None:
@@ -224,13 +224,13 @@ def test_state_repeated_after_a_watcher_gap_is_not_a_change() -> None:
 
 
 def test_vip_seen_again_on_the_same_holder_has_not_moved() -> None:
-    again = event(123, "vip", "10.0.0.9", "held", member="lb1", held=True)
-    events = [again if e.kind == "vip" and e.at == 123 else e for e in KILLED]
+    repeated_event = event(123, "vip", "10.0.0.9", "held", member="lb1", held=True)
+    events = [repeated_event if e.kind == "vip" and e.at == 123 else e for e in KILLED]
 
     assert "VIP moves" not in dict(split(events, *BOTH))
 
 
-def test_of_equal_phases_the_earlier_dominates() -> None:
+def test_earlier_phase_dominates_if_durations_are_equal() -> None:
     outage = OutageMilestones(
         KILL, 0, (Milestone(MilestoneKind.NEW_LEADER, 1), Milestone(MilestoneKind.FIRST_CONFIRM, 2)), (0, 2)
     )
@@ -250,14 +250,14 @@ def test_worst_outage_is_reported() -> None:
 
 
 def test_properties_name_each_phase_in_seconds() -> None:
-    found = dict(properties(make_history(*BOTH), KILLED))
+    values = dict(properties(make_history(*BOTH), KILLED))
 
-    assert found["rmq.outage.1.fault"] == KILL
-    assert found["rmq.outage.1.seconds"] == "4.550"
-    assert found["rmq.outage.1.phase.vip_moves"] == "1.000"
-    assert found["rmq.outage.1.dominating"] == "balancer notices"
-    assert found["rmq.dominating"].startswith("longest phase: balancer notices")
-    assert not any("latency" in name for name in found)
+    assert values["rmq.outage.1.fault"] == KILL
+    assert values["rmq.outage.1.seconds"] == "4.550"
+    assert values["rmq.outage.1.phase.vip_moves"] == "1.000"
+    assert values["rmq.outage.1.dominating"] == "balancer notices"
+    assert values["rmq.dominating"].startswith("longest phase: balancer notices")
+    assert not any("latency" in name for name in values)
 
 
 def test_measurements_are_milliseconds_and_only_what_was_measured() -> None:

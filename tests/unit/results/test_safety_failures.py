@@ -19,10 +19,10 @@ from pytest_rmqha.results.runs.merge_workers import merge_workers
 from tests.support.manifests import manifest, parse, scenario
 
 
-def stored(name, outcome, lost=0, ids=("N13",), kind="promise", **more):
+def stored(name, outcome, lost=0, ids=("N13",), kind="promise", **fields):
     record = scenario("t.py::test", outcome, ids=ids) | {"kind": kind}
     record["measured"] |= {"lost": lost, "play": "kill"}
-    return manifest(name, record, scenario("t.py::other"), promises=[], **more)
+    return manifest(name, record, scenario("t.py::other"), promises=[], **fields)
 
 
 def failing(checker, kind="promise"):
@@ -70,30 +70,30 @@ def test_a_stored_promise_that_lost_messages_has_failed(tmp_path, capsys, number
 UNCERTAIN = [{"ids": ("S2",)}, {"ids": ("OWN1",)}, {"kind": "demonstration"}, {"judges_every_loss": True}]
 
 
-@pytest.mark.parametrize("how", UNCERTAIN)
-def test_a_loss_that_may_be_intended_is_not_blamed(how):
-    first, again = parse(stored("first", "undecided", 500, **how)), parse(stored("again", "passed", 500, **how))
+@pytest.mark.parametrize("fields", UNCERTAIN)
+def test_a_loss_that_may_be_intended_is_not_blamed(fields):
+    first, second = parse(stored("first", "undecided", 500, **fields)), parse(stored("again", "passed", 500, **fields))
 
     assert overall_result(first).verdict == "undecided"
-    assert overall_result(merge([first, again], "all")).verdict == "safe"
+    assert overall_result(merge([first, second], "all")).verdict == "safe"
 
 
-@pytest.mark.parametrize("how", UNCERTAIN)
-def test_a_pass_without_loss_does_not_replace_an_undecided_loss(how):
+@pytest.mark.parametrize("fields", UNCERTAIN)
+def test_a_pass_without_loss_does_not_replace_an_undecided_loss(fields):
     attempts = (("first", "undecided", 10), ("second", "harness", 0), ("third", "passed", 0))
 
-    for runs in permutations(parse(stored(*attempt, **how)) for attempt in attempts):
+    for runs in permutations(parse(stored(*attempt, **fields)) for attempt in attempts):
         for merged in (merge(runs, "flat"), merge([merge(runs[:2], "part"), runs[2]], "nested")):
             assert (get_exit_code(merged), merged.scenarios[0].measured.lost) == (NO_VERDICT, 10)
 
 
-def test_a_demonstration_that_fails_a_safety_check_prevents_a_verdict_for_good(tmp_path):
+def test_failed_safety_check_of_a_demonstration_prevents_any_later_verdict(tmp_path):
     run = failing("nothing_confirmed_is_lost", "demonstration")
     merged = merge([run, parse(stored("again", "passed", kind="demonstration"))], "all")
 
-    for one in (run, merged):
-        assert get_exit_code(one) == NO_VERDICT
-        assert format_final_lines(one) == [
+    for candidate in (run, merged):
+        assert get_exit_code(candidate) == NO_VERDICT
+        assert format_final_lines(candidate) == [
             (
                 "UNDECIDED: no promise failed, but a demonstration failed a safety check (N13): it was observed. "
                 "Tested: the reference stack (3node)."

@@ -30,18 +30,18 @@ HISTORY = History((Stream("p.q", "q", 1),), gaps=(TrafficGap("p.q", "publish", 1
 
 
 def test_ledger_and_manifest_give_the_same_outages() -> None:
-    found = outages(HISTORY, EVENTS)
-    of_manifest = to_fault_outages(found)
-    of_ledger = parse_ledger(format_ledger(HISTORY, EVENTS))
+    fault_outages = outages(HISTORY, EVENTS)
+    manifest_outages = to_fault_outages(fault_outages)
+    ledger_outages = parse_ledger(format_ledger(HISTORY, EVENTS))
 
-    assert [(one.fault, one.seconds, one.phases, one.lasted) for one in of_manifest] == [
+    assert [(outage.fault, outage.seconds, outage.phases, outage.lasted) for outage in manifest_outages] == [
         ("rmq2 “killed”", 3.5, (Phase("new leader", 1.0), Phase("first confirm", 2.5)), 4.0),
         ("lb1 killed", 0.0, (), None),
     ]
-    assert [(one.fault, one.seconds, one.phases, one.lasted) for one in of_ledger] == [
-        (one.fault, one.seconds, one.phases, one.lasted) for one in of_manifest
+    assert [(outage.fault, outage.seconds, outage.phases, outage.lasted) for outage in ledger_outages] == [
+        (outage.fault, outage.seconds, outage.phases, outage.lasted) for outage in manifest_outages
     ]
-    assert of_manifest[0].at and not of_ledger[0].at
+    assert manifest_outages[0].at and not ledger_outages[0].at
 
 
 def test_an_older_run_has_its_outages_in_its_ledgers(tmp_path: Path) -> None:
@@ -49,12 +49,12 @@ def test_an_older_run_has_its_outages_in_its_ledgers(tmp_path: Path) -> None:
     wanted = [FaultOutage("rmq3 killed", 6.32, phases, lasted=5.99), FaultOutage("lb1 killed")]
     struck = ("2025-01-01T00:10:03.620+00:00", "2025-01-01T00:10:20.000+00:00")
     assert parse_ledger(LEDGER) == wanted
-    found = read_manifest(write_run(tmp_path, old_manifest()), asked_by="x").outages
-    assert found == {EXPERIMENT: [replace(one, at=at) for one, at in zip(wanted, struck, strict=True)]}
+    stored_outages = read_manifest(write_run(tmp_path, old_manifest()), asked_by="x").outages
+    assert stored_outages == {EXPERIMENT: [replace(outage, at=at) for outage, at in zip(wanted, struck, strict=True)]}
     assert wanted[0].longest == Phase("new leader", 5.54)
 
 
 def test_a_merge_has_the_outages_of_all_its_runs(tmp_path: Path) -> None:
     runs = [read_manifest(write_run(tmp_path, old_manifest(name)), asked_by="x") for name in ("one", "two")]
-    found = merge(runs, "whole").outages[EXPERIMENT]
-    assert [one.seconds for one in found] == pytest.approx([6.32, 0.0, 6.32, 0.0])
+    fault_outages = merge(runs, "whole").outages[EXPERIMENT]
+    assert [outage.seconds for outage in fault_outages] == pytest.approx([6.32, 0.0, 6.32, 0.0])

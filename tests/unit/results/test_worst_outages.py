@@ -23,8 +23,8 @@ FIRST = FaultOutage("a", 30.0, at="2026-01-01T00:00:00+00:00", lasted=10.0)
 RESTART = FaultOutage("all", 30.0, (Phase("brokers start", 30.0),))
 
 
-def make_manifest(*records: Any, **more: Any) -> Manifest:
-    return Manifest(run="r", settings={}, scenarios=list(records), left_out=[], **more)
+def make_manifest(*records: Any, **fields: Any) -> Manifest:
+    return Manifest(run="r", settings={}, scenarios=list(records), left_out=[], **fields)
 
 
 def find_figures(manifest: Manifest) -> list[tuple[float, str]]:
@@ -43,13 +43,13 @@ def find_figures(manifest: Manifest) -> list[tuple[float, str]]:
     ],
     ids=["cluster stopped", "combined", "overlapping", "chapter", "trait"],
 )
-def test_several_failures_stand_beside_the_headline(name: str, faults: list[FaultOutage]) -> None:
+def test_outage_of_several_failures_is_reported_separately(name: str, faults: list[FaultOutage]) -> None:
     manifest = make_manifest(KILL, make_record(name, play="x", outage=30.0), outages={"x": faults})
 
     assert find_figures(manifest) == [(4.0, "single_failure"), (30.0, "several_failures")]
 
 
-def test_faults_in_turn_are_single_failures() -> None:
+def test_consecutive_faults_count_as_single_failures() -> None:
     faults = [FIRST, FaultOutage("b", at="2026-01-01T00:00:11+00:00")]
     manifest = make_manifest(KILL, make_record("X1", play="x", outage=30.0), outages={"x": faults})
 
@@ -63,7 +63,7 @@ def test_stopping_the_only_broker_is_a_single_failure() -> None:
     assert find_figures(manifest) == [(30.0, "single_failure")]
 
 
-def test_rollout_and_checks_without_a_fault_are_no_failures() -> None:
+def test_rollout_and_checks_without_a_fault_do_not_count_as_failures() -> None:
     rollout = replace(make_record("R7", play="x", outage=9.0), runbook=(RunbookStep("restart"),))
 
     assert find_figures(make_manifest(rollout, make_record("G3", outage=0.0))) == [(9.0, "planned_change")]

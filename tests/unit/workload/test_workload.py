@@ -87,7 +87,7 @@ def test_there_is_no_history_before_the_end(client: FakeClient, fake_clock: Fake
         _ = workload.history
 
 
-def test_a_second_run_forgets_the_first(client: FakeClient, fake_clock: FakeClock) -> None:
+def test_second_run_discards_the_history_of_the_first(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
     with workload.running():
         pass
@@ -232,7 +232,7 @@ def test_deliveries_that_stop_while_confirms_go_on_are_undecided(client: FakeCli
 # a body that fails
 
 
-def test_a_body_that_fails_still_leaves_its_history(client: FakeClient, fake_clock: FakeClock) -> None:
+def test_history_is_kept_if_the_block_raises(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -257,7 +257,7 @@ def test_undelivered_messages_of_an_aborted_workload_are_undecided(client: FakeC
     assert verdict.reason == "1 of 1 confirmed messages did not arrive, and the experiment was aborted"
 
 
-def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, fake_clock: FakeClock) -> None:
+def test_dead_client_does_not_hide_an_error_of_the_block(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -268,7 +268,7 @@ def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, fa
         _ = workload.history
 
 
-def test_a_client_that_is_gone_at_the_end_is_an_error(client: FakeClient, fake_clock: FakeClock) -> None:
+def test_dead_client_at_the_end_is_an_error(client: FakeClient, fake_clock: FakeClock) -> None:
     with pytest.raises(ToolFailed, match="gone"), load(client).running():
         client.fails["dump"] = ToolFailed("the load client is gone")
 
@@ -333,11 +333,11 @@ def test_undelivered_messages_are_swept_from_their_queue(client: FakeClient, fak
     assert (client.arguments("get")[0]["queue"], client.arguments("get")[0]["host"]) == ("q", "192.0.2.1")
 
 
-@pytest.mark.parametrize(("fuller", "lost", "unseen"), [(set(), 2, 0), ({"q"}, 0, 2)])
+@pytest.mark.parametrize(("undrained", "lost", "unread"), [(set(), 2, 0), ({"q"}, 0, 2)])
 def test_messages_in_an_undrained_queue_are_not_lost(
-    client: FakeClient, fake_clock: FakeClock, fuller: set[str], lost: int, unseen: int
+    client: FakeClient, fake_clock: FakeClock, undrained: set[str], lost: int, unread: int
 ) -> None:
-    client.missing, client.fuller = [2], fuller
+    client.missing, client.undrained = [2], undrained
     workload = load(client, holds=lambda _queues: False, broker=lambda: "192.0.2.1")
 
     with workload.running():
@@ -347,7 +347,7 @@ def test_messages_in_an_undrained_queue_are_not_lost(
         stream.deliver(0, redelivered=False)
 
     (recorded,) = [s for s in workload.history.streams if s.name == "p.q"]
-    assert (recorded.lost.count(), recorded.unseen.count()) == (lost, unseen)
+    assert (recorded.lost.count(), recorded.unseen.count()) == (lost, unread)
 
 
 # a known number of messages
@@ -373,7 +373,7 @@ def test_unanswered_batch_is_undecided(client: FakeClient, fake_clock: FakeClock
     assert client.arguments("publish")[0]["host"] == "192.0.2.1"
 
 
-def test_a_load_can_be_collected_by_hand(client: FakeClient, fake_clock: FakeClock) -> None:
+def test_workload_can_be_collected_explicitly(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish_some("q", 2)

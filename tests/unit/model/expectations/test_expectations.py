@@ -35,11 +35,11 @@ ALL = {"ha-mode": "all"}
 def test_supported_series_are_listed(
     series: str, mirrors: bool, ram: bool, store: str, limit: int | None, strategies: bool
 ) -> None:
-    found = Series(series)
+    parsed = Series(series)
 
-    assert (found.has_mirrors, found.has_ram_nodes, found.store) == (mirrors, ram, store)
-    assert (found.delivery_limit, found.has_partition_strategies) == (limit, strategies)
-    assert found.metadata_needs_majority is (store == "khepri")
+    assert (parsed.has_mirrors, parsed.has_ram_nodes, parsed.store) == (mirrors, ram, store)
+    assert (parsed.delivery_limit, parsed.has_partition_strategies) == (limit, strategies)
+    assert parsed.metadata_needs_majority is (store == "khepri")
 
 
 @pytest.mark.parametrize(
@@ -51,8 +51,8 @@ def test_request_for_a_classic_queue_of_a_dead_broker_may_block_from_3_11(series
 
 def test_every_fact_of_every_series_has_a_source() -> None:
     for name in SERIES:
-        for fact, found in Series(name).facts.items():
-            assert found.source.startswith(("https://", "inferred", "measured")), (name, fact)
+        for fact, entry in Series(name).facts.items():
+            assert entry.source.startswith(("https://", "inferred", "measured")), (name, fact)
 
 
 def test_full_version_maps_to_its_series() -> None:
@@ -79,11 +79,11 @@ def test_version_maps_to_its_own_or_the_nearest_older_series(version: str, line:
 
 
 def test_each_series_and_store_has_a_matching_configuration() -> None:
-    found = {
+    outcomes = {
         str(line): line.configured_like for name in SERIES for line in (Series(name, s) for s in Series(name).stores)
     }
 
-    assert found == {
+    assert outcomes == {
         "3.8 (mnesia)": "3.8",
         **{f"3.{minor} (mnesia)": "3.10" for minor in range(9, 14)},
         **{f"4.{minor} (mnesia)": "4.0" for minor in range(3)},
@@ -141,14 +141,14 @@ def test_promotion_of_unsynced_mirrors_follows_the_policy(
 
 
 @pytest.mark.parametrize("policy", [{}, {"ha-mode": "exactly", "ha-params": 1}, {"max-length": 5}])
-def test_a_queue_without_mirrors_waits_for_its_home_or_is_gone(policy: dict[str, object]) -> None:
+def test_unmirrored_queue_is_unavailable_or_deleted_without_its_broker(policy: dict[str, object]) -> None:
     series = Series("3.10")
 
     assert expect_promotion(series, "classic", policy).outcome == QueueOutcome.UNAVAILABLE
     assert expect_promotion(series, "classic", policy, durable=False).outcome == QueueOutcome.GONE
 
 
-def test_mirroring_policies_mean_nothing_from_4_0() -> None:
+def test_mirroring_policies_have_no_effect_from_4_0() -> None:
     expected = expect_promotion(Series("4.0"), "classic", ALL)
 
     assert expected.outcome == QueueOutcome.UNAVAILABLE
@@ -191,10 +191,10 @@ def test_partition_outcome_follows_the_strategy(
     assert expect_partition(Series(series), strategy, position).outcome == outcome
 
 
-def test_pause_if_all_down_asks_for_the_listed_nodes_and_not_for_the_majority() -> None:
-    blind = expect_partition(Series("3.10"), "pause_if_all_down", "majority", sees_listed=False)
+def test_pause_if_all_down_depends_on_the_listed_nodes_only() -> None:
+    without_listed_nodes = expect_partition(Series("3.10"), "pause_if_all_down", "majority", sees_listed=False)
 
-    assert blind.outcome == PartitionOutcome.PAUSES
+    assert without_listed_nodes.outcome == PartitionOutcome.PAUSES
     assert expect_partition(Series("3.10"), "pause_if_all_down", "minority").outcome == PartitionOutcome.SERVES
 
 

@@ -28,17 +28,17 @@ OFFICIAL = "rabbitmq:{}-management"
 @pytest.fixture
 def image_versions(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """Maps each image on the fake engine to its RABBITMQ_VERSION."""
-    found: dict[str, str] = {}
+    versions: dict[str, str] = {}
 
     def expected(_client: object, image: str) -> str:
-        if image not in found:
+        if image not in versions:
             raise ToolFailed(f"no image {image}")
-        return found[image]
+        return versions[image]
 
     monkeypatch.setattr(store, "_engine", lambda _timeout: None)
     monkeypatch.setattr(store, "_read_declared_version", expected)
-    monkeypatch.setattr(store, "_exists", lambda _client, tag: tag in found)
-    return found
+    monkeypatch.setattr(store, "_exists", lambda _client, tag: tag in versions)
+    return versions
 
 
 @pytest.fixture
@@ -46,10 +46,10 @@ def load_three_nodes() -> Topology:
     return from_compose(yaml.safe_load(shipped.topology_file("3node").read_text()), "3node")
 
 
-def make_settings(**given: str) -> Settings:
-    options: dict[str, Any] = given
-    here = Path("/here")
-    return resolve(lambda knob: options.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
+def make_settings(**overrides: str) -> Settings:
+    options: dict[str, Any] = overrides
+    folder = Path("/here")
+    return resolve(lambda option: options.get(option.name), {}, lambda _: None, here=folder, beside_ini=folder)
 
 
 def test_each_series_has_an_upgrade_path_to_the_newest() -> None:
@@ -59,7 +59,7 @@ def test_each_series_has_an_upgrade_path_to_the_newest() -> None:
 
 
 @pytest.mark.parametrize(
-    ("running", "wished"),
+    ("running", "target"),
     [
         ("3.10", "4.3"),
         ("3.12", "3.13"),
@@ -70,12 +70,12 @@ def test_each_series_has_an_upgrade_path_to_the_newest() -> None:
         ("4.2", "4.2.5"),
     ],
 )
-def test_upgrade_to_a_later_series_or_patch_is_accepted(running: str, wished: str) -> None:
-    refuse_upgrade(running, wished)
+def test_upgrade_to_a_later_series_or_patch_is_accepted(running: str, target: str) -> None:
+    refuse_upgrade(running, target)
 
 
 @pytest.mark.parametrize(
-    ("running", "wished", "message"),
+    ("running", "target", "message"),
     [
         ("4.1.3", "3.13.7", "downgrades are not supported"),
         ("4.3", "4.2", "none: 4.3 is the newest supported series.*downgrades are not supported"),
@@ -85,9 +85,9 @@ def test_upgrade_to_a_later_series_or_patch_is_accepted(running: str, wished: st
         ("3.13", "3.12", "expected 4.0 or 4.1 or 4.2 or 4.3. To do: downgrades"),
     ],
 )
-def test_unsupported_upgrade_is_refused_with_advice(running: str, wished: str, message: str) -> None:
+def test_unsupported_upgrade_is_refused_with_advice(running: str, target: str, message: str) -> None:
     with pytest.raises(UserInputError, match=message):
-        refuse_upgrade(running, wished)
+        refuse_upgrade(running, target)
 
 
 def test_upgrade_option_takes_a_series_or_an_image() -> None:
@@ -134,18 +134,18 @@ def test_image_without_a_version_is_refused_in_a_run(
 
 
 @pytest.mark.parametrize(
-    ("given", "message"),
+    ("overrides", "message"),
     [
         ({"version": "4.2", "upgrade_to": "4.2"}, "a version other than the initial one"),
         ({"version": "4.2", "upgrade_to": "4.3", "reuse": "run-1"}, "4.3 with --rmq-reuse=run-1"),
     ],
 )
 def test_same_version_and_a_reused_stack_are_refused(
-    image_versions: dict[str, str], load_three_nodes: Topology, given: dict[str, str], message: str
+    image_versions: dict[str, str], load_three_nodes: Topology, overrides: dict[str, str], message: str
 ) -> None:
     assert not image_versions
     with pytest.raises(UserInputError, match=message):
-        resolve_series(make_settings(**given), load_three_nodes)
+        resolve_series(make_settings(**overrides), load_three_nodes)
 
 
 def files_of(settings: Settings, load_three_nodes: Topology) -> str:

@@ -55,7 +55,7 @@ def test_uri_gives_the_vhost_and_is_not_kept(uri, vhost):
         ([shovel("s", src_exchange="in", src_exchange_key="k", dest_queue="b")], "k", "b", ["known_risk"]),
     ],
 )
-def test_passage_has_a_key_and_an_end(entries, key, end, notes):
+def test_passage_has_a_routing_key_and_a_destination(entries, key, end, notes):
     plan = build_router(*entries).plan()
 
     assert plan.passages[0].route.key == key
@@ -93,9 +93,9 @@ def test_risk_later_in_a_chain_rules_out_the_failover(setting):
     assert bool(plan.passages[0].failover_obstacle) == bool(setting)
 
 
-def test_queue_load_avoids_a_route_that_is_copied_to_a_namesake():
-    tap = shovel("s", src_exchange="out", src_exchange_key="good", dest_uri="amqp:///other", dest_queue="b")
-    plan = build_router(tap, *in_vhost("other", queue("b"))).reroute(make_plan(inventory(*BASE)))
+def test_queue_load_avoids_a_route_that_is_copied_to_a_queue_of_the_same_name():
+    copying_shovel = shovel("s", src_exchange="out", src_exchange_key="good", dest_uri="amqp:///other", dest_queue="b")
+    plan = build_router(copying_shovel, *in_vhost("other", queue("b"))).reroute(make_plan(inventory(*BASE)))
 
     assert plan.targets[1].route == Route("", "b")
 

@@ -17,11 +17,11 @@ from tests.support.definitions import bind, exchange, export, inventory, policy,
 
 
 def target(*entries):
-    return next(one for one in make_plan(inventory(*entries)).targets if one.queue.name == "q")
+    return next(planned for planned in make_plan(inventory(*entries)).targets if planned.queue.name == "q")
 
 
 def kinds(*entries):
-    return sorted("".join(one.queue.name for one in kind) for kind in make_plan(inventory(*entries)).kinds)
+    return sorted("".join(planned.queue.name for planned in kind) for kind in make_plan(inventory(*entries)).kinds)
 
 
 def dead_letter_to(name):
@@ -32,11 +32,11 @@ def test_unknown_argument_makes_a_separate_kind():
     assert kinds(queue("a"), queue("b"), queue("c", from_the_future=1)) == ["ab", "c"]
 
 
-def test_limits_that_the_load_does_not_reach_make_one_kind():
+def test_queues_that_differ_only_in_unreached_limits_are_of_one_kind():
     assert kinds(queue("a", max_length=10**5), queue("b", max_length=10**6), queue("c", max_length=9)) == ["ab", "c"]
 
 
-def test_policies_and_auto_delete_make_kinds():
+def test_policies_and_auto_delete_distinguish_kinds_of_queue():
     queues = (queue("a", "classic"), queue("b", "classic"), queue("c", "classic", auto_delete=True))
 
     assert kinds(policy("p", "^b", **{"max-length": 5}), *queues) == ["a", "b", "c"]
@@ -92,25 +92,25 @@ def test_the_route_is_derived_from_the_bindings(entries, route):
     st.lists(st.sampled_from("ab*#"), min_size=1, max_size=5), st.lists(st.sampled_from("ab"), min_size=1, max_size=5)
 )
 def test_topic_bindings_match_like_the_equivalent_regular_expression(pattern, words):
-    one = target(queue("q"), exchange("x", "topic"), bind("x", "q", ".".join(pattern)))
+    planned = target(queue("q"), exchange("x", "topic"), bind("x", "q", ".".join(pattern)))
     expected = re.fullmatch("".join(pattern).replace("*", ".").replace("#", ".*"), "".join(words))
 
-    assert one.route.exchange == "x"
-    assert bool(one.router.reach(Route("x", ".".join(words))).queues) == bool(expected)
+    assert planned.route.exchange == "x"
+    assert bool(planned.router.reach(Route("x", ".".join(words))).queues) == bool(expected)
 
 
-def test_of_two_bindings_the_one_whose_dead_letters_vanish_is_used():
+def test_binding_whose_dead_letters_are_dropped_is_preferred():
     bindings = bind("x", "q", "routed"), bind("x", "q", "forgotten"), bind("dlx", "dead", "routed")
 
-    one = target(queue("q", dead_letter_exchange="dlx"), queue("dead"), exchange("x"), exchange("dlx"), *bindings)
+    planned = target(queue("q", dead_letter_exchange="dlx"), queue("dead"), exchange("x"), exchange("dlx"), *bindings)
 
-    assert (one.route.key, one.dead_letter_queues) == ("forgotten", ())
+    assert (planned.route.key, planned.dead_letter_queues) == ("forgotten", ())
 
 
 def test_a_retry_queue_behind_a_fanout_gets_a_key_that_leads_back_to_the_work_queue():
     retry = queue("q", message_ttl=1000, dead_letter_exchange="jobs")
 
-    one = target(
+    planned = target(
         retry,
         queue("work"),
         exchange("later", "fanout"),
@@ -119,8 +119,8 @@ def test_a_retry_queue_behind_a_fanout_gets_a_key_that_leads_back_to_the_work_qu
         bind("jobs", "work", "job"),
     )
 
-    assert (one.route, one.forwards) == (Route("later", "job"), True)
-    assert one.router.depends_on_chosen_key(one.queue, one.route)
+    assert (planned.route, planned.forwards) == (Route("later", "job"), True)
+    assert planned.router.depends_on_chosen_key(planned.queue, planned.route)
 
 
 @pytest.mark.parametrize(

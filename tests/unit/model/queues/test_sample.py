@@ -21,7 +21,9 @@ PLAIN = [queue(f"plain.{number}") for number in range(20)]
 
 
 def remaining(declared, limit, lossy=()):
-    return {one.name for one in declared.queues} - {one.name for one in find_surplus(make_plan(declared, lossy), limit)}
+    return {entry.name for entry in declared.queues} - {
+        entry.name for entry in find_surplus(make_plan(declared, lossy), limit)
+    }
 
 
 @pytest.mark.parametrize(("limit", "count"), [(0, 1), (5, 5), (20, 20), (50, 20)])
@@ -30,7 +32,7 @@ def test_equal_queues_are_reduced_to_the_limit(limit, count):
 
 
 @pytest.mark.parametrize(
-    "odd",
+    "different",
     [
         [queue("odd", delivery_limit=0)],
         [queue("odd", unknown_argument=1)],
@@ -41,23 +43,23 @@ def test_equal_queues_are_reduced_to_the_limit(limit, count):
         [queue("other", expires=600_000), queue("odd", expires=600_000)],
     ],
 )
-def test_a_queue_that_differs_stays(odd):
-    assert "odd" in remaining(inventory(*PLAIN, *odd), 1)
+def test_sample_keeps_a_queue_that_differs(different):
+    assert "odd" in remaining(inventory(*PLAIN, *different), 1)
 
 
-def test_a_queue_with_an_unsynchronised_replica_stays():
+def test_sample_keeps_a_queue_with_an_unsynchronised_replica():
     declared = inventory(*PLAIN)
     last = declared.queues[-1]
-    behind = replace(last, replicas=replace(last.replicas, in_sync=frozenset({"a"})))
+    unsynchronised = replace(last, replicas=replace(last.replicas, in_sync=frozenset({"a"})))
 
-    assert remaining(replace(declared, queues=[*declared.queues[:-1], behind]), 1) == {"plain.0", "plain.19"}
+    assert remaining(replace(declared, queues=[*declared.queues[:-1], unsynchronised]), 1) == {"plain.0", "plain.19"}
 
 
-def test_a_lossy_queue_represents_no_other():
+def test_lossy_queue_does_not_represent_other_queues():
     assert remaining(inventory(*PLAIN), 1, [LossyQueues(r"plain\.0$", "by design")]) == {"plain.0", "plain.1"}
 
 
-def test_a_queue_that_stays_keeps_its_dead_letter_queue():
+def test_sample_keeps_the_dead_letter_queue_of_a_sampled_queue():
     entries = [exchange("dead")]
     for number in range(10):
         entries += [queue(f"dead.{9 - number}"), bind("dead", f"dead.{number}", f"key.{number}")]

@@ -24,7 +24,7 @@ def loaded(file: Path, text: str = "") -> ModuleType:
     return module
 
 
-def test_every_file_beside_one_that_was_imported_counts(tmp_path: Path) -> None:
+def test_digest_covers_all_files_in_the_folder_of_an_imported_module(tmp_path: Path) -> None:
     modules = [loaded(tmp_path / "suites" / "test_a.py"), loaded(tmp_path / "suites" / "plays" / "kill.py")]
     (tmp_path / "suites" / "plays" / "lazy.py").write_text("")
     (tmp_path / "other").mkdir()
@@ -38,16 +38,16 @@ def test_every_file_beside_one_that_was_imported_counts(tmp_path: Path) -> None:
     ]
 
 
-def test_tests_beside_the_root_are_named_as_their_node_ids_are(tmp_path: Path) -> None:
+def test_files_outside_the_root_are_named_by_their_relative_path(tmp_path: Path) -> None:
     digest = compute_code_digests([loaded(tmp_path / "tests" / "test_a.py")], tmp_path / "ini")
     assert "../tests/test_a.py" in digest
 
 
 def test_installed_standard_and_deleted_modules_are_ignored(tmp_path: Path) -> None:
-    gone = loaded(tmp_path / "gone.py")
+    deleted = loaded(tmp_path / "gone.py")
     (tmp_path / "gone.py").unlink()
     built_in = ModuleType("sys")
-    modules = [json, pytest, plugin, gone, built_in, object(), loaded(tmp_path / "site-packages" / "x" / "x.py")]
+    modules = [json, pytest, plugin, deleted, built_in, object(), loaded(tmp_path / "site-packages" / "x" / "x.py")]
 
     assert list(compute_code_digests(modules, tmp_path)) == ["pytest-rmqha"]
 
@@ -57,13 +57,16 @@ def test_edits_to_an_experiment_or_the_plugin_are_named(tmp_path: Path, monkeypa
     package = tmp_path / "package"
     loaded(package / "faults" / "node.py")
     monkeypatch.setattr(digests, "_get_package_folder", lambda: package)
-    was = compute_code_digests(modules, tmp_path)
-    assert list_changed_files(was, compute_code_digests(modules, tmp_path)) == []
+    stored = compute_code_digests(modules, tmp_path)
+    assert list_changed_files(stored, compute_code_digests(modules, tmp_path)) == []
 
     (tmp_path / "suites" / "plays" / "kill.py").write_text("pass\n")
     (package / "faults" / "node.py").write_text("pass\n")
 
-    assert list_changed_files(was, compute_code_digests(modules, tmp_path)) == ["pytest-rmqha", "suites/plays/kill.py"]
+    assert list_changed_files(stored, compute_code_digests(modules, tmp_path)) == [
+        "pytest-rmqha",
+        "suites/plays/kill.py",
+    ]
 
 
 def test_digest_is_computed_quickly(tmp_path: Path) -> None:
@@ -73,7 +76,7 @@ def test_digest_is_computed_quickly(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("was", "here", "names"),
+    ("stored", "current", "names"),
     [
         ({"a/t.py": "1"}, {"a/t.py": "1", "b/t.py": "2"}, []),
         ({"a/t.py": "1"}, {"a/t.py": "1", "a/new.py": "2"}, []),
@@ -84,6 +87,6 @@ def test_digest_is_computed_quickly(tmp_path: Path) -> None:
     ids=["more-paths", "a-file-more", "a-conftest-more", "a-conftest-less", "more-paths-with-a-conftest"],
 )
 def test_only_shared_files_and_conftests_are_compared(
-    was: dict[str, str], here: dict[str, str], names: list[str]
+    stored: dict[str, str], current: dict[str, str], names: list[str]
 ) -> None:
-    assert list_changed_files(was, here) == names
+    assert list_changed_files(stored, current) == names

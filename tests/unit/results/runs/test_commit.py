@@ -12,11 +12,11 @@ from pytest_rmqha.results.runs.commit import read_commit
 
 
 def git(folder: Path, *words: str) -> str:
-    who = ("-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "commit.gpgsign=false")
-    apart = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
-    command = ["git", "-C", str(folder), *who, *words]
-    done = subprocess.run(command, env=apart, check=True, capture_output=True, text=True)
-    return done.stdout.strip()
+    identity = ("-c", "user.name=a", "-c", "user.email=a@example.org", "-c", "commit.gpgsign=false")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    command = ["git", "-C", str(folder), *identity, *words]
+    process = subprocess.run(command, env=environment, check=True, capture_output=True, text=True)
+    return process.stdout.strip()
 
 
 @pytest.fixture

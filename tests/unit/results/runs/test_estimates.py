@@ -18,7 +18,7 @@ from tests.support.manifests import manifest, parse, scenario
 def estimate_from(
     *manifests: dict[str, object], declared: float | None = None, nodeids: tuple[str, ...] = ("a", "b")
 ) -> Estimate:
-    return Estimates([parse(one) for one in manifests], topology="3node", version="3.10").of(
+    return Estimates([parse(document) for document in manifests], topology="3node", version="3.10").of(
         nodeids, estimate_without_history(declared, "gate")
     )
 
@@ -46,7 +46,7 @@ def test_failed_experiments_and_other_stacks_are_ignored() -> None:
 def test_bring_up_is_measured_or_from_the_table() -> None:
     assert Estimates([], topology="3node", version="3.10").bring_up() == Estimate(BRING_UP, "default")
     runs = [manifest("up", bring_up_seconds=31.0)]
-    assert Estimates([parse(one) for one in runs], topology="3node", version="3.10").bring_up() == Estimate(
+    assert Estimates([parse(document) for document in runs], topology="3node", version="3.10").bring_up() == Estimate(
         31, "measured in up"
     )
 
@@ -55,7 +55,7 @@ def test_every_profile_has_a_default() -> None:
     assert {name: estimate_without_history(None, name).seconds for name in PROFILES} == BY_PROFILE
 
 
-def test_the_decorator_declares_a_duration_on_the_same_function() -> None:
+def test_duration_decorator_returns_the_same_function() -> None:
     def restart(stage: object) -> None: ...
 
     assert get_declaration(restart).get_seconds(None) is None
@@ -69,8 +69,8 @@ def test_minutes_are_formatted_consistently() -> None:
 
 def test_only_shipped_durations_are_shorter_from_4_0_on():
     declared = estimate_without_history(40, "gate")
-    on_3, on_4 = (Estimates([], topology="3node", version=version) for version in ("3.13", "4.3"))
+    estimates_3_13, estimates_4_3 = (Estimates([], topology="3node", version=version) for version in ("3.13", "4.3"))
 
-    assert on_3.of(["suites/test_1.py::test_a"], declared).seconds == 40
-    assert on_4.of(["suites/test_1.py::test_a"], declared).seconds == 30
-    assert on_4.of(["tests/test_mine.py::test_a"], declared).seconds == 40
+    assert estimates_3_13.of(["suites/test_1.py::test_a"], declared).seconds == 40
+    assert estimates_4_3.of(["suites/test_1.py::test_a"], declared).seconds == 30
+    assert estimates_4_3.of(["tests/test_mine.py::test_a"], declared).seconds == 40

@@ -28,7 +28,7 @@ def read(folder: Path) -> Manifest:
 
 
 def without_descriptions(schema: str) -> Any:
-    return json.loads(schema, object_hook=lambda found: {k: v for k, v in found.items() if k != "description"})
+    return json.loads(schema, object_hook=lambda members: {k: v for k, v in members.items() if k != "description"})
 
 
 def test_the_shipped_schema_is_that_of_the_model(capsys: pytest.CaptureFixture[str]) -> None:
@@ -59,7 +59,7 @@ def test_an_old_run_opens_in_every_command_and_is_not_rewritten(tmp_path: Path, 
     stall = next(check for check in old.scenarios[0].checks if check.name == "publishing_stalls_for_at_most")
     assert (stall.value is not None, stall.unit, stall.limit) == (True, "s", 15)
     assert old.outages["kill_leader_node"]
-    assert ("profile", "nightly") in {(one.code, one.profile) for one in old.left_out}
+    assert ("profile", "nightly") in {(test.code, test.profile) for test in old.left_out}
 
 
 def test_old_suspect_lines_in_a_folder_with_a_space_are_kept_apart() -> None:
@@ -70,9 +70,9 @@ def test_old_suspect_lines_in_a_folder_with_a_space_are_kept_apart() -> None:
 
 def test_the_gaps_of_an_old_merge_are_closed_by_a_later_run() -> None:
     left_out = [{"nodeid": "b[x: y]", "ids": ["N2"], "reason": "belongs to shard 2/2"}]
-    lacking = ["no run reached a", "b[x: y]: belongs to shard 2/2, and no run has it"]
-    old = old_manifest("old", merged=["one"], left_out=left_out, not_reached=["a"], lacking=lacking, exit_status=1)
-    assert merge([old], "again")["lacking"] == lacking
+    gaps = ["no run reached a", "b[x: y]: belongs to shard 2/2, and no run has it"]
+    old = old_manifest("old", merged=["one"], left_out=left_out, not_reached=["a"], lacking=gaps, exit_status=1)
+    assert merge([old], "again")["lacking"] == gaps
     assert merge([old, old_manifest("new", scenario("a"), scenario("b[x: y]"))], "again")["lacking"] == []
 
 

@@ -14,21 +14,25 @@ from pytest_rmqha.results.runs.manifest import newest_first, read_manifest
 from tests.support.manifests import CODE, NOT_CHOSEN, left_out, manifest, merge, parse, scenario
 
 
-def shard(index: int, *scenarios: dict[str, Any], count: int = 2, **more: Any) -> dict[str, Any]:
+def shard(index: int, *scenarios: dict[str, Any], count: int = 2, **fields: Any) -> dict[str, Any]:
     part = {"index": index, "count": count, "of": "x"}
-    return manifest(f"run-{index}", *scenarios, shard=part, **more)
+    return manifest(f"run-{index}", *scenarios, shard=part, **fields)
 
 
 def in_other_shard(nodeid: str, part: int) -> dict[str, Any]:
     return left_out(nodeid, f"belongs to shard {part}/2")
 
 
-def test_two_shards_are_a_whole_run() -> None:
+def test_two_shards_merge_into_a_complete_run() -> None:
     profile = left_out("z", "profile gate has it not, nightly has", ("L8",))
-    one = shard(1, scenario("a"), left_out=[in_other_shard("b", 2), profile], finished="2025-01-01T05:00:00.000+00:00")
-    two = shard(2, scenario("b"), left_out=[in_other_shard("a", 1), profile], started="2024-12-31T23:00:00.000+00:00")
+    first = shard(
+        1, scenario("a"), left_out=[in_other_shard("b", 2), profile], finished="2025-01-01T05:00:00.000+00:00"
+    )
+    second = shard(
+        2, scenario("b"), left_out=[in_other_shard("a", 1), profile], started="2024-12-31T23:00:00.000+00:00"
+    )
 
-    whole = merge([one, two], "nightly")
+    whole = merge([first, second], "nightly")
 
     assert (whole["run"], whole["merged"], whole["exit_status"], whole["lacking"]) == (
         "nightly",
@@ -36,8 +40,8 @@ def test_two_shards_are_a_whole_run() -> None:
         0,
         [],
     )
-    assert [one["nodeid"] for one in whole["scenarios"]] == ["a", "b"]
-    assert [one["nodeid"] for one in whole["left_out"]] == ["z"]
+    assert [record["nodeid"] for record in whole["scenarios"]] == ["a", "b"]
+    assert [test["nodeid"] for test in whole["left_out"]] == ["z"]
     assert whole["started"].startswith("2024-12-31") and whole["finished"].startswith("2025-01-01T05")
     assert whole["again"] == "pytest suites/ # run-1; pytest suites/ # run-2"
     assert "shard" not in whole
@@ -58,15 +62,15 @@ def test_run_merges_with_its_resumption() -> None:
     whole = merge([killed, resumed], "x")
 
     assert (whole["exit_status"], whole["lacking"], whole["left_out"], whole["not_reached"]) == (0, [], [], [])
-    assert {one["nodeid"]: one["outcome"] for one in whole["scenarios"]} == dict.fromkeys("abc", "passed")
+    assert {record["nodeid"]: record["outcome"] for record in whole["scenarios"]} == dict.fromkeys("abc", "passed")
     assert "unfinished" not in whole
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_a_failed_verdict_is_not_taken_back(order: int) -> None:
+def test_later_pass_does_not_replace_a_failure(order: int) -> None:
     runs = [manifest("one", scenario("a", "failed")), manifest("two", scenario("a"))][::order]
     whole = merge(runs, "x")
-    assert (whole["exit_status"], [one["outcome"] for one in whole["scenarios"]]) == (1, ["failed"])
+    assert (whole["exit_status"], [record["outcome"] for record in whole["scenarios"]]) == (1, ["failed"])
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -75,7 +79,7 @@ def test_accepted_result_passes_and_stays_conditional_after_a_later_pass(order: 
 
     whole = merge(runs[::order], "x")
 
-    assert [one["outcome"] for one in whole["scenarios"]] == ["accepted"]
+    assert [record["outcome"] for record in whole["scenarios"]] == ["accepted"]
     assert whole["exit_status"] == 0
 
 
@@ -83,7 +87,7 @@ def test_pass_from_a_run_outside_the_merge_counts_as_missing() -> None:
     whole = merge([manifest("two", scenario("b"), left_out=[left_out("a", "passed already in one")])], "x")
     assert whole["lacking"] == ["a: passed already in one, which is not among the runs"]
     assert whole["exit_status"] == 1
-    assert [one["nodeid"] for one in whole["left_out"]] == ["a"]
+    assert [test["nodeid"] for test in whole["left_out"]] == ["a"]
 
 
 def test_test_that_no_run_reached_is_missing() -> None:
@@ -132,9 +136,9 @@ def test_incompatible_runs_are_refused(other: dict[str, Any], message: str) -> N
         merge([manifest("one", scenario("a")), manifest("two", scenario("b"), **other)], "x")
 
 
-OURS = "rmqha/broker:3.10-0123456789ab"
+SHIPPED_IMAGE = "rmqha/broker:3.10-0123456789ab"
 BUILT = {"rmq1": "sha256:a", "rmq2": "sha256:a", "lb1": "sha256:c"}
-TAGS = {"rmq1": OURS, "rmq2": OURS, "lb1": "rmqha/balancer:bookworm-0123456789ab"}
+TAGS = {"rmq1": SHIPPED_IMAGE, "rmq2": SHIPPED_IMAGE, "lb1": "rmqha/balancer:bookworm-0123456789ab"}
 PROGRAMS = {"rabbitmq": "3.10.8", "erlang": "25.2.3", "haproxy": "2.6.12", "keepalived": "2.2.7", "toxiproxy": "2.9.0"}
 
 
@@ -146,18 +150,18 @@ def make_started_run(
 
 
 def test_shards_with_identical_builds_on_different_machines_merge() -> None:
-    elsewhere_built = {**BUILT, "rmq1": "sha256:b", "rmq2": "sha256:b"}
-    whole = merge([make_started_run("one"), make_started_run("two", ids=elsewhere_built)], "x")
+    built_elsewhere = {**BUILT, "rmq1": "sha256:b", "rmq2": "sha256:b"}
+    whole = merge([make_started_run("one"), make_started_run("two", ids=built_elsewhere)], "x")
     assert (whole["exit_status"], whole["lacking"]) == (0, [])
     assert (whole["image_tags"], whole["images"], whole["stack"]) == (TAGS, {"lb1": "sha256:c"}, PROGRAMS)
-    assert merge([whole, make_started_run("three", ids=elsewhere_built)], "y")["exit_status"] == 0
+    assert merge([whole, make_started_run("three", ids=built_elsewhere)], "y")["exit_status"] == 0
 
 
 def test_runs_with_different_images_are_refused() -> None:
     newer = "rmqha/broker:3.10-ba9876543210"
     with pytest.raises(UserInputError, match="rmqha report merge: got the image of") as caught:
         merge([make_started_run("one"), make_started_run("two", {**TAGS, "rmq1": newer, "rmq2": newer})], "x")
-    assert f"got the image of rmq1, rmq2 is {OURS} in one and {newer} in two; expected" in str(caught.value)
+    assert f"got the image of rmq1, rmq2 is {SHIPPED_IMAGE} in one and {newer} in two; expected" in str(caught.value)
     assert "the same image tags (build a custom image once" in str(caught.value)
 
 
@@ -181,21 +185,21 @@ def test_mutable_tag_matches_only_with_the_same_image_id(own: str) -> None:
         )
 
 
-def test_a_stack_without_tags_is_not_merged_with_one_that_has_them() -> None:
+def test_runs_with_and_without_image_tags_are_not_merged() -> None:
     with pytest.raises(UserInputError, match="the list of image tags is recorded in one and not recorded in two"):
         merge([make_started_run("one"), make_started_run("two", {})], "x")
 
 
 def test_images_are_compared_only_among_runs_whose_stack_started() -> None:
-    never = manifest("never", scenario("n", "harness"))
-    whole = merge([never, make_started_run("one"), make_started_run("two")], "x")
+    not_started = manifest("never", scenario("n", "harness"))
+    whole = merge([not_started, make_started_run("one"), make_started_run("two")], "x")
     assert (whole["images"], whole["image_tags"], whole["stack"]) == (BUILT, TAGS, PROGRAMS)
     other = {**TAGS, "lb1": "rmqha/balancer:bookworm-ba9876543210"}
     with pytest.raises(UserInputError, match="the image of lb1 is"):
-        merge([never, make_started_run("one"), make_started_run("two", other)], "x")
+        merge([not_started, make_started_run("one"), make_started_run("two", other)], "x")
 
 
-def test_a_run_that_noted_no_code_is_not_merged_with_one_that_did() -> None:
+def test_runs_with_and_without_a_code_digest_are_not_merged() -> None:
     old = manifest("old", scenario("a"))
     del old["code_sha256"]
     with pytest.raises(UserInputError, match="the digest of the code is not recorded in old and recorded in new"):
@@ -203,9 +207,9 @@ def test_a_run_that_noted_no_code_is_not_merged_with_one_that_did() -> None:
 
 
 def test_merge_has_the_code_digests_of_all_runs(tmp_path: Path) -> None:
-    one = manifest("one", scenario("a"), code_sha256={"pytest-rmqha": "1", "a/test_a.py": "2"})
-    two = manifest("two", scenario("b"), code_sha256={"pytest-rmqha": "1", "b/test_b.py": "3"})
-    assert merge([one, two], "x")["code_sha256"] == {"pytest-rmqha": "1", "a/test_a.py": "2", "b/test_b.py": "3"}
+    first = manifest("one", scenario("a"), code_sha256={"pytest-rmqha": "1", "a/test_a.py": "2"})
+    second = manifest("two", scenario("b"), code_sha256={"pytest-rmqha": "1", "b/test_b.py": "3"})
+    assert merge([first, second], "x")["code_sha256"] == {"pytest-rmqha": "1", "a/test_a.py": "2", "b/test_b.py": "3"}
 
 
 # what -k and the like left out
@@ -216,28 +220,28 @@ def not_chosen(*nodeids: str) -> list[dict[str, Any]]:
 
 
 def test_test_deselected_in_one_run_is_supplied_by_another() -> None:
-    one = manifest("one", scenario("a"), left_out=not_chosen("b"))
-    two = manifest("two", scenario("b"), left_out=not_chosen("a"))
-    whole = merge([one, two], "x")
+    first = manifest("one", scenario("a"), left_out=not_chosen("b"))
+    second = manifest("two", scenario("b"), left_out=not_chosen("a"))
+    whole = merge([first, second], "x")
     assert (whole["exit_status"], whole["lacking"], whole["left_out"]) == (0, [], [])
 
 
 def test_test_deselected_by_every_differing_selection_is_missing() -> None:
-    one = manifest("one", scenario("a"), left_out=not_chosen("b", "c"))
-    two = manifest("two", scenario("b"), left_out=not_chosen("a", "c"))
-    whole = merge([one, two], "x")
+    first = manifest("one", scenario("a"), left_out=not_chosen("b", "c"))
+    second = manifest("two", scenario("b"), left_out=not_chosen("a", "c"))
+    whole = merge([first, second], "x")
     assert (whole["exit_status"], whole["lacking"]) == (1, [f"c: {NOT_CHOSEN}, and no run has it"])
-    assert [one["nodeid"] for one in whole["left_out"]] == ["c"]
+    assert [test["nodeid"] for test in whole["left_out"]] == ["c"]
 
 
 def test_runs_with_the_same_selection_need_only_that_selection() -> None:
     """Like a single run with that -k, the merge passes and lists the deselected tests."""
-    one = shard(1, scenario("a"), left_out=[in_other_shard("b", 2), *not_chosen("c")])
-    two = shard(2, scenario("b"), left_out=[in_other_shard("a", 1), *not_chosen("c")])
+    first = shard(1, scenario("a"), left_out=[in_other_shard("b", 2), *not_chosen("c")])
+    second = shard(2, scenario("b"), left_out=[in_other_shard("a", 1), *not_chosen("c")])
     alone = manifest("alone", scenario("a"), left_out=not_chosen("c"))
-    for whole in (merge([one, two], "x"), merge([alone], "x")):
+    for whole in (merge([first, second], "x"), merge([alone], "x")):
         assert (whole["exit_status"], whole["lacking"]) == (0, [])
-        assert [(one["nodeid"], one["reason"]) for one in whole["left_out"]] == [("c", NOT_CHOSEN)]
+        assert [(test["nodeid"], test["reason"]) for test in whole["left_out"]] == [("c", NOT_CHOSEN)]
 
 
 def test_run_merges_with_its_resumption_under_the_same_selection() -> None:
@@ -259,15 +263,15 @@ def test_run_merges_with_its_resumption_under_the_same_selection() -> None:
 @pytest.mark.parametrize("order", [1, -1])
 def test_different_selection_does_not_excuse_a_missing_test(other: dict[str, Any], order: int) -> None:
     runs = [manifest("one", scenario("a"), left_out=not_chosen("c")), other]
-    lacking = merge(runs[::order], "x")["lacking"]
-    assert any(sentence.startswith("c: ") and sentence.endswith("and no run has it") for sentence in lacking)
+    gaps = merge(runs[::order], "x")["lacking"]
+    assert any(sentence.startswith("c: ") and sentence.endswith("and no run has it") for sentence in gaps)
 
 
 def test_inapplicable_test_is_not_missing_when_deselected() -> None:
     profile = left_out("c", "profile gate has it not, nightly has")
     whole = merge([manifest("one", scenario("a"), left_out=not_chosen("c")), manifest("two", left_out=[profile])], "x")
     assert whole["lacking"] == []
-    assert [one["reason"] for one in whole["left_out"]] == ["requires --rmq-profile=nightly"]
+    assert [test["reason"] for test in whole["left_out"]] == ["requires --rmq-profile=nightly"]
 
 
 def test_a_run_is_named_once() -> None:
@@ -278,10 +282,10 @@ def test_a_run_is_named_once() -> None:
 # the command
 
 
-def save_manifest(reports: Path, one: dict[str, Any]) -> Path:
-    folder = reports / str(one["run"])
+def save_manifest(reports: Path, document: dict[str, Any]) -> Path:
+    folder = reports / str(document["run"])
     folder.mkdir(parents=True)
-    (folder / "manifest.json").write_text(json.dumps(one))
+    (folder / "manifest.json").write_text(json.dumps(document))
     return folder
 
 
@@ -295,11 +299,11 @@ def command(*arguments: str) -> int:
 
 
 def test_command_writes_and_prints_the_merged_result(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    one = save_manifest(tmp_path / "reports", shard(1, scenario("a"), left_out=[in_other_shard("b", 2)]))
+    first = save_manifest(tmp_path / "reports", shard(1, scenario("a"), left_out=[in_other_shard("b", 2)]))
     save_manifest(tmp_path / "reports", shard(2, scenario("b", "failed", ids=("N2",))))
-    into = tmp_path / "whole"
+    destination = tmp_path / "whole"
 
-    code = command(str(one), "run-2", "--reports", str(tmp_path / "reports"), "--into", str(into))
+    code = command(str(first), "run-2", "--reports", str(tmp_path / "reports"), "--into", str(destination))
 
     assert code == 1
     output = capsys.readouterr().out
@@ -307,10 +311,10 @@ def test_command_writes_and_prints_the_merged_result(tmp_path: Path, capsys: pyt
     assert "N2 failed: " in output
     assert "merged: 2 runs\n" in output
     assert output.splitlines()[-1].startswith("NOT SAFE: 1 promise failed (N2)")
-    assert json.loads((into / "manifest.json").read_text())["merged"] == ["run-1", "run-2"]
-    assert "manifest.json" in (into / "SHA256SUMS").read_text()
+    assert json.loads((destination / "manifest.json").read_text())["merged"] == ["run-1", "run-2"]
+    assert "manifest.json" in (destination / "SHA256SUMS").read_text()
     with pytest.raises(UserInputError, match="a new or empty folder"):
-        command(str(one), "--into", str(into))
+        command(str(first), "--into", str(destination))
 
 
 def test_a_folder_without_a_manifest_is_named(tmp_path: Path) -> None:
@@ -329,26 +333,26 @@ def test_manifests_are_listed_newest_first_and_invalid_ones_skipped(tmp_path: Pa
         (tmp_path / name / "manifest.json").write_text(text)
         with pytest.raises(UserInputError):
             read_manifest(tmp_path / name, asked_by="x")
-    assert [found.run for found in newest_first(tmp_path)] == ["run-3", "run-2", "run-1"]
+    assert [stored.run for stored in newest_first(tmp_path)] == ["run-3", "run-2", "run-1"]
     assert newest_first(tmp_path / "none") == []
 
 
 def test_records_with_fields_of_another_version_are_read() -> None:
-    one = scenario("a")
-    one["new"], one["measured"]["newer"] = 1, 2
-    (record,) = parse(manifest("x", one)).scenarios
+    stored = scenario("a")
+    stored["new"], stored["measured"]["newer"] = 1, 2
+    (record,) = parse(manifest("x", stored)).scenarios
     assert (record.ids, record.verdicts, record.measured.outage) == (("N1",), ("HELD x: y",), 1.5)
 
 
 @pytest.mark.parametrize(
-    ("one", "two", "status"),
+    ("first", "second", "status"),
     [("passed", "passed", 0), ("passed", "harness", 1), ("undecided", "passed", 1), ("passed", "failed", 1)],
 )
-def test_check_on_every_shard_must_pass_on_each(one: str, two: str, status: int) -> None:
-    whole = merge([shard(1, scenario("end", one)), shard(2, scenario("end", two))], "x")
+def test_check_on_every_shard_must_pass_on_each(first: str, second: str, status: int) -> None:
+    whole = merge([shard(1, scenario("end", first)), shard(2, scenario("end", second))], "x")
 
     assert whole["exit_status"] == status
-    assert [record["outcome"] for record in whole["scenarios"]] == [two if one == "passed" else one]
+    assert [record["outcome"] for record in whole["scenarios"]] == [second if first == "passed" else first]
 
 
 def test_resumed_shard_settles_its_own_tests() -> None:
@@ -366,10 +370,10 @@ def test_test_that_one_shard_missed_is_not_supplied_by_another() -> None:
 
 
 def test_merge_with_a_gap_is_not_safe(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    one = save_manifest(
+    first = save_manifest(
         tmp_path / "reports", shard(1, scenario("a"), left_out=[in_other_shard("b", 2)], promises=["N1", "N2"])
     )
-    assert command(str(one), "--into", str(tmp_path / "whole")) == 3
+    assert command(str(first), "--into", str(tmp_path / "whole")) == 3
     assert capsys.readouterr().out.splitlines()[-1] == (
         "INCOMPLETE: nothing failed, but 1 promise was left to other shards (N2); the merged runs leave gaps. "
         "Tested: the reference stack (3node). "
@@ -378,6 +382,6 @@ def test_merge_with_a_gap_is_not_safe(tmp_path: Path, capsys: pytest.CaptureFixt
 
 
 def test_files_count_as_skipped_unless_one_run_collected_all() -> None:
-    one, other = manifest("one", scenario("a"), narrowed=["only a.py was asked"]), manifest("two", scenario("b"))
-    assert merge([one], "x")["narrowed"] == ["only a.py was asked"]
-    assert merge([one, other], "x")["narrowed"] == []
+    first, other = manifest("one", scenario("a"), narrowed=["only a.py was asked"]), manifest("two", scenario("b"))
+    assert merge([first], "x")["narrowed"] == ["only a.py was asked"]
+    assert merge([first, other], "x")["narrowed"] == []

@@ -12,8 +12,8 @@ FAILED = "FAILED already in A: a verdict is never retried"
 PASSED = "passed already in A"
 
 
-def shard(run: str, index: int, *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
-    return manifest(run, *scenarios, shard={"index": index, "count": 2, "of": "x"}, **more)
+def shard(run: str, index: int, *scenarios: dict[str, Any], **fields: Any) -> dict[str, Any]:
+    return manifest(run, *scenarios, shard={"index": index, "count": 2, "of": "x"}, **fields)
 
 
 def whole(scenario_outcome: str, ids: tuple[str, ...] = ("G11",)) -> dict[str, Any]:
@@ -29,7 +29,7 @@ def test_failure_inherited_from_a_run_outside_the_merge_is_kept(order: int) -> N
     merged = merge([failing, manifest("C", scenario("a"))][::order], "x")
     assert merged["exit_status"] == 1
     assert merged["lacking"] == [f"a: {FAILED}, which is not among the runs"]
-    assert [(one["nodeid"], one["reason"]) for one in merged["left_out"]] == [("a", FAILED)]
+    assert [(test["nodeid"], test["reason"]) for test in merged["left_out"]] == [("a", FAILED)]
 
 
 def test_inherited_failure_absent_from_its_source_run_is_missing() -> None:
@@ -47,8 +47,8 @@ def test_another_shard_does_not_confirm_an_inherited_result(message: str) -> Non
 
 def test_inherited_pass_is_confirmed_by_its_run_or_the_same_stack() -> None:
     resumed = shard("two", 2, scenario("b"), left_out=[left_out("end", PASSED)])
-    for keeper in (shard("A", 2, scenario("end")), shard("again", 2, scenario("end"))):
-        merged = merge([shard("one", 1, scenario("end")), keeper, resumed], "x")
+    for other_run in (shard("A", 2, scenario("end")), shard("again", 2, scenario("end"))):
+        merged = merge([shard("one", 1, scenario("end")), other_run, resumed], "x")
         assert (merged["exit_status"], merged["lacking"], merged["left_out"]) == (0, [], [])
 
 
@@ -65,7 +65,7 @@ def test_missing_verdict_stays_missing_until_its_run_is_merged() -> None:
     later = manifest("D", scenario("a"), scenario("d"))
     assert merge([inner, later], "x")["lacking"] == [f"a: {FAILED}, which is not among the runs"]
     merged = merge([inner, manifest("A", scenario("a", "failed"))], "x")
-    assert (merged["lacking"], [one["outcome"] for one in merged["scenarios"]]) == ([], ["passed", "failed"])
+    assert (merged["lacking"], [record["outcome"] for record in merged["scenarios"]]) == ([], ["passed", "failed"])
 
 
 LACKING = {
@@ -115,8 +115,8 @@ def test_later_run_may_decide_what_merged_shards_left_undecided() -> None:
 
 
 def test_deselected_test_is_missing_in_a_nested_merge_too() -> None:
-    one = manifest("one", scenario("u", "undecided"), left_out=[left_out("c", NOT_CHOSEN)])
-    inner = merge([one, manifest("two", scenario("b"))], "inner")
+    first = manifest("one", scenario("u", "undecided"), left_out=[left_out("c", NOT_CHOSEN)])
+    inner = merge([first, manifest("two", scenario("b"))], "inner")
     message = [f"c: {NOT_CHOSEN}, and no run has it"]
     assert (inner["lacking"], merge([inner], "x")["lacking"]) == (message, message)
     assert merge([inner, manifest("three", scenario("u"), scenario("c"))], "x")["exit_status"] == 0

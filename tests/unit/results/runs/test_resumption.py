@@ -24,9 +24,9 @@ from tests.support.run_settings import make_settings
 IMAGES = {"broker": "rmqha/broker:3.10-0123456789ab", "balancer": "mine/balancer:latest"}
 
 
-def manifest(run: str, *scenarios: dict[str, Any], **more: Any) -> Manifest:
-    more["settings"] = {"disks": "auto", **more.get("settings", {})}
-    return manifests.parse(manifests.manifest(run, *scenarios, **{"images_asked": IMAGES, **more}))
+def manifest(run: str, *scenarios: dict[str, Any], **fields: Any) -> Manifest:
+    fields["settings"] = {"disks": "auto", **fields.get("settings", {})}
+    return manifests.parse(manifests.manifest(run, *scenarios, **{"images_asked": IMAGES, **fields}))
 
 
 @pytest.fixture(autouse=True)
@@ -63,7 +63,7 @@ def test_results_are_inherited_through_a_chain_of_resumes() -> None:
     assert resumed.failed == {"b": ("N2",)}
 
 
-def test_other_pass_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
+def test_pass_in_another_run_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
     wording = left_out("a", "FAILED already in zero: a verdict is never retried")
     resumed = resume(
         manifest("whole", scenario("a"), scenario("b"), left_out=[wording], not_reached=["b"]),
@@ -80,7 +80,7 @@ def test_other_pass_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "more", "wording"),
+    ("options", "fields", "wording"),
     [
         ({"seed": "6"}, {}, "seed was 5, here 6"),
         ({"seed": "5", "version": "4.3"}, {}, "version was 3.10, here 4.3"),
@@ -100,10 +100,10 @@ def test_other_pass_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
         ({"seed": "5"}, {"versions": {"pytest-rmqha": "0.2"}}, "pytest-rmqha was 0.2, here 0.1.0"),
     ],
 )
-def test_incompatible_run_is_refused(options: dict[str, str], more: dict[str, Any], wording: str) -> None:
+def test_incompatible_run_is_refused(options: dict[str, str], fields: dict[str, Any], wording: str) -> None:
     assert find_differences(manifest("one"), make_settings(seed="5"), "abc", CODE, IMAGES) == []
     with pytest.raises(UserInputError, match=f"--rmq-resume: got one; .*{wording}"):
-        resume(manifest("one", **more), make_settings(**options), "abc", CODE, IMAGES)
+        resume(manifest("one", **fields), make_settings(**options), "abc", CODE, IMAGES)
 
 
 def test_seed_defaults_to_that_of_the_resumed_run() -> None:
@@ -135,7 +135,7 @@ def test_the_digest_follows_the_files_that_members_read(tmp_path: Path) -> None:
     assert digest != compute_config_digest(make_settings(), load_configuration(make_settings(), shape))
     (tmp_path / "haproxy.cfg").write_text("global\n  daemon\n")
     assert digest != compute_config_digest(own, load_configuration(own, shape))
-    four = dataclasses.replace(own, version="4.3")
-    assert compute_config_digest(four, load_configuration(four, shape)) != compute_config_digest(
+    on_newer_series = dataclasses.replace(own, version="4.3")
+    assert compute_config_digest(on_newer_series, load_configuration(on_newer_series, shape)) != compute_config_digest(
         own, load_configuration(own, shape)
     )

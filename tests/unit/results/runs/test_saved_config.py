@@ -51,10 +51,10 @@ def test_the_text_is_kept_without_passwords(tmp_path: Path) -> None:
 
 def test_file_in_a_subfolder_is_saved_without_overwriting_another(tmp_path: Path) -> None:
     main = ConfigFile("rabbitmq.conf", Path("a"), "/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 20", 0o644)
-    more = ConfigFile("9.conf", Path("b"), "/etc/rabbitmq/conf.d/9.conf", b"default_pass = Sup3r", 0o644)
+    drop_in = ConfigFile("9.conf", Path("b"), "/etc/rabbitmq/conf.d/9.conf", b"default_pass = Sup3r", 0o644)
     other = ConfigFile("rabbitmq.conf", Path("c"), "/etc/rabbitmq/conf.d/rabbitmq.conf", b"heartbeat = 5", 0o644)
 
-    saved_config.keep(tmp_path, {"rmq1": [other, more, main]}, str)
+    saved_config.keep(tmp_path, {"rmq1": [other, drop_in, main]}, str)
 
     assert saved_config.read_saved_text(tmp_path, "rmq1", "rabbitmq.conf") == "heartbeat = 20\n"
     assert saved_config.read_saved_text(tmp_path, "rmq1", "9.conf") == "default_pass = ***\n"
@@ -81,13 +81,13 @@ def test_a_manifest_cannot_name_a_file_elsewhere(tmp_path: Path, member: str) ->
 
 
 def test_files_are_saved_even_if_the_stack_never_starts() -> None:
-    did: list[str] = []
+    calls: list[str] = []
 
     def up() -> None:
-        did.append("up")
+        calls.append("up")
         raise StackNotUp("rmq1 does not boot")
 
-    never = cast(Stack, SimpleNamespace(keep_files=lambda: did.append("kept"), up=up))
+    failing_stack = cast(Stack, SimpleNamespace(keep_files=lambda: calls.append("kept"), up=up))
     with pytest.raises(StackNotUp):
-        Stack.start(never, cast(Settings, SimpleNamespace(reuse=None)))
-    assert did == ["kept", "up"]
+        Stack.start(failing_stack, cast(Settings, SimpleNamespace(reuse=None)))
+    assert calls == ["kept", "up"]

@@ -32,7 +32,7 @@ def test_invalid_shard_is_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 7])
-def test_every_experiment_is_in_one_part_and_the_parts_are_about_equal(count: int) -> None:
+def test_each_experiment_is_in_one_shard_and_shards_are_balanced(count: int) -> None:
     parts = assign_shards(DURATIONS, count)
     loads = [sum(DURATIONS[name] for name, part in parts.items() if part == n) for n in range(1, count + 1)]
 
@@ -41,9 +41,9 @@ def test_every_experiment_is_in_one_part_and_the_parts_are_about_equal(count: in
     assert max(loads) <= 4 / 3 * max(sum(DURATIONS.values()) / count, *DURATIONS.values())
 
 
-def test_the_parts_do_not_depend_on_the_order() -> None:
-    backwards = dict(reversed(list(DURATIONS.items())))
-    assert assign_shards(backwards, 3) == assign_shards(DURATIONS, 3)
+def test_shards_do_not_depend_on_the_order_of_experiments() -> None:
+    reversed_durations = dict(reversed(list(DURATIONS.items())))
+    assert assign_shards(reversed_durations, 3) == assign_shards(DURATIONS, 3)
 
 
 def test_experiments_of_equal_cost_are_assigned_by_name() -> None:

@@ -46,7 +46,7 @@ nav:
       - contributing/architecture.md
   - In detail:
       - contributing/methods.md
-      - details/queues.md
+      - contributing/queues.md
       - details/workload.md
       - contributing/timing.md
       - details/copy.md

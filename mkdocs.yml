@@ -47,7 +47,7 @@ nav:
   - In detail:
       - contributing/methods.md
       - contributing/queues.md
-      - details/workload.md
+      - contributing/workload.md
       - contributing/timing.md
       - details/copy.md
       - details/images.md

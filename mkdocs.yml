@@ -61,5 +61,5 @@ nav:
       - details/campaigns.md
       - details/servers.md
       - contributing/parallel.md
-      - details/reports.md
+      - contributing/reports.md
       - contributing/stored-results.md

@@ -49,7 +49,7 @@ nav:
       - contributing/queues.md
       - contributing/workload.md
       - contributing/timing.md
-      - details/copy.md
+      - copy.md
       - details/images.md
       - details/deployments.md
       - details/configuration.md

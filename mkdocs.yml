@@ -51,7 +51,7 @@ nav:
       - contributing/timing.md
       - copy.md
       - details/images.md
-      - details/deployments.md
+      - contributing/importers.md
       - details/configuration.md
       - details/topologies.md
       - contributing/diagnosis.md

@@ -59,7 +59,7 @@ nav:
       - details/rollouts.md
       - details/applications.md
       - details/campaigns.md
-      - details/servers.md
+      - contributing/servers.md
       - contributing/parallel.md
       - contributing/reports.md
       - contributing/stored-results.md

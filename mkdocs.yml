@@ -56,7 +56,7 @@ nav:
       - details/topologies.md
       - contributing/diagnosis.md
       - contributing/fix-search.md
-      - details/rollouts.md
+      - contributing/procedures.md
       - details/applications.md
       - details/campaigns.md
       - contributing/servers.md

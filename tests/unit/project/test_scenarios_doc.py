@@ -79,3 +79,18 @@ def test_a_scenario_says_whether_it_runs_on_servers(generated: str) -> None:
 
     assert {name for name, word in servers.items() if word == "only"} == {"H1", "H2", "H3"}
     assert set(servers.values()) == {"yes", "no", "unused", "only"}
+
+
+def test_a_scenario_that_needs_a_request_is_not_listed_as_part_of_the_gate(generated: str) -> None:
+    profiles = {name: cells[2] for name, cells in read_first_rows(generated).items()}
+
+    assert profiles["L8"] == "`--campaign`"
+    assert profiles["L11"] == "`--replay`"
+    assert profiles["H1"] == "`rmqha accept`"
+    assert profiles["R9"] == "`rmqha upgrade`"
+
+
+def test_scenarios_that_run_only_on_servers_have_their_own_section(generated: str) -> None:
+    section = generated.partition(f"## {scenarios.SERVERS_HEADING}")[2]
+
+    assert list(read_first_rows(section)) == ["H1", "H2", "H3"]

@@ -36,7 +36,7 @@ ABOUT_MARKERS = """## Markers
 The other markers are valid only together with `rmq_scenario`. A marker on a module or class applies to all its
 tests."""
 
-ABOUT_OBJECTIVES = f"""## Objectives
+ABOUT_TIME_LIMITS = f"""## Time limits
 
 These are the default time limits in seconds; a number in parentheses is the stricter one for the reference stack.
 To set your own, use [an agreement](agreement.md). Unless you agree on a limit for it, a cold start may take
@@ -96,7 +96,7 @@ def format_page() -> str:
         f"`rmq_requires` accepts: {capabilities}.",
         "`rmq_slo` accepts these metrics, in seconds:",
         format_table(["metric", "description"], metric_rows),
-        ABOUT_OBJECTIVES,
+        ABOUT_TIME_LIMITS,
         format_table(["situation", "description", "limits"], situation_rows),
     ]
     return "\n\n".join(blocks) + "\n"

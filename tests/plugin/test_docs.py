@@ -17,7 +17,7 @@ from tests.plugin.conftest import CONFTEST, in_session
 from tests.support.doc_blocks import DOCS, Blocks, blocks
 
 SCENARIO = "writing-a-scenario.md"
-STACK = "details/topologies.md"
+STACK = "configuration.md"
 DISK_LIMIT = 500_000_000
 
 
@@ -124,5 +124,5 @@ def test_a_word_of_the_glossary_is_there_once_and_takes_one_line() -> None:
     glossary = (DOCS / "results.md").read_text(encoding="utf-8").partition("## Glossary")[2]
     rows = re.findall(r"^\| (.*?) \| (.*?) \|$", glossary, re.MULTILINE)
     words = [word for word, _ in rows if word != "term"]
-    assert {"objective", "deviation", "accepted", "promise", "demonstration", "experiment"} <= set(words)
+    assert {"time limit", "verdict", "result", "deviation", "promise", "demonstration", "experiment"} <= set(words)
     assert sorted(set(words)) == sorted(words)

@@ -1,7 +1,7 @@
 """Chooses the image that stands in for the user's brokers, and keeps its own defaults out of the result.
 
 The official image has upstream's broker, but settings of its own in conf.d. Debian's build has no settings, but a
-patched default. docs/details/images.md lists both.
+patched default. docs/copy.md lists both.
 """
 
 from __future__ import annotations

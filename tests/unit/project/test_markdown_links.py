@@ -53,6 +53,12 @@ def test_the_readme_links_to_every_page() -> None:
     assert linked == {page.name for page in ROOT.glob("docs/*.md")}
 
 
+def test_the_guide_for_contributors_links_to_each_of_its_pages() -> None:
+    index = DOCS / "contributing" / "index.md"
+
+    assert set(list_relative_links(index)) == {page.name for page in index.parent.glob("*.md") if page != index}
+
+
 def test_the_site_lists_every_page() -> None:
     navigation = yaml.safe_load((ROOT / "mkdocs.yml").read_text(encoding="utf-8"))["nav"]
     listed = re.findall(r"[\w/-]+\.md", str(navigation))

@@ -1,0 +1,53 @@
+"""The users' manual teaches one way to name a stack, and quotes the present figures of the mutation benchmark."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.support.doc_blocks import DOCS
+
+ROOT = DOCS.parent
+REFERENCE_PAGES = ("api.md", "commands.md", "compatibility.md", "configuration.md", "options.md")
+TEACHING_PAGES = [ROOT / "README.md", *sorted(page for page in DOCS.glob("*.md") if page.name not in REFERENCE_PAGES)]
+
+KIND_OPTION = re.compile(r"--(?:rmq-)?(?:config|topology|deployment)(?![\w-])")
+"""Matches ``--config`` and ``--rmq-deployment``, but not ``--config-base``."""
+PLAIN_PYTEST_OPTION = "--rmq-topology=3node"
+MUTANT_COUNTS = re.compile(r"Mutants \((\d+)\): (\d+) caught")
+"""Matches ``Mutants (68): 61 caught``."""
+
+
+def find_kind_options(text: str) -> list[str]:
+    return KIND_OPTION.findall(text.replace(PLAIN_PYTEST_OPTION, ""))
+
+
+@pytest.mark.parametrize("page", TEACHING_PAGES, ids=lambda page: page.name)
+def test_only_the_reference_names_the_kind_of_a_folder(page: Path) -> None:
+    options = find_kind_options(page.read_text(encoding="utf-8"))
+
+    assert options == [], "write 'rmqha COMMAND DIR', or link to configuration.md#naming-the-kind-of-a-folder"
+
+
+@pytest.mark.parametrize(
+    ("text", "options"),
+    [
+        ("rmqha verify --config my-config --topology=1node", ["--config", "--topology"]),
+        ("`--rmq-deployment`", ["--rmq-deployment"]),
+        ("rmqha verify new --config-base old --new-config newer", []),
+        ("pytest suites/ --rmq-topology=3node", []),
+    ],
+)
+def test_only_the_options_for_the_kind_of_a_folder_are_found(text: str, options: list[str]) -> None:
+    assert find_kind_options(text) == options
+
+
+def test_the_limits_quote_the_results_of_the_mutation_benchmark() -> None:
+    results = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8")
+    [(total, caught)] = MUTANT_COUNTS.findall(results)
+
+    page = " ".join((DOCS / "limits.md").read_text(encoding="utf-8").split())
+
+    assert f"benchmark of {total} configuration mistakes. A run catches {caught} of them" in page

@@ -1,7 +1,7 @@
 """Chapter 6, planned maintenance: the rehearsal of an upgrade (``rmqha upgrade``, ``--rmq-upgrade-to``).
 
 One experiment takes all steps. One test reports each step, and another the upgrade as a whole.
-See https://www.rabbitmq.com/docs/rolling-upgrade and docs/from-mirrored-to-quorum.md.
+See https://www.rabbitmq.com/docs/rolling-upgrade and docs/upgrading.md.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 # Three brokers and two balancers, each with haproxy, nginx, keepalived and rsyslog. Two VIPs: .45 for nginx, .46 for RabbitMQ.
-# docs/howto-2016.md says how to build the balancers' image.
+# README.md says how to build the balancers' image.
 name: howto-2016
 
 x-broker: &broker

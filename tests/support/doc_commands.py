@@ -51,7 +51,7 @@ class Command:
 
 def list_pages() -> list[str]:
     """Return the paths of the pages that have a command of ``rmqha``."""
-    files = [ROOT / "README.md", *sorted(DOCS.rglob("*.md"))]
+    files = [ROOT / "README.md", *sorted(DOCS.rglob("*.md")), *sorted(ROOT.glob("examples/*/README.md"))]
     pages = [file.relative_to(ROOT).as_posix() for file in files]
     return [page for page in pages if any(command.is_rmqha for command in read_commands(page))]
 

@@ -21,6 +21,7 @@ nav:
       - howto-2016.md
       - rollouts.md
       - ci.md
+      - upgrading.md
       - from-mirrored-to-quorum.md
       - servers.md
       - applications.md
@@ -33,33 +34,31 @@ nav:
       - commands.md
       - options.md
       - results.md
-      - configuration.md
+      - gate.md
       - scenarios.md
       - rules.md
-      - api.md
-      - compatibility.md
-  - Background:
-      - gate.md
+      - configuration.md
+      - copy.md
       - known-behaviour.md
       - client-libraries.md
-      - contributing/performance.md
+      - api.md
+      - compatibility.md
+  - For contributors:
+      - contributing/index.md
       - contributing/architecture.md
-  - In detail:
+      - contributing/importers.md
+      - contributing/containers.md
+      - contributing/servers.md
       - contributing/methods.md
       - contributing/queues.md
       - contributing/workload.md
       - contributing/timing.md
-      - copy.md
-      - details/images.md
-      - contributing/importers.md
-      - details/configuration.md
-      - details/topologies.md
       - contributing/diagnosis.md
       - contributing/fix-search.md
       - contributing/procedures.md
-      - details/applications.md
-      - details/campaigns.md
-      - contributing/servers.md
+      - contributing/upgrades.md
       - contributing/parallel.md
       - contributing/reports.md
       - contributing/stored-results.md
+      - contributing/performance.md
+      - contributing/observations.md

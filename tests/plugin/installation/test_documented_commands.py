@@ -53,6 +53,7 @@ PREPARING_PROGRAMS = ("cp", "mkdir", "sed")
 SAMPLE_RUNS = ("RUN", "SECOND_RUN")
 STAND_INS = {
     "my-stack": "examples/five-hosts",
+    "my-old-stack": "examples/upgrade/mirrored",
     "../deployed/my-stack": "examples/five-hosts",
     "rmqha-rendered": "examples/kubernetes/statefulset",
     "reports/RUN/schedules/episode-7.yaml": "examples/schedules/second-cut.yaml",

@@ -107,8 +107,7 @@ def run_export(arguments: argparse.Namespace) -> int:
 
     for name in sources:
         print(target / name)
-    store = f" --store {settings.store}" if settings.store else ""
-    print(f"next: rmqha config check {quote_operand(target)} --version {settings.version}{store}")
+    print(f"next: rmqha config check {quote_operand(target)}")
     return 0
 
 

@@ -25,7 +25,7 @@ def interpret_operand(path: str, typed: Collection[str], say: Callable[[str], No
     in_environment = [option.name for option in OPTIONS if os.environ.get(option.environment)]
     options = {"config": path, **exported.read_defaults(folder, [*typed, *in_environment])}
     words = " ".join(f"--{name}={shlex.quote(value)}" for name, value in options.items())
-    say(f"this folder was written by 'rmqha config export', so it is taken as {words}")
+    say(f"this folder has the marker of 'rmqha config export', so it is taken as {words}")
     return options
 
 

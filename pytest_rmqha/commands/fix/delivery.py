@@ -103,7 +103,8 @@ def _format_next_steps(request: Request, workspace: Workspace, outcome: SearchRe
     if outcome.comparison.worse:
         return []
     own_files = quote_operand(shorten(request.settings.own_files or request.folder))
-    subject = f"--config {own_files}" if request.is_config_folder else own_files
+    was_named_by_option = request.is_config_folder and request.arguments.path is None
+    subject = f"--config {own_files}" if was_named_by_option else own_files
     options = shlex.join(list_options(request.arguments, STACK_OPTIONS, short=True))
     verify_command = f"rmqha verify {subject} {options}".rstrip()
 

@@ -329,3 +329,16 @@ def test_run_without_a_result_gives_no_verdict_and_no_patch(stack, monkeypatch, 
 
     assert "no engine answers" in capsys.readouterr().err
     assert not Path("fix.patch").exists()
+
+
+@pytest.mark.parametrize("naming", [["mine"], ["--config", "mine"]], ids=["operand", "option"])
+def test_next_steps_name_an_exported_folder_as_the_user_did(tmp_path, monkeypatch, script_runs, capsys, naming):
+    monkeypatch.chdir(tmp_path)
+    assert main(["config", "export", "mine", "--version", "3.12"]) == 0
+    for balancer in ("lb1", "lb2"):
+        replace_text(tmp_path / "mine" / balancer / "keepalived.conf", "    nopreempt\n", "")
+    script_runs(fail_while_preempting)
+
+    main(["fix", *naming, "--version", "3.12"])
+
+    assert f"  rmqha verify {' '.join(naming)} --version" in capsys.readouterr().out

@@ -158,7 +158,7 @@ class TestConfigCheck:
         printed = capsys.readouterr().out.rpartition("next: rmqha ")[2]
 
         assert cli.main(shlex.split(printed)) == 0
-        assert "so it is taken as --config='my config'\n" in capsys.readouterr().err
+        assert "so it is taken as --config='my config' --version=4.3\n" in capsys.readouterr().err
 
     @pytest.mark.parametrize(
         "example", ["upgrade/quorum", "five-hosts", "kubernetes/operator", "kubernetes/operator/cluster.yaml"]

@@ -97,17 +97,17 @@ def implementation(request: pytest.FixtureRequest) -> Implementation:
     """Provide each implementation, once its health checks have found the dead server."""
     if request.param == "fake":
         return build_fake()
-    chosen: Implementation = request.getfixturevalue("balancer")
-    chosen.revive()
+    selected: Implementation = request.getfixturevalue("balancer")
+    selected.revive()
     await_match(
-        chosen.page.states,
+        selected.page.states,
         lambda states: states.get("brokers/dead") == "DOWN" and states.get("brokers/well") == "UP",
         what="the checks' first results",
         within=seconds(10),
         ignore=(ToolFailed,),
         every=0.1,
     )
-    return chosen
+    return selected
 
 
 def test_states_list_only_servers_by_backend(implementation: Implementation) -> None:
@@ -135,7 +135,7 @@ def test_silent_balancer_is_a_tool_failure_within_the_timeout(implementation: Im
         implementation.revive()
     await_match(
         implementation.page.states,
-        lambda s: s == before,
+        lambda states: states == before,
         what="the same states",
         within=seconds(10),
         ignore=(ToolFailed,),

@@ -53,7 +53,10 @@ def broker(small_run: SmallRun) -> Iterator[Implementation]:
     """Start a single broker as a run does, with the reference files and the harness's cookie and administrator."""
     password = secrets.token_urlsafe(12)
     folders = [shipped.compose_folder() / "reference", shipped.compose_folder() / "1node"]
-    files = [FileToPut(f.target, f.content, f.mode) for f in load_member_files(folders, SERVICE, "broker").values()]
+    files = [
+        FileToPut(file.target, file.content, file.mode)
+        for file in load_member_files(folders, SERVICE, "broker").values()
+    ]
     files.append(FileToPut("/var/lib/rabbitmq/.erlang.cookie", secrets.token_hex(16).encode(), 0o400))
     files.append(FileToPut("/run/rmqha/admin", password.encode(), 0o444))
     engine = small_run.engine
@@ -77,12 +80,12 @@ def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
     """Provide each implementation, with the empty vhost ``v``."""
     if request.param == "fake":
         fake = FakeApi([NAME])
-        chosen = Implementation(fake, lambda: setattr(fake, "mute", True), lambda: setattr(fake, "mute", False))
+        selected = Implementation(fake, lambda: setattr(fake, "mute", True), lambda: setattr(fake, "mute", False))
     else:
-        chosen = request.getfixturevalue("broker")
-    chosen.api.put_vhost("v")
-    yield chosen
-    chosen.api.delete_vhost("v")
+        selected = request.getfixturevalue("broker")
+    selected.api.put_vhost("v")
+    yield selected
+    selected.api.delete_vhost("v")
 
 
 @pytest.fixture
@@ -93,7 +96,7 @@ def api(implementation: Implementation) -> BrokerApi:
 def await_queues(api: BrokerApi, vhost: str | None, *names: str) -> None:
     """Wait until these queues are listed. The broker's lists come from a cache that lags by milliseconds."""
     await_match(
-        lambda: sorted(q["name"] for q in api.queues(vhost)),
+        lambda: sorted(queue["name"] for queue in api.queues(vhost)),
         lambda listed: listed == sorted(names),
         what=f"{names} in {vhost or 'all vhosts'}",
         within=seconds(5),
@@ -101,7 +104,7 @@ def await_queues(api: BrokerApi, vhost: str | None, *names: str) -> None:
 
 
 def test_a_node_sees_itself_running(api: BrokerApi) -> None:
-    assert [(n["name"], n["running"]) for n in api.nodes()] == [(NAME, True)]
+    assert [(node["name"], node["running"]) for node in api.nodes()] == [(NAME, True)]
 
 
 def test_a_missing_queue_is_a_key_error(api: BrokerApi) -> None:
@@ -109,7 +112,7 @@ def test_a_missing_queue_is_a_key_error(api: BrokerApi) -> None:
         api.queue("v", "nobody")
 
 
-@pytest.mark.parametrize("ask", [lambda a: a.queue("nowhere", "q"), lambda a: a.queues("nowhere")])
+@pytest.mark.parametrize("ask", [lambda client: client.queue("nowhere", "q"), lambda client: client.queues("nowhere")])
 def test_a_missing_vhost_is_a_key_error(api: BrokerApi, ask: Callable[[BrokerApi], object]) -> None:
     with pytest.raises(KeyError):
         ask(api)
@@ -142,7 +145,7 @@ def test_special_characters_in_names_are_preserved(api: BrokerApi) -> None:
 def test_a_quorum_queue_names_its_leader_and_members(api: BrokerApi) -> None:
     api.put_queue("v", "quorum", {"x-queue-type": "quorum"})
     queue = await_match(
-        lambda: api.queue("v", "quorum"), lambda q: q.get("leader") == NAME, what="a leader", within=seconds(10)
+        lambda: api.queue("v", "quorum"), lambda queue: queue.get("leader") == NAME, what="a leader", within=seconds(10)
     )
     assert (queue["members"], queue["type"]) == ([NAME], "quorum")
 
@@ -154,7 +157,11 @@ def test_declaring_the_same_queue_twice_succeeds(api: BrokerApi) -> None:
 
 
 @pytest.mark.parametrize(
-    "other", [lambda a: a.put_queue("v", "q", {"x-max-length": 5}), lambda a: a.put_queue("v", "q", {}, durable=False)]
+    "other",
+    [
+        lambda client: client.put_queue("v", "q", {"x-max-length": 5}),
+        lambda client: client.put_queue("v", "q", {}, durable=False),
+    ],
 )
 def test_redeclaring_a_queue_with_other_properties_fails(api: BrokerApi, other: Callable[[BrokerApi], None]) -> None:
     api.put_queue("v", "q", {})
@@ -184,7 +191,7 @@ def test_deleting_a_vhost_deletes_its_queues(api: BrokerApi) -> None:
 
 
 def test_definitions_name_the_vhosts(api: BrokerApi) -> None:
-    assert "v" in {v["name"] for v in api.definitions()["vhosts"]}
+    assert "v" in {vhost["name"] for vhost in api.definitions()["vhosts"]}
 
 
 def test_setup_requests_of_a_scenario_are_accepted(api: BrokerApi) -> None:
@@ -215,9 +222,9 @@ def test_an_action_on_a_missing_queue_is_refused(api: BrokerApi) -> None:
 
 
 QUESTIONS: dict[str, Callable[[BrokerApi], object]] = {
-    "get": lambda a: a.get("whoami", timeout=TIMEOUT),
-    "nodes": lambda a: a.nodes(),
-    "a missing queue": lambda a: a.queue("v", "nobody"),
+    "get": lambda client: client.get("whoami", timeout=TIMEOUT),
+    "nodes": lambda client: client.nodes(),
+    "a missing queue": lambda client: client.queue("v", "nobody"),
 }
 
 

@@ -62,7 +62,9 @@ class Client:
 
     def side(self) -> Implementation:
         self.engine.kill(SERVICE)
-        await_match(lambda: self.engine.state(SERVICE), lambda s: s == "exited", what="an old client's end", within=TEN)
+        await_match(
+            lambda: self.engine.state(SERVICE), lambda state: state == "exited", what="an old client's end", within=TEN
+        )
         self.engine.start(SERVICE)
         wire = Wire(self.engine.attach(SERVICE), lambda _event: None)
         wire.ask("hello", within=20)
@@ -83,9 +85,9 @@ def client(small_run: SmallRun) -> Iterator[Client]:
 
 @pytest.fixture(params=["fake", "real"])
 def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
-    chosen = build_fake() if request.param == "fake" else request.getfixturevalue("client").side()
-    yield chosen
-    chosen.close()
+    selected = build_fake() if request.param == "fake" else request.getfixturevalue("client").side()
+    yield selected
+    selected.close()
 
 
 def opened(wire: ClientWire) -> None:

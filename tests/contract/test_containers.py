@@ -47,7 +47,7 @@ def containers(request: pytest.FixtureRequest) -> Containers:
 def await_state(containers: Containers, state: str) -> None:
     await_match(
         lambda: containers.state(SERVICE),
-        lambda s: s == state,
+        lambda current: current == state,
         what=f"{SERVICE} {state}",
         within=seconds(10),
         every=0.05,
@@ -185,16 +185,16 @@ def test_log_outlives_the_process_and_can_be_tailed(containers: Containers) -> N
 
 
 QUESTIONS: dict[str, Callable[[Containers], object]] = {
-    "state": lambda c: c.state("nobody"),
-    "kill": lambda c: c.kill("nobody"),
-    "stop": lambda c: c.stop("nobody"),
-    "start": lambda c: c.start("nobody"),
-    "pause": lambda c: c.pause("nobody"),
-    "unpause": lambda c: c.unpause("nobody"),
-    "exec": lambda c: c.exec("nobody", "true"),
-    "must": lambda c: c.must("nobody", "true"),
-    "on_host_of": lambda c: c.on_host_of("nobody", "true"),
-    "logs": lambda c: c.logs("nobody"),
+    "state": lambda containers: containers.state("nobody"),
+    "kill": lambda containers: containers.kill("nobody"),
+    "stop": lambda containers: containers.stop("nobody"),
+    "start": lambda containers: containers.start("nobody"),
+    "pause": lambda containers: containers.pause("nobody"),
+    "unpause": lambda containers: containers.unpause("nobody"),
+    "exec": lambda containers: containers.exec("nobody", "true"),
+    "must": lambda containers: containers.must("nobody", "true"),
+    "on_host_of": lambda containers: containers.on_host_of("nobody", "true"),
+    "logs": lambda containers: containers.logs("nobody"),
 }
 
 

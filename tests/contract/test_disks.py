@@ -27,7 +27,7 @@ def run():
     yield name
     leftovers.take_down(name)
     await_match(
-        lambda: list_devices(name), lambda left: not left, what="the devices to be released", within=seconds(10)
+        lambda: list_devices(name), lambda devices: not devices, what="the devices to be released", within=seconds(10)
     )
 
 
@@ -120,7 +120,12 @@ def test_stall_blocks_a_write_and_ends_by_itself(disk):
     assert disks.is_stalled("writer")
     engine.must("writer", "touch", "/data/file", within=20)
 
-    await_match(lambda: disks.is_stalled("writer"), lambda on: not on, what="the stall to end", within=seconds(2))
+    await_match(
+        lambda: disks.is_stalled("writer"),
+        lambda is_stalled: not is_stalled,
+        what="the stall to end",
+        within=seconds(2),
+    )
 
 
 def test_helper_leaves_an_ordinary_volume_alone(disk):
@@ -147,4 +152,6 @@ def test_clean_releases_the_stalled_disk_of_a_killed_run():
     subprocess.run([sys.executable, "-m", "pytest_rmqha.cli", "clean", "--run", run], check=True)
 
     assert not leftovers.find_runs(run)
-    await_match(lambda: list_devices(run), lambda left: not left, what="the device to be released", within=seconds(10))
+    await_match(
+        lambda: list_devices(run), lambda devices: not devices, what="the device to be released", within=seconds(10)
+    )

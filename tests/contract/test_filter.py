@@ -65,9 +65,9 @@ def member(small_run: SmallRun) -> Iterator[Implementation]:
 
 @pytest.fixture(params=["fake", "real"])
 def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
-    chosen = build_fake() if request.param == "fake" else request.getfixturevalue("member")
-    yield chosen
-    chosen.clear()
+    selected = build_fake() if request.param == "fake" else request.getfixturevalue("member")
+    yield selected
+    selected.clear()
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ def test_rules_count_what_they_drop_until_they_are_lifted(implementation: Implem
         implementation.send()
         return implementation.filter.dropped()
 
-    await_match(after_one_more, lambda n: (n or 0) > 0, what="a dropped packet", within=seconds(10))
+    await_match(after_one_more, lambda count: (count or 0) > 0, what="a dropped packet", within=seconds(10))
     implementation.filter.lift()
     assert implementation.filter.dropped() is None
     implementation.filter.drop(DISCARD)

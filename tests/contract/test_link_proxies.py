@@ -52,13 +52,13 @@ class FakeProxies:
 
     def remove_toxic(self, proxy: str, toxic: str) -> None:
         toxics = self._known(proxy)["toxics"]
-        toxics[:] = [t for t in toxics if t["name"] != toxic]
+        toxics[:] = [entry for entry in toxics if entry["name"] != toxic]
 
     def find_disturbed(self, names: Sequence[str]) -> set[str]:
         return {name for name in names if not self.read(name)["enabled"] or self.toxics(name)}
 
     def toxics(self, proxy: str) -> tuple[str, ...]:
-        return tuple(t["name"] for t in self._known(proxy)["toxics"])
+        return tuple(entry["name"] for entry in self._known(proxy)["toxics"])
 
 
 @pytest.fixture(scope="module")
@@ -128,14 +128,14 @@ def test_proxies_closed_together_lose_their_toxics_and_reopen_unchanged(proxies:
 
     for _ in range(2):
         proxies.close(names)
-    assert [(proxies.read(n)["enabled"], proxies.toxics(n), proxies.read(n)["listen"]) for n in names] == [
-        (False, (), before[n]["listen"]) for n in names
+    assert [(proxies.read(name)["enabled"], proxies.toxics(name), proxies.read(name)["listen"]) for name in names] == [
+        (False, (), before[name]["listen"]) for name in names
     ]
 
     for name in names:
         proxies.enable(name, True)
-        again = proxies.read(name)
-        assert (again["enabled"], again["listen"], again["upstream"]) == (
+        reopened = proxies.read(name)
+        assert (reopened["enabled"], reopened["listen"], reopened["upstream"]) == (
             True,
             before[name]["listen"],
             before[name]["upstream"],

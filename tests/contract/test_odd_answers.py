@@ -37,7 +37,7 @@ ADAPTERS: dict[str, Callable[[int], object]] = {
 @contextlib.contextmanager
 def server(response: bytes | None) -> Iterator[int]:
     """Yield a port that sends ``response`` to its first caller and closes. With None, it never answers."""
-    over = threading.Event()
+    finished = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as listening:
         port: int = listening.getsockname()[1]
 
@@ -49,7 +49,7 @@ def server(response: bytes | None) -> Iterator[int]:
                     if response:
                         wire.sendall(response)
                     else:
-                        over.wait()
+                        finished.wait()
 
         thread = threading.Thread(target=serve, daemon=True)
         if response is None:
@@ -59,7 +59,7 @@ def server(response: bytes | None) -> Iterator[int]:
         try:
             yield port
         finally:
-            over.set()
+            finished.set()
             with contextlib.suppress(OSError):
                 listening.shutdown(socket.SHUT_RDWR)
             if thread.ident is not None:

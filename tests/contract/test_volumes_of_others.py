@@ -71,12 +71,12 @@ def project(small_run: SmallRun, user_volume: str, tmp_path: Path) -> Iterator[t
     document = read_config(file, {})
     label(document, owned(run))
     yield run, ComposeProject(f"rmqha-{run}", tmp_path, lambda: document)
-    for left in leftovers.find_runs(run):
-        leftovers.remove(left, lambda _: None)
+    for leftover in leftovers.find_runs(run):
+        leftovers.remove(leftover, lambda _: None)
 
 
 def list_volumes(client: Any, run: str) -> list[str]:
-    return [v.name for v in client.volumes.list() if run in v.name]
+    return [volume.name for volume in client.volumes.list() if run in volume.name]
 
 
 def clean(run: str) -> None:
@@ -94,7 +94,12 @@ def test_cleanup_removes_the_volumes_of_the_run_and_keeps_the_users(
     stack.create()
     stack.start()
     containers = client.containers.list(filters={"label": f"rmqha.run={run}"})
-    anonymous = [m["Name"] for c in containers for m in c.attrs["Mounts"] if m["Destination"] == "/anonymous"]
+    anonymous = [
+        mount["Name"]
+        for container in containers
+        for mount in container.attrs["Mounts"]
+        if mount["Destination"] == "/anonymous"
+    ]
     assert len(containers) == len(anonymous) == 2
     assert list_volumes(client, run) == [f"rmqha-{run}_own"]
 
@@ -102,7 +107,7 @@ def test_cleanup_removes_the_volumes_of_the_run_and_keeps_the_users(
 
     assert not list_volumes(client, run)
     assert not leftovers.find_runs(run)
-    assert not {v.name for v in client.volumes.list()} & set(anonymous)
+    assert not {volume.name for volume in client.volumes.list()} & set(anonymous)
     assert read_volume(small_run, user_volume, "cat /there/file") == CONTENT
 
 

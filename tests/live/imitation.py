@@ -45,10 +45,10 @@ def imitate(client: docker.DockerClient, line: str) -> None:
         tag, version = packages.tag, check_programs([packages])["broker"].split()[0]
     else:
         tag, version = f"rmqha/packages:{line}", OTHERS[line]
-        _put_another_broker_in(client, packages.tag, tag, version)
+        _replace_broker_version(client, packages.tag, tag, version)
     _build(client, plain(line), packages.suite, _read_context(OFFICIAL), {"PACKAGES": tag, "RABBITMQ_VERSION": version})
-    more = {"Dockerfile": (OFFICIAL / "management" / "Dockerfile").read_bytes()}
-    _build(client, management(line), packages.suite, more, {"PLAIN": plain(line)})
+    extra_files = {"Dockerfile": (OFFICIAL / "management" / "Dockerfile").read_bytes()}
+    _build(client, management(line), packages.suite, extra_files, {"PLAIN": plain(line)})
 
 
 def imitate_balancer(client: docker.DockerClient, program: str) -> None:
@@ -63,7 +63,7 @@ def _read_context(folder: Path) -> dict[str, bytes]:
     return {file.name: file.read_bytes() for file in folder.iterdir() if file.is_file()}
 
 
-def _put_another_broker_in(client: docker.DockerClient, packages: str, tag: str, version: str) -> None:
+def _replace_broker_version(client: docker.DockerClient, packages: str, tag: str, version: str) -> None:
     with tempfile.TemporaryDirectory() as place:
         tree = Path(place) / "tree"
         fetch = ["micromamba", "create", "-y", "-q", "-p", str(tree), "--relocate-prefix", PLACE, "-c", "conda-forge"]

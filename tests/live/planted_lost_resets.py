@@ -25,7 +25,12 @@ def find_publisher_port(stage):
 
 @contextlib.contextmanager
 def drop_resets(stage, workload):
-    await_match(lambda: workload.progress()[PUBLISHER][0], lambda n: n > 150, what="confirms", within=seconds(20))
+    await_match(
+        lambda: workload.progress()[PUBLISHER][0],
+        lambda confirmed: confirmed > 150,
+        what="confirms",
+        within=seconds(20),
+    )
     drops = stage.stack.filter_on(CLIENT)
     drops.drop([("input", f"tcp dport {find_publisher_port(stage)} tcp flags & rst == rst")])
     try:

@@ -108,8 +108,8 @@ def cut_the_returning_proxy_off_from_the_brokers(patch):
         threading.Timer(20, proxy.filter.lift).start()
 
     def time_return(stage, workload, proxy, original=outage.start_and_time_confirm):
-        with patch.context() as once:
-            once.setattr(Balancer, "start", start_and_cut)
+        with patch.context() as temporary_patch:
+            temporary_patch.setattr(Balancer, "start", start_and_cut)
             return original(stage, workload, proxy)
 
     patch.setattr(outage, "start_and_time_confirm", time_return)

@@ -64,14 +64,14 @@ USED = (
 class Watched:
     """What HAProxy reported about the candidates.
 
-    ``downs`` has the monotonic time, the candidate and the broker of each change to DOWN. ``took`` has the milliseconds
-    of each candidate's latest checks.
+    ``downs`` has the monotonic time, the candidate and the broker of each change to DOWN. ``durations`` has the
+    milliseconds of each candidate's latest checks.
     """
 
     address: str
     downs: list[tuple[float, str, str]] = field(default_factory=list)
-    took: dict[str, list[int]] = field(default_factory=dict)
-    over: threading.Event = field(default_factory=threading.Event)
+    durations: dict[str, list[int]] = field(default_factory=dict)
+    finished: threading.Event = field(default_factory=threading.Event)
 
     def states(self, column: str = "status") -> dict[str, str]:
         text = requests.get(f"http://{self.address}:{PAGE}/;csv", timeout=3).text
@@ -79,16 +79,16 @@ class Watched:
 
     def watch(self) -> None:
         before: dict[str, str] = {}
-        while not self.over.wait(0.2):
+        while not self.finished.wait(0.2):
             try:
-                now, took = self.states(), self.states("check_duration")
+                now, durations = self.states(), self.states("check_duration")
             except requests.RequestException:
                 continue
             for server, state in now.items():
                 candidate, broker = server.split("/")
                 if state == "DOWN" and before.get(server, "UP") != "DOWN":
                     self.downs.append((time.monotonic(), candidate, broker))
-                self.took.setdefault(candidate, []).append(int(took.get(server) or 0))
+                self.durations.setdefault(candidate, []).append(int(durations.get(server) or 0))
             before = now
 
 
@@ -98,37 +98,39 @@ def watched(rmq_stage: Stage) -> Iterator[Watched]:
     queue = stage.quorum(CANDIDATE, home=stage.cluster.nodes[0])
     workload = stage.workload(queue)
     stage.cluster.any_answering().api.put_user(workload.access.user, workload.access.password, tags="administrator")
-    text = configuration(candidates(workload.access, queue), {n.service: n.address for n in stage.cluster.nodes}, PAGE)
+    text = configuration(
+        candidates(workload.access, queue), {node.service: node.address for node in stage.cluster.nodes}, PAGE
+    )
     lb.containers.must(
         lb.service, "sh", "-c", f"cat >/tmp/candidates.cfg <<'END'\n{text}END\nhaproxy -D -f /tmp/candidates.cfg"
     )
     observations = Watched(lb.address)
     await_match(
         lambda: set(observations.states().values()),
-        lambda s: s == {"UP"},
+        lambda states: states == {"UP"},
         what="every candidate UP",
         within=seconds(20),
     )
     thread = threading.Thread(target=observations.watch, daemon=True)
     thread.start()
     yield observations
-    observations.over.set()
+    observations.finished.set()
     lb.containers.must(lb.service, "pkill", "-f", "candidates.cfg")
 
 
 def read_cpu_seconds(stage: Stage) -> float:
     """Return the CPU time that the brokers have used."""
-    return sum(int(n.containers.must(n.service, "sh", "-c", USED)) for n in stage.cluster.nodes) / 1e9
+    return sum(int(node.containers.must(node.service, "sh", "-c", USED)) for node in stage.cluster.nodes) / 1e9
 
 
 def measure_costs(stage: Stage, watched: Watched, names: list[str]) -> dict[str, float]:
     """Return the milliseconds of CPU time per second that each candidate costs the brokers."""
     lb = stage.balancers[1]
 
-    def used(only: str) -> float:
+    def used(name_filter: str) -> float:
         for name in names:
-            act = "enable" if name == only else "disable"
-            orders = "".join(f"{act} health {name}/{n.service}\n" for n in stage.cluster.nodes)
+            act = "enable" if name == name_filter else "disable"
+            orders = "".join(f"{act} health {name}/{node.service}\n" for node in stage.cluster.nodes)
             for order in orders.splitlines():
                 lb.containers.must(lb.service, "sh", "-c", f"echo '{order}' | socat - /tmp/candidates.sock")
         time.sleep(1)
@@ -178,7 +180,10 @@ def test_recommended_check_drains_only_the_isolated_broker(
         for name in names:
             rows[name][f"{target} {head}"] = format_downs(downs, name, victim.service, started_at)
         await_match(
-            lambda: set(watched.states().values()), lambda s: s == {"UP"}, what="all UP again", within=seconds(60)
+            lambda: set(watched.states().values()),
+            lambda states: states == {"UP"},
+            what="all UP again",
+            within=seconds(60),
         )
     write_table(rows, costs, false_alarms, watched, confirmed)
     judge(
@@ -230,10 +235,9 @@ def write_table(
         "|---" * (len(heads) + 4) + "|",
     ]
     for name, cells in rows.items():
-        took = sorted(watched.took.get(name, [0]))
-        middle = took[len(took) // 2]
-        lines.append(
-            f"| {name} | {' | '.join(cells[h] for h in heads)} | {false_alarms[name]} | {middle} | {costs[name]:.0f} |"
-        )
+        durations = sorted(watched.durations.get(name, [0]))
+        median = durations[len(durations) // 2]
+        columns = " | ".join(cells[head] for head in heads)
+        lines.append(f"| {name} | {columns} | {false_alarms[name]} | {median} | {costs[name]:.0f} |")
     TABLE.parent.mkdir(exist_ok=True)
     TABLE.write_text("\n".join(lines) + "\n", encoding="utf-8")

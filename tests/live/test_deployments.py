@@ -112,7 +112,9 @@ def verify(folder, files, *options):
     """Return scenario id -> its record in the manifest, after checking that the deployment was only read."""
     deployment = write(folder / "shop", files)
     records = run_suites(folder, f"--rmq-deployment={deployment}", *options)
-    assert {str(p.relative_to(deployment)): p.read_text() for p in deployment.rglob("*") if p.is_file()} == files
+    assert {
+        str(path.relative_to(deployment)): path.read_text() for path in deployment.rglob("*") if path.is_file()
+    } == files
     return records
 
 
@@ -136,14 +138,14 @@ def test_keepalived_beside_each_proxy_moves_the_vip(tmp_path, broker_image):
 
 
 def test_brokers_with_a_user_and_proxy_with_an_official_error_page_pass(tmp_path, broker_image):
-    own = (
+    user_settings = (
         '  user: "1000:1000"\n  platform: linux/s390x\n'
         "  volumes: [./rabbitmq:/etc/rabbitmq, ./data:/var/lib/rabbitmq/mnesia]"
     )
     page = "  mode tcp\n  errorfile 503 /usr/local/etc/haproxy/errors/503.http\n"
     files = {
         **SIDECARS,
-        "compose.yaml": SIDECARS["compose.yaml"].replace("  volumes: [./rabbitmq:/etc/rabbitmq]", own),
+        "compose.yaml": SIDECARS["compose.yaml"].replace("  volumes: [./rabbitmq:/etc/rabbitmq]", user_settings),
         "haproxy.cfg": SIDECARS["haproxy.cfg"].replace("  mode tcp\n", page),
     }
     (write(tmp_path / "shop", files) / "rabbitmq/rabbitmq.conf").chmod(0o600)

@@ -29,13 +29,13 @@ def test_latency_before_the_vip_delays_clients_until_it_is_healed(rmq_stage: Sta
     before = measure_connect(rmq_stage)
 
     with rmq_stage.chaos.inject(_in_use(rmq_stage, detour)):
-        through = measure_connect(rmq_stage)
+        delayed = measure_connect(rmq_stage)
         with rmq_stage.chaos.inject(faults.slowed(detour, milliseconds=150)):
             slow = measure_connect(rmq_stage)
-        again = measure_connect(rmq_stage)
+        healed = measure_connect(rmq_stage)
     after = measure_connect(rmq_stage)
 
-    assert max(before, through, again, after) < 1.0, (before, through, again, after)
+    assert max(before, delayed, healed, after) < 1.0, (before, delayed, healed, after)
     assert slow > before + 5 * 0.3, "a connection takes more than five round trips"
 
 
@@ -45,17 +45,19 @@ def test_cut_between_a_balancer_and_a_broker_affects_only_that_balancer(rmq_stag
     detour = rmq_stage.detour_between(first, broker)
 
     with rmq_stage.chaos.inject(faults.detoured(detour)):
-        await_match(lambda: first.sees(broker), lambda s: s == {"UP"}, what="UP by the detour", within=seconds(10))
+        await_match(
+            lambda: first.sees(broker), lambda states: states == {"UP"}, what="UP by the detour", within=seconds(10)
+        )
         with rmq_stage.chaos.inject(faults.cut(detour, silently=True)):
             states = await_match(
                 lambda: first.backends()[f"amqp_brokers/{broker}"],
-                lambda s: s == "DOWN",
+                lambda state: state == "DOWN",
                 what=f"{broker} DOWN on {first}",
                 within=seconds(15),
             )
-            elsewhere = second.backends()[f"amqp_brokers/{broker}"]
+            other_state = second.backends()[f"amqp_brokers/{broker}"]
 
-    assert (states, elsewhere) == ("DOWN", "UP")
+    assert (states, other_state) == ("DOWN", "UP")
 
 
 def _in_use(stage: Stage, detour: Detour) -> faults.Fault:

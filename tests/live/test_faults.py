@@ -37,7 +37,7 @@ def speaks_amqp(address: str, timeout: float = 2.0) -> bool:
 
 def measure_round_trip(stage: Stage, a: Node, b: Node) -> float:
     """Return the seconds that epmd takes to answer over the link from a to b, or infinity."""
-    link = next(x for x in stage.links.all if (x.source, x.target) == (a, b))
+    link = next(candidate for candidate in stage.links.all if (candidate.source, candidate.target) == (a, b))
     start = time.monotonic()
     return time.monotonic() - start if network.epmd_answers(link, timeout=3) else float("inf")
 
@@ -58,58 +58,71 @@ class Case:
 
 
 def amqp_of(number: int) -> Callable[[Stage], bool]:
-    return lambda s: speaks_amqp(s.cluster.nodes[number].address)
+    return lambda stage: speaks_amqp(stage.cluster.nodes[number].address)
 
 
 def link_of(a: int, b: int, at_most: float = 0.1) -> Callable[[Stage], bool]:
-    return lambda s: measure_round_trip(s, s.cluster.nodes[a], s.cluster.nodes[b]) < at_most
+    return lambda stage: measure_round_trip(stage, stage.cluster.nodes[a], stage.cluster.nodes[b]) < at_most
 
 
-def other(s: Stage) -> Any:
-    return s.vip.other(s.vip.holder())
+def other(stage: Stage) -> Any:
+    return stage.vip.other(stage.vip.holder())
 
 
 CASES = {
-    "killed": Case(lambda s: node.killed(s.cluster, s.cluster.nodes[2]), amqp_of(2)),
-    "stopped": Case(lambda s: node.stopped(s.cluster, s.cluster.nodes[2]), amqp_of(2)),
-    "app_stopped": Case(lambda s: node.app_stopped(s.cluster, s.cluster.nodes[2]), amqp_of(2)),
-    "frozen": Case(lambda s: node.frozen(s.cluster, s.cluster.nodes[2]), amqp_of(2)),
-    "restarted": Case(lambda s: node.restarted(s.cluster, s.cluster.nodes[2]), amqp_of(2)),
-    "isolated cleanly": Case(lambda s: network.isolated(s.cluster, s.links, s.cluster.nodes[2]), link_of(0, 2)),
+    "killed": Case(lambda stage: node.killed(stage.cluster, stage.cluster.nodes[2]), amqp_of(2)),
+    "stopped": Case(lambda stage: node.stopped(stage.cluster, stage.cluster.nodes[2]), amqp_of(2)),
+    "app_stopped": Case(lambda stage: node.app_stopped(stage.cluster, stage.cluster.nodes[2]), amqp_of(2)),
+    "frozen": Case(lambda stage: node.frozen(stage.cluster, stage.cluster.nodes[2]), amqp_of(2)),
+    "restarted": Case(lambda stage: node.restarted(stage.cluster, stage.cluster.nodes[2]), amqp_of(2)),
+    "isolated cleanly": Case(
+        lambda stage: network.isolated(stage.cluster, stage.links, stage.cluster.nodes[2]), link_of(0, 2)
+    ),
     "isolated silently": Case(
-        lambda s: network.isolated(s.cluster, s.links, s.cluster.nodes[2], silently=True), link_of(2, 1)
+        lambda stage: network.isolated(stage.cluster, stage.links, stage.cluster.nodes[2], silently=True), link_of(2, 1)
     ),
     "pair cut": Case(
-        lambda s: network.pair_cut(s.cluster, s.links, s.cluster.nodes[0], s.cluster.nodes[1]), link_of(0, 1)
+        lambda stage: network.pair_cut(stage.cluster, stage.links, stage.cluster.nodes[0], stage.cluster.nodes[1]),
+        link_of(0, 1),
     ),
     "one way": Case(
-        lambda s: network.one_way_cut(s.cluster, s.links, s.cluster.nodes[0], s.cluster.nodes[1]), link_of(0, 1)
+        lambda stage: network.one_way_cut(stage.cluster, stage.links, stage.cluster.nodes[0], stage.cluster.nodes[1]),
+        link_of(0, 1),
     ),
     "latency": Case(
-        lambda s: network.slowed(s.cluster, s.links.between(s.cluster.nodes[0], s.cluster.nodes[1]), milliseconds=200),
+        lambda stage: network.slowed(
+            stage.cluster, stage.links.between(stage.cluster.nodes[0], stage.cluster.nodes[1]), milliseconds=200
+        ),
         link_of(0, 1),
     ),
     "rate": Case(
-        lambda s: network.narrowed(
-            s.cluster, s.links.between(s.cluster.nodes[0], s.cluster.nodes[1]), kilobytes_per_second=1
+        lambda stage: network.narrowed(
+            stage.cluster, stage.links.between(stage.cluster.nodes[0], stage.cluster.nodes[1]), kilobytes_per_second=1
         ),
         link_of(0, 1, at_most=0.02),
     ),
     "unplugged": Case(
-        lambda s: network.unplugged(
-            other(s).service, other(s).filter, gone=lambda: page_answers(s, 0) and page_answers(s, 1)
+        lambda stage: network.unplugged(
+            other(stage).service, other(stage).filter, gone=lambda: page_answers(stage, 0) and page_answers(stage, 1)
         ),
-        lambda s: page_answers(s, 0) and page_answers(s, 1),
+        lambda stage: page_answers(stage, 0) and page_answers(stage, 1),
     ),
-    "balancer killed": Case(lambda s: vip.killed(s.balancers[0], s.vip), lambda s: page_answers(s, 0)),
-    "haproxy killed": Case(lambda s: vip.haproxy_killed(s.balancers[1], s.vip), lambda s: page_answers(s, 1)),
-    "haproxy frozen": Case(lambda s: vip.haproxy_frozen(s.balancers[0], s.vip), lambda s: page_answers(s, 0)),
+    "balancer killed": Case(
+        lambda stage: vip.killed(stage.balancers[0], stage.vip), lambda stage: page_answers(stage, 0)
+    ),
+    "haproxy killed": Case(
+        lambda stage: vip.haproxy_killed(stage.balancers[1], stage.vip), lambda stage: page_answers(stage, 1)
+    ),
+    "haproxy frozen": Case(
+        lambda stage: vip.haproxy_frozen(stage.balancers[0], stage.vip), lambda stage: page_answers(stage, 0)
+    ),
     "whole cluster stopped": Case(
-        lambda s: whole.stopped_whole(s.cluster, stop=s.cluster.nodes, start=s.cluster.nodes[::-1]),
-        lambda s: any(speaks_amqp(n.address) for n in s.cluster.nodes),
+        lambda stage: whole.stopped_whole(stage.cluster, stop=stage.cluster.nodes, start=stage.cluster.nodes[::-1]),
+        lambda stage: any(speaks_amqp(broker.address) for broker in stage.cluster.nodes),
     ),
     "everything killed": Case(
-        lambda s: whole.killed_whole(s.cluster), lambda s: any(speaks_amqp(n.address) for n in s.cluster.nodes)
+        lambda stage: whole.killed_whole(stage.cluster),
+        lambda stage: any(speaks_amqp(broker.address) for broker in stage.cluster.nodes),
     ),
 }
 
@@ -154,8 +167,10 @@ def test_a_killed_keepalived_leaves_two_holders_until_it_is_healed(rmq_stage: St
 
 
 CLEAN_CUTS: dict[str, Callable[[Stage], Fault]] = {
-    "isolated": lambda s: network.isolated(s.cluster, s.links, s.cluster.nodes[2]),
-    "pair cut": lambda s: network.pair_cut(s.cluster, s.links, s.cluster.nodes[0], s.cluster.nodes[1]),
+    "isolated": lambda stage: network.isolated(stage.cluster, stage.links, stage.cluster.nodes[2]),
+    "pair cut": lambda stage: network.pair_cut(
+        stage.cluster, stage.links, stage.cluster.nodes[0], stage.cluster.nodes[1]
+    ),
 }
 
 
@@ -168,7 +183,7 @@ def test_all_ends_of_a_clean_cut_notice_it_at_the_same_time(rmq_stage: Stage, na
 
     with rmq_stage.chaos.inject(fault):
         time.sleep(2)
-    started_at = next(e.at for e in rmq_stage.events if e.kind == "fault.injected")
+    started_at = next(event.at for event in rmq_stage.events if event.kind == "fault.injected")
 
     rmq_stage.stack.note_changes(started_at, rmq_stage.cluster.vhost)
     noticed: dict[str, float] = {}

@@ -40,7 +40,7 @@ def client() -> docker.DockerClient:
 
 @pytest.fixture(scope="module")
 def link_proxy() -> ImageSpec:
-    spec = next(each for each in image_specs("3.10", {}) if each.role == "toxiproxy")
+    spec = next(spec for spec in image_specs("3.10", {}) if spec.role == "toxiproxy")
     require_present([spec])
     return spec
 
@@ -202,19 +202,19 @@ def test_an_image_in_the_registry_is_pulled_and_labelled(
 def test_user_image_is_pulled_through_the_prefix_and_keeps_its_name(
     client: docker.DockerClient, registry: str, link_proxy: ImageSpec
 ) -> None:
-    own = replace(link_proxy, tag="team/own:1", override="team/own:1")
+    user_image = replace(link_proxy, tag="team/own:1", override="team/own:1")
     try:
-        ensure([own], registry=None, say=print, puller=Puller(registry, print, failed_registries={}))
-        assert require_present([own]) == {"toxiproxy": "team/own:1"}
+        ensure([user_image], registry=None, say=print, puller=Puller(registry, print, failed_registries={}))
+        assert require_present([user_image]) == {"toxiproxy": "team/own:1"}
     finally:
         _forget(client, "team/own:1", f"{registry}/team/own:1")
 
 
 def test_missing_user_image_is_a_clear_error(registry: str, link_proxy: ImageSpec) -> None:
-    own = replace(link_proxy, tag="team/none:1", override="team/none:1")
+    user_image = replace(link_proxy, tag="team/none:1", override="team/none:1")
     puller = Puller(registry, print, failed_registries={})
     with pytest.raises(UserInputError, match=r"toxiproxy image: got team/none:1"):
-        ensure([own], registry=None, say=print, puller=puller)
+        ensure([user_image], registry=None, say=print, puller=puller)
     assert not puller.failed_registries, "the registry answered: it may have other images"
 
 
@@ -265,6 +265,6 @@ def test_refusing_registry_causes_no_delay(
 
 
 def test_checking_for_an_image_never_pulls_it(registry: str, link_proxy: ImageSpec) -> None:
-    own = replace(link_proxy, tag=f"{registry}/team/own:1", override=f"{registry}/team/own:1")
+    user_image = replace(link_proxy, tag=f"{registry}/team/own:1", override=f"{registry}/team/own:1")
     with pytest.raises(UserInputError, match=r"got no .* on the engine"):
-        require_present([own])
+        require_present([user_image])

@@ -39,10 +39,10 @@ def read_manifest(reports: Path) -> dict[str, Any]:
     return manifest
 
 
-def started_run(reports: Path, *more: str) -> subprocess.Popen[str]:
+def started_run(reports: Path, *options: str) -> subprocess.Popen[str]:
     command = [
         sys.executable, "-m", "pytest", "suites", "-k", SCENARIO, f"--rmq-reports={reports}", "-p", "no:cacheprovider",
-        f"--junitxml={reports}/junit.xml", *more,
+        f"--junitxml={reports}/junit.xml", *options,
     ]  # fmt: skip
     return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
@@ -59,7 +59,9 @@ def await_moment(moment: str, reports: Path) -> None:
         containers = client.containers.list(all=True, filters={"label": "rmqha.run"}, ignore_removed=True)
         if moment == "bring-up" and containers:
             return
-        if moment == "fault" and any(c.status == "exited" and "-lb" in c.name for c in containers):
+        if moment == "fault" and any(
+            container.status == "exited" and "-lb" in container.name for container in containers
+        ):
             return
         if moment == "teardown" and list(reports.glob("*/timeline.jsonl")) and containers:
             return
@@ -80,14 +82,14 @@ def unrelated_container() -> Iterator[str]:
     container.remove(force=True)
 
 
-@pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("stop_signal", [signal.SIGINT, signal.SIGTERM])
 @pytest.mark.parametrize("moment", MOMENTS)
 def test_an_interrupted_run_leaves_nothing_and_keeps_its_evidence(
-    tmp_path: Path, how: signal.Signals, moment: str, unrelated_container: str
+    tmp_path: Path, stop_signal: signal.Signals, moment: str, unrelated_container: str
 ) -> None:
     run = started_run(tmp_path)
     await_moment(moment, tmp_path)
-    run.send_signal(how)
+    run.send_signal(stop_signal)
     output, _ = run.communicate(timeout=150)
 
     assert run.returncode != 0, output[-2000:]
@@ -120,27 +122,30 @@ def killed_run(moment: str, reports: Path) -> set[str]:
     await_moment(moment, reports)
     run.kill()
     run.communicate(timeout=30)
-    left = set(list_leftovers())
-    assert left, "the run left nothing: there was nothing to clean"
+    leftovers = set(list_leftovers())
+    assert leftovers, "the run left nothing: there was nothing to clean"
     assert read_manifest(reports)["unfinished"]
     kept, *_ = [*reports.glob(f"*/{JOURNAL}"), *reports.glob("*/timeline.jsonl")]
     events = [json.loads(line)["kind"] for line in kept.read_text().splitlines()]
     assert "wait.begin" in events and ("fault.injected" in events or moment == "bring-up")
-    return left
+    return leftovers
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
 def test_next_run_removes_only_the_leftovers_of_a_killed_run(
     tmp_path: Path, moment: str, unrelated_container: str
 ) -> None:
-    left = killed_run(moment, tmp_path / "killed")
+    leftovers = killed_run(moment, tmp_path / "killed")
 
     following = started_run(tmp_path / "following")
     try:
         remaining = await_match(
-            list_leftovers, lambda names: bool(set(names) - left), what="something of the next run", within=seconds(120)
+            list_leftovers,
+            lambda names: bool(set(names) - leftovers),
+            what="something of the next run",
+            within=seconds(120),
         )
-        assert not left & set(remaining)
+        assert not leftovers & set(remaining)
     finally:
         following.send_signal(signal.SIGINT)
         output, _ = following.communicate(timeout=150)

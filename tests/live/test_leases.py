@@ -16,17 +16,18 @@ STARTED: dict[str, dict[str, str]] = {}
 def _read_strategies(stage: Stage) -> set[str]:
     """Ask each running broker for its ``cluster_partition_handling``."""
     ask = "{ok, S} = application:get_env(rabbit, cluster_partition_handling), S."
-    return {n.containers.must(n.service, "rabbitmqctl", "eval", ask).strip() for n in stage.cluster.nodes}
+    return {node.containers.must(node.service, "rabbitmqctl", "eval", ask).strip() for node in stage.cluster.nodes}
 
 
 def containers(stack: Stack) -> dict[str, str]:
-    return {m.service: str(stack.engine.container(m.service).id) for m in stack.topology.members}
+    return {member.service: str(stack.engine.container(member.service).id) for member in stack.topology.members}
 
 
 def read_start_times(stack: Stack) -> dict[str, str]:
     """Return when each member's container was last started."""
     return {
-        m.service: str(stack.engine.container(m.service).attrs["State"]["StartedAt"]) for m in stack.topology.members
+        member.service: str(stack.engine.container(member.service).attrs["State"]["StartedAt"])
+        for member in stack.topology.members
     }
 
 
@@ -40,22 +41,24 @@ def test_1_the_plain_reference_pauses_a_minority(rmq_stage: Stage, rmq_stack: St
 @pytest.mark.rmq_variant("autoheal")
 def test_2_variant_is_applied_by_restarting_only_the_brokers(rmq_stage: Stage, rmq_stack: Stack) -> None:
     STARTED["variant"] = read_start_times(rmq_stack)
-    restarted = {m for m, at in STARTED["variant"].items() if at != STARTED["plain"][m]}
+    restarted = {service for service, at in STARTED["variant"].items() if at != STARTED["plain"][service]}
 
     strategies = _read_strategies(rmq_stage)
-    same = containers(rmq_stack) == STARTED["containers"]
+    is_unchanged = containers(rmq_stack) == STARTED["containers"]
 
     judge(
         observed("the strategy is the variant's", strategies == {"autoheal"}, str(strategies)),
-        observed("the brokers alone were restarted", restarted == {n.service for n in rmq_stack.nodes}, str(restarted)),
-        observed("the containers are the same", same, str(same)),
+        observed(
+            "the brokers alone were restarted", restarted == {node.service for node in rmq_stack.nodes}, str(restarted)
+        ),
+        observed("the containers are the same", is_unchanged, str(is_unchanged)),
     )
 
 
 @pytest.mark.rmq_variant("autoheal")
 def test_3_active_variant_is_not_applied_again(rmq_stage: Stage, rmq_stack: Stack) -> None:
-    same = read_start_times(rmq_stack) == STARTED["variant"]
-    judge(observed("nobody was restarted", same, str(same)))
+    is_unchanged = read_start_times(rmq_stack) == STARTED["variant"]
+    judge(observed("nobody was restarted", is_unchanged, str(is_unchanged)))
 
 
 @pytest.mark.rmq_fresh_cluster

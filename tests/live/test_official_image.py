@@ -169,5 +169,5 @@ def test_the_variant_without_statistics_is_refused_before_any_scenario(
     events = [json.loads(line) for line in (run.folder / "timeline.jsonl").read_text().splitlines()]
     assert events
     assert not [event for event in events if str(event.get("kind", "")).startswith("fault")]
-    left = client.containers.list(all=True, filters={"label": f"rmqha.run={run.folder.name}"})
-    assert not left, [container.name for container in left]
+    leftovers = client.containers.list(all=True, filters={"label": f"rmqha.run={run.folder.name}"})
+    assert not leftovers, [container.name for container in leftovers]

@@ -84,7 +84,9 @@ def read_plain_settings(image):
         ulimits=[docker.types.Ulimit(name="nofile", soft=4096, hard=4096)],
     )
     try:
-        container.put_archive("/", pack_files([FileToPut(f"/plain/{n}", text.encode()) for n, text in FILES.items()]))
+        container.put_archive(
+            "/", pack_files([FileToPut(f"/plain/{name}", text.encode()) for name, text in FILES.items()])
+        )
         container.start()
         await_match(container.logs, lambda log: b"completed with" in log, what="the boot", within=seconds(120), every=1)
         return parse_settings(container.exec_run(["rabbitmqctl", "eval", PRINT_SETTINGS]).output.decode())

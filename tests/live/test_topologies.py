@@ -40,8 +40,8 @@ def test_n1_passes_on_a_compose_file_with_other_names_and_another_subnet(
     code, output, manifest = foreign
 
     assert code == 0, output
-    ran = {name for scenario in manifest["scenarios"] for name in scenario["ids"]}
-    assert "N1" in ran, output
+    scenario_ids = {name for scenario in manifest["scenarios"] for name in scenario["ids"]}
+    assert "N1" in scenario_ids, output
     assert all(scenario["outcome"] == "passed" and scenario["verdicts"] for scenario in manifest["scenarios"]), output
 
 
@@ -59,8 +59,8 @@ def test_single_broker_runs_b13_and_deselects_the_rest_with_a_reason(
     code, output, manifest = single
 
     assert code == 0, output
-    ran = [scenario for scenario in manifest["scenarios"] if "B13" in scenario["ids"]]
-    assert len(ran) == 4, output
+    records = [scenario for scenario in manifest["scenarios"] if "B13" in scenario["ids"]]
+    assert len(records) == 4, output
     assert all(scenario["outcome"] == "passed" and scenario["verdicts"] for scenario in manifest["scenarios"]), output
     assert not any("B13" in deselection["ids"] for deselection in manifest["left_out"])
     missing = {"N1", "P2", "B1", "V1"} - {name for deselection in manifest["left_out"] for name in deselection["ids"]}

@@ -39,7 +39,7 @@ def errors(records):
     return {name: record["error"] for name, record in records.items() if record["outcome"] != "passed"}
 
 
-def noted(record, kind):
+def list_noted_names(record, kind):
     return {name.split()[1] for note in record["notes"] if note["kind"] == kind for name in note["names"]}
 
 
@@ -80,13 +80,13 @@ def test_a_sound_topology_passes_and_everything_in_it_is_accounted_for(tmp_path,
     records = run(tmp_path, version, definitions, f"--rmq-agreement={agreement}")
 
     assert errors(records) == {}
-    assert noted(records["G4"], "tested") == {
+    assert list_noted_names(records["G4"], "tested") == {
         *["work", "retry", "retry.slow", "audit", "poison", "bounded", "jobs", "later", "tagged"]
     }
-    assert noted(records["G4"], "not_tested") >= {"events"}
-    assert noted(records["G15"], "not_tested") == {"unused"}
-    assert noted(records["G4"], "loss_by_design") == {"metrics.cpu"}
-    assert noted(records["G10"], "known_risk") == ({"ha"} if kind == "classic" else set())
+    assert list_noted_names(records["G4"], "not_tested") >= {"events"}
+    assert list_noted_names(records["G15"], "not_tested") == {"unused"}
+    assert list_noted_names(records["G4"], "loss_by_design") == {"metrics.cpu"}
+    assert list_noted_names(records["G10"], "known_risk") == ({"ha"} if kind == "classic" else set())
 
 
 def test_each_setting_that_drops_messages_is_named(tmp_path):
@@ -148,7 +148,7 @@ def test_a_configuration_that_declares_nothing_passes_with_an_assumption(tmp_pat
     records = run(tmp_path, "4.3", select=f"{QUEUES} or default_login")
 
     assert errors(records) == {}
-    assert noted(records["G4"], "assumption") == {"rmqha-application"}
+    assert list_noted_names(records["G4"], "assumption") == {"rmqha-application"}
 
 
 def test_a_policy_is_judged_even_if_applications_declare_the_queues(tmp_path):

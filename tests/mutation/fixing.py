@@ -85,32 +85,32 @@ def try_fix(change, result: Result, folder: Path, reports: Path, budget_scale: s
             outcome = NEEDLESS_PATCH if search.repairs else EMPTY_PATCH
             return replace(result, fix=outcome, fix_rules=_list_rules(search.repairs))
         try:
-            found = search.run(earlier)
+            search_result = search.run(earlier)
         except ReferenceRestored as restored:
             outcome = PASSES_AFTER_DECISION if WITH_DECISIONS in restored.args else RESTORES_REFERENCE
             return replace(result, fix=outcome, fix_rules=_list_rules(search.repairs))
         except NoResult:
             return replace(result, fix=UNDECIDED)
 
-    repairs = [*(judged.repair for judged in found.repairs), *found.decisions]
-    return replace(result, fix=_judge(found), fix_rules=_list_rules(repairs))
+    repairs = [*(judged.repair for judged in search_result.repairs), *search_result.decisions]
+    return replace(result, fix=_judge(search_result), fix_rules=_list_rules(repairs))
 
 
 def _list_rules(repairs):
     return " ".join(repair.rule.id for repair in repairs)
 
 
-def _judge(found):
-    if found.comparison.worse or any(judged.proof is Proof.MADE_WORSE for judged in found.dropped):
+def _judge(result):
+    if result.comparison.worse or any(judged.proof is Proof.MADE_WORSE for judged in result.dropped):
         return WORSE
-    if _has_passed(found.gate):
+    if _has_passed(result.gate):
         return PASSES
-    if not found.gate.failures:
+    if not result.gate.failures:
         return UNDECIDED
-    if not found.decisions:
+    if not result.decisions:
         return STILL_FAILS
 
-    effect = found.decision_effect
+    effect = result.decision_effect
     if effect.remaining or effect.caused:
         return STILL_FAILS
     return UNDECIDED if effect.undecided else PASSES_AFTER_DECISION

@@ -121,19 +121,19 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
 def select_cases(options: argparse.Namespace) -> list[Change]:
     if options.ids:
         return [CASES[name] for name in options.ids]
-    chosen: list[Change] = []
+    cases: list[Change] = []
     if options.harmless:
-        chosen += HARMLESS
+        cases += HARMLESS
     if options.public:
-        chosen += PUBLIC_STACKS
-    return chosen or list(MUTANTS)
+        cases += PUBLIC_STACKS
+    return cases or list(MUTANTS)
 
 
-def run_cases(chosen: Sequence[Change], results: dict[str, Result], options: argparse.Namespace) -> bool:
+def run_cases(cases: Sequence[Change], results: dict[str, Result], options: argparse.Namespace) -> bool:
     """Run the cases, adding to ``results`` and saving them. Stop and return False if a control does not pass."""
     run_alone = partial(run, whole=options.whole, budget_scale=options.budget_scale, evidence=options.evidence)
-    run_case = share_stack(chosen, run_alone) if options.together else run_alone
-    for change in chosen:
+    run_case = share_stack(cases, run_alone) if options.together else run_alone
+    for change in cases:
         result = run_case(change)
         results[change.id] = result
         write_results(results)
@@ -147,41 +147,41 @@ def run_cases(chosen: Sequence[Change], results: dict[str, Result], options: arg
 
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse_arguments(arguments)
-    chosen = select_cases(options)
+    cases = select_cases(options)
     if options.list:
-        for change in chosen:
+        for change in cases:
             report(f"{change.id:<22} {' '.join(change.scenarios):<24} {_describe(change)}")
         return 0
 
     results = read_results()
     if options.missing:
-        chosen = [change for change in chosen if not is_current(change, results.get(change.id))]
+        cases = [change for change in cases if not is_current(change, results.get(change.id))]
     controls_passed = True
     if not options.table:
-        chosen = with_control(chosen, results)
-        controls_passed = run_cases(chosen, results, options)
+        cases = with_control(cases, results)
+        controls_passed = run_cases(cases, results, options)
     table.write(PAGE, results)
     if not controls_passed:
         report("bench: the untouched reference is not green, so nothing that this bench would say can be trusted")
         return 1
 
-    finished = [change for change in chosen if change.id in results]
+    finished = [change for change in cases if change.id in results]
     unexpected = [change.id for change in finished if not _is_expected(change, results[change.id])]
     unexpected_ids = ", ".join(unexpected) or "none"
-    report(f"bench: {len(finished)} of {len(chosen)} have a result; not as they should be: {unexpected_ids}")
-    return 1 if unexpected or len(finished) < len(chosen) else 0
+    report(f"bench: {len(finished)} of {len(cases)} have a result; not as they should be: {unexpected_ids}")
+    return 1 if unexpected or len(finished) < len(cases) else 0
 
 
-def with_control(chosen: Sequence[Change], results: Mapping[str, Result]) -> list[Change]:
+def with_control(cases: Sequence[Change], results: Mapping[str, Result]) -> list[Change]:
     """Return the cases with the controls first, adding each relevant control that has no current, passing result."""
-    chosen_lines = {change.line for change in chosen}
+    chosen_lines = {change.line for change in cases}
     controls = []
     for line, control in CONTROLS.items():
         if line not in chosen_lines:
             continue
-        if control in chosen or not _has_passed(control, results.get(control.id)):
+        if control in cases or not _has_passed(control, results.get(control.id)):
             controls.append(control)
-    others = [change for change in chosen if change not in controls]
+    others = [change for change in cases if change not in controls]
     return [*controls, *others]
 
 

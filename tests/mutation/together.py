@@ -17,11 +17,11 @@ from tests.mutation.mutant import Harmless, Mutant
 Run = Callable[[Mutant | Harmless], Result]
 
 
-def share_stack(chosen: Sequence[Mutant | Harmless], run_alone: Run) -> Run:
+def share_stack(cases: Sequence[Mutant | Harmless], run_alone: Run) -> Run:
     """Wrap ``run_alone`` so that the chosen harmless changes share one run, as far as their edits are compatible."""
     group: list[Harmless] = []
     for candidate in HARMLESS:
-        if candidate in chosen and candidate.edits and _is_compatible(candidate, group):
+        if candidate in cases and candidate.edits and _is_compatible(candidate, group):
             group.append(candidate)
 
     @cache

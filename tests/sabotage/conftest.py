@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.containers.adapters import leftovers
-from tests.sabotage.ending import ended
+from tests.sabotage.ending import run_to_completion
 from tests.support.installed import install_wheel
 
 collect_ignore = ["planted"]
@@ -47,7 +47,7 @@ def kept_stack(installed_programs: Path, tmp_path_factory: pytest.TempPathFactor
     folder = tmp_path_factory.mktemp("stack")
     with_shifted_clock = (str(installed_programs / "python"), "-P", str(HERE / "shifted_clock.py"))
     command = [*with_shifted_clock, "pytest_rmqha.cli", "up", "--rmq-topology=3node"]
-    started = ended(command, cwd=folder, output=folder / "output.txt", within=600)
+    started = run_to_completion(command, cwd=folder, output=folder / "output.txt", within=600)
     kept = KEPT_RUN.search(started.output)
     if kept is None:
         pytest.fail(f"the stack did not start:\n{started.output[-3000:]}", pytrace=False)
@@ -64,7 +64,7 @@ def inner(kept_stack: str, tmp_path_factory: pytest.TempPathFactory) -> InnerRun
         f"--rmq-reports={folder}/reports",
         f"--junitxml={folder}/junit.xml", "-p", "no:cacheprovider", "-q", "--tb=short", "--rmq-dump=never",
     ]  # fmt: skip
-    run = ended(command, cwd=ROOT, output=folder / "output.txt", within=1200)
+    run = run_to_completion(command, cwd=ROOT, output=folder / "output.txt", within=1200)
     if run.gave_up:
         pytest.fail(f"the inner run {run.gave_up}; its output ends with:\n{run.output[-3000:]}", pytrace=False)
     if not (folder / "junit.xml").is_file():

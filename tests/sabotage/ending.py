@@ -14,30 +14,32 @@ GRACE = 120.0
 
 
 @dataclass(frozen=True)
-class Done:
-    """Exit code and everything it said. ``gave_up``: what we had to do to it, empty when it ended by itself."""
+class CommandResult:
+    """The exit code and output of a command. ``gave_up`` says how it was stopped, unless it ended by itself."""
 
     code: int
     output: str
     gave_up: str = ""
 
 
-def ended(command: Sequence[str], *, cwd: Path, output: Path, within: float, grace: float = GRACE) -> Done:
-    """Run it to its end, for ``within`` seconds at most: then SIGTERM, and SIGKILL only ``grace`` seconds later.
+def run_to_completion(
+    command: Sequence[str], *, cwd: Path, output: Path, within: float, grace: float = GRACE
+) -> CommandResult:
+    """Run a command. After ``within`` seconds it gets SIGTERM, and ``grace`` seconds later SIGKILL.
 
-    It has a session of its own, so that an interrupt at the keyboard reaches it once, from here. What it says goes to a
+    It has a session of its own, so that an interrupt at the keyboard reaches it once, from here. Its output goes to a
     file: children that outlive it and hold a pipe would keep us waiting.
     """
     gave_up = ""
     # With PYTHONPATH, a program of the installed wheel could import the checkout instead.
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-    with output.open("wb") as said, defer_signals() as obey_signals:
+    with output.open("wb") as output_file, defer_signals() as obey_signals:
         process = subprocess.Popen(
             command,
             cwd=cwd,
             env=environment,
             stdin=subprocess.DEVNULL,
-            stdout=said,
+            stdout=output_file,
             stderr=subprocess.STDOUT,
             start_new_session=True,
         )
@@ -49,7 +51,7 @@ def ended(command: Sequence[str], *, cwd: Path, output: Path, within: float, gra
         except BaseException:
             _end(process, grace)
             raise
-    return Done(process.returncode, output.read_text(errors="replace"), gave_up)
+    return CommandResult(process.returncode, output.read_text(errors="replace"), gave_up)
 
 
 def _end(process: subprocess.Popen[bytes], grace: float) -> str:

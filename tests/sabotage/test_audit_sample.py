@@ -2,13 +2,13 @@
 
 import sys
 
-from tests.sabotage.ending import ended
+from tests.sabotage.ending import run_to_completion
 
 
 def test_promise_notices_a_lost_message_and_a_skipped_fault(kept_stack, pytestconfig, tmp_path):
     command = [sys.executable, "-m", "scripts.audit", "quick", f"--folder={tmp_path}", f"--rmq-reuse={kept_stack}"]
 
-    audit = ended(command, cwd=pytestconfig.rootpath, output=tmp_path / "output.txt", within=600)
+    audit = run_to_completion(command, cwd=pytestconfig.rootpath, output=tmp_path / "output.txt", within=600)
 
     assert audit.code == 0, audit.output
     assert "drop: 1 tests proven" in audit.output

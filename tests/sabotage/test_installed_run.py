@@ -3,14 +3,14 @@
 from pytest_rmqha.results.exit_code import NO_VERDICT
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import read_manifest
-from tests.sabotage.ending import ended
+from tests.sabotage.ending import run_to_completion
 from tests.support.installed import find_foreign_lines
 
 
 def test_installed_command_gives_a_verdict_without_output_of_pytest(installed_programs, kept_stack, tmp_path):
     command = [installed_programs / "rmqha", "verify", "--scenario=V4", f"--reuse={kept_stack}"]
 
-    run = ended(command, cwd=tmp_path, output=tmp_path / "output.txt", within=600)
+    run = run_to_completion(command, cwd=tmp_path, output=tmp_path / "output.txt", within=600)
 
     assert run.code == NO_VERDICT, run.output  # only the whole gate can be SAFE
     assert find_foreign_lines(run.output) == [], run.output

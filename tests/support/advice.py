@@ -62,8 +62,8 @@ class User:
         return import_deployment(settings, topology)
 
     def follow(self, advice: Advice) -> None:
-        named = self.folder / self.options["deployment"]
-        root = named.parent if named.is_file() else named
+        deployment = self.folder / self.options["deployment"]
+        root = deployment.parent if deployment.is_file() else deployment
         for step in advice.steps:
             match step:
                 case Draft():
@@ -85,9 +85,9 @@ class User:
         return text
 
     def _add_settings(self, path: Path, settings: Mapping[str, object]) -> None:
-        stated = yaml.load(path.read_text(), yaml.BaseLoader) if path.exists() else {}
+        existing = yaml.load(path.read_text(), yaml.BaseLoader) if path.exists() else {}
         added = yaml.load(self._answer(yaml.safe_dump(dict(settings), sort_keys=False)), yaml.BaseLoader)
-        path.write_text(yaml.safe_dump(_merge(stated, added), sort_keys=False))
+        path.write_text(yaml.safe_dump(_merge(existing, added), sort_keys=False))
 
     def _run(self, line: str) -> None:
         match shlex.split(line):
@@ -135,9 +135,9 @@ def _edit(root: Path, edit: Correction) -> None:
     path.write_text("".join(lines))
 
 
-def _merge(stated: Any, added: Any) -> Any:
-    if isinstance(stated, dict) and isinstance(added, dict):
-        return {**stated, **{key: _merge(stated.get(key), value) for key, value in added.items()}}
-    if isinstance(stated, list) and isinstance(added, list):
-        return list(dict.fromkeys(stated + added))
+def _merge(existing: Any, added: Any) -> Any:
+    if isinstance(existing, dict) and isinstance(added, dict):
+        return {**existing, **{key: _merge(existing.get(key), value) for key, value in added.items()}}
+    if isinstance(existing, list) and isinstance(added, list):
+        return list(dict.fromkeys(existing + added))
     return added

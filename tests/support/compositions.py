@@ -20,8 +20,8 @@ ENGINE: Any = SimpleNamespace(
 )
 
 
-def make_composition(of: Topology, services: dict[str, Any] | None = None, **sections: Any) -> Composition:
-    members = {member.service: {"networks": {"stack": None}} for member in of.members}
+def make_composition(topology: Topology, services: dict[str, Any] | None = None, **sections: Any) -> Composition:
+    members = {member.service: {"networks": {"stack": None}} for member in topology.members}
     source = {"networks": {"stack": {}}, **sections, "services": {**members, **(services or {})}}
-    files = make_configuration(of, {name: [] for name in members})
+    files = make_configuration(topology, {name: [] for name in members})
     return Composition(ENGINE, files, source, IMAGES, {})

@@ -47,7 +47,7 @@ class FakeClient:
         return [verb for verb, _ in self.asked if verb != "progress"]
 
     def arguments(self, verb: str) -> list[dict[str, Any]]:
-        return [arguments for asked, arguments in self.asked if asked == verb]
+        return [arguments for requested_verb, arguments in self.asked if requested_verb == verb]
 
     def _describe_stream(self, name: str, counts: Mapping[str, int]) -> dict[str, Any]:
         """Return a stream's entry in a progress response."""

@@ -245,8 +245,8 @@ class FakeSite:
             files[f"{name}/rabbitmq.conf"] = "".join(peers)
         for host in self.balancers:
             files[f"{host.name}/haproxy.cfg"] = HAPROXY_CFG + servers + STATUS_PAGE + self.haproxy
-            own = format_instance("rabbitmq", 51, VIP, self.own_instance)
-            files[f"{host.name}/keepalived.conf"] = self.keepalived + own
+            own_instance = format_instance("rabbitmq", 51, VIP, self.own_instance)
+            files[f"{host.name}/keepalived.conf"] = self.keepalived + own_instance
         for name, text in files.items():
             (self.folder / name).parent.mkdir(exist_ok=True)
             (self.folder / name).write_text(text)

@@ -13,5 +13,5 @@ VHOST = "rmqha.test-x-a-b-y"
 
 
 def open_lease(stack: FakeStack) -> contextlib.AbstractContextManager[Stage]:
-    hands = FakeClock(stride=5)
-    return lease(stack, "test_x[a/b]y", lambda: Chaos(stack.timeline, clock=hands.now, sleep=hands.sleep))
+    clock = FakeClock(stride=5)
+    return lease(stack, "test_x[a/b]y", lambda: Chaos(stack.timeline, clock=clock.now, sleep=clock.sleep))

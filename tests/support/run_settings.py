@@ -15,4 +15,4 @@ def make_settings(**options: str) -> Settings:
 
 
 def make_option_reader(options: dict[str, str]) -> Any:
-    return lambda knob: options.get(knob.name)
+    return lambda setting: options.get(setting.name)

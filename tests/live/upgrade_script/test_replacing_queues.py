@@ -102,11 +102,11 @@ def test_each_hazard_is_refused_before_any_change_and_has_a_line(prepare):
     operator = replacement.make_operator("check_replacement")
     assert operator.run() == STOPPED
 
-    found = {}
+    changes = {}
     for line in hazards.splitlines():
         number, side, key, *_ = line.split("\t")
-        found.setdefault(replacement.plan.corrections.replacements[int(number)].vhost, []).append(f"{side} {key}")
-    assert [name for name, reason in reasons.items() if reason not in found.get(name, [])] == []
+        changes.setdefault(replacement.plan.corrections.replacements[int(number)].vhost, []).append(f"{side} {key}")
+    assert [name for name, reason in reasons.items() if reason not in changes.get(name, [])] == []
     assert "Messages could be lost" in operator.output
     assert replacement.list_queues() == queues
     assert all(finding.location.line for finding in explain_hazards(hazards, replacement.plan))

@@ -16,15 +16,15 @@ from urllib.parse import parse_qs, urlsplit
 ID = "the-engine-of-this-test"
 
 
-def _labelled(found: Any, wanted: list[str]) -> Any:
+def _filter_by_labels(body: Any, wanted: list[str]) -> Any:
     """Of a list those with all the labels, each ``name`` or ``name=value``; anything else as it is."""
-    if not isinstance(found, list):
-        return found
+    if not isinstance(body, list):
+        return body
     return [
-        one
-        for one in found
+        resource
+        for resource in body
         if all(
-            one["Labels"].get(name) in ([value] if equals else one["Labels"].values())
+            resource["Labels"].get(name) in ([value] if equals else resource["Labels"].values())
             for name, equals, value in (label.partition("=") for label in wanted)
         )
     ]
@@ -50,11 +50,11 @@ class FakeEngine:
         return [request for request in self.asked if not request.startswith(("GET ", "HEAD "))]
 
     def answer(self, path: str) -> tuple[int, Any]:
-        asked = urlsplit(path)
-        plain = re.sub(r"^/v[\d.]+", "", asked.path)
+        url = urlsplit(path)
+        plain = re.sub(r"^/v[\d.]+", "", url.path)
         if plain in self.answers:
-            wanted = json.loads(parse_qs(asked.query).get("filters", ["{}"])[0]).get("label", [])
-            return 200, _labelled(self.answers[plain], [str(label) for label in wanted])
+            wanted = json.loads(parse_qs(url.query).get("filters", ["{}"])[0]).get("label", [])
+            return 200, _filter_by_labels(self.answers[plain], [str(label) for label in wanted])
         image = re.fullmatch(r"/images/(.+)/json", plain)
         if image and (self.images is None or image[1] in self.images):
             return 200, {"Id": "sha256:1", "Config": {"Env": (self.images or {}).get(image[1], [])}}
@@ -80,12 +80,12 @@ class FakeEngine:
             def answer(self) -> None:
                 engine.asked.append(f"{self.command} {self.path}")
                 self.rfile.read(int(self.headers.get("Content-Length") or 0))
-                code, found = engine.answer(self.path)
-                body = found if isinstance(found, bytes) else json.dumps(found).encode()
+                code, document = engine.answer(self.path)
+                body = document if isinstance(document, bytes) else json.dumps(document).encode()
                 self.send_response(code)
                 self.send_header("Api-Version", engine.api)
                 self.send_header("Ostype", "linux")
-                self.send_header("Content-Type", "text/plain" if isinstance(found, bytes) else "application/json")
+                self.send_header("Content-Type", "text/plain" if isinstance(document, bytes) else "application/json")
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
                 if self.command != "HEAD":

@@ -68,14 +68,14 @@ def test_missing_engine_is_reported(world: World) -> None:
 
 
 def test_socket_of_a_stopped_engine_is_reported(world: World) -> None:
-    left = world.place / "left.sock"
+    stale_socket = world.place / "left.sock"
     with socket.socket(socket.AF_UNIX) as ended:
-        ended.bind(str(left))
-    world.environment["DOCKER_HOST"] = f"unix://{left}"
+        ended.bind(str(stale_socket))
+    world.environment["DOCKER_HOST"] = f"unix://{stale_socket}"
 
     world.refuses(
         world.pytest(),
-        f"ERROR: docker engine: got no listener at {left} (Connection refused); {START_IT}",
+        f"ERROR: docker engine: got no listener at {stale_socket} (Connection refused); {START_IT}",
     )
 
 

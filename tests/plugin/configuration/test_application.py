@@ -163,18 +163,18 @@ def test_the_document_names_the_application(session: Session, app: Path, lang: s
 
 def test_checkouts_of_one_application_merge_and_resume_until_it_changes(session: Session, app: Path) -> None:
     copy = shutil.copytree(app.parent, app.parent.with_name("copy")) / app.name
-    first, second, without = (
+    first, second, without_application = (
         run(session, *options)[0] for options in ([f"--rmq-app={app}"], [f"--rmq-app={copy}"], [])
     )
 
     assert merge([first, second], "both").config_digest == first.config_digest
     copy.with_name("worker.py").write_text("print(2)\n")
-    for other in (run(session, f"--rmq-app={copy}")[0], without):
+    for other in (run(session, f"--rmq-app={copy}")[0], without_application):
         with pytest.raises(UserInputError, match="digest of the configuration and the application"):
             merge([first, other], "both")
     refused = session(SCENARIO, f"--rmq-app={copy}", f"--rmq-resume={first.run}")
     assert refused.ret == 4 and "the application, the configuration files or" in refused.stderr.str()
-    assert ("the setting app", "not set", str(app)) in compare_setups(without, first)
+    assert ("the setting app", "not set", str(app)) in compare_setups(without_application, first)
 
 
 def test_a_rebuilt_image_is_another_application(app: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -126,8 +126,8 @@ def test_an_image_built_on_each_machine_does_not_prevent_a_merge() -> None:
 def test_options_are_substitutions(
     shop: Path, options: dict[str, str], version: str, expected: str, unexpected: str
 ) -> None:
-    given = {"version": "3.13", **options}
-    settings = resolve(lambda option: given.get(option.name), {}, lambda _: None, here=shop, beside_ini=shop)
+    all_options = {"version": "3.13", **options}
+    settings = resolve(lambda option: all_options.get(option.name), {}, lambda _: None, here=shop, beside_ini=shop)
 
     description = describe_as_run(load_deployment(shop), settings)
 

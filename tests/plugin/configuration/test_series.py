@@ -29,8 +29,8 @@ def deploy(session, pytester):
         folder = pytester.mkdir("shop")
         brokers = [f"  mq{n}: {{image: '{image}', hostname: mq{n}}}\n" for n in (1, 2, 3)]
         (folder / "compose.yaml").write_text("services:\n" + "".join(brokers))
-        stated = f"version: {version}\n" if version else ""
-        (folder / "rmqha.yaml").write_text(stated + "roles: {mq1: broker, mq2: broker, mq3: broker}\n")
+        version_line = f"version: {version}\n" if version else ""
+        (folder / "rmqha.yaml").write_text(version_line + "roles: {mq1: broker, mq2: broker, mq3: broker}\n")
         (pytester.path / "conftest.py").unlink()
         return session(SCENARIO, "--rmq-deployment=shop", *options)
 

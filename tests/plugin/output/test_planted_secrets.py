@@ -76,7 +76,13 @@ class Place:
         variables = {name: planted.plant(text, self.secrets) for name, text in planted.VARIABLES.items()}
         output_file = folder / "says.txt"
         known = {place: secret for place, secret in self.secrets.items() if not place.startswith("?")}
-        output_file.write_text("\n".join(f"{n}. {s}" for k in known.values() for n, s in spellings(k).items()))
+        output_file.write_text(
+            "\n".join(
+                f"{encoding}. {spelling}"
+                for secret in known.values()
+                for encoding, spelling in spellings(secret).items()
+            )
+        )
         self.environment = {**os.environ, "PYTHONPATH": str(ROOT), without_engine.SAYS: str(output_file), **variables}
         self.given = {
             folder / "compose.yaml",

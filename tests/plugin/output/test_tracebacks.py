@@ -83,6 +83,6 @@ def test_a_failure_names_its_test_only_if_others_share_the_id(session):
         for name, test, call in (("N1", "passes", "holds"), ("N1", "shares", "broken"), ("N2", "alone", "broken"))
     )
 
-    named = [line for line in session(body).stdout.lines if line.startswith("  test: ")]
+    test_lines = [line for line in session(body).stdout.lines if line.startswith("  test: ")]
 
-    assert named == ["  test: test_scenarios.py::test_shares (InvariantNotUpheld)"]
+    assert test_lines == ["  test: test_scenarios.py::test_shares (InvariantNotUpheld)"]

@@ -65,7 +65,9 @@ def test_failure_is_kept_when_the_session_ends_during_teardown(
     session(fixture)
 
     stored = manifest(pytester)
-    assert [(s["nodeid"].partition("::")[2], s["outcome"]) for s in stored["scenarios"]] == [("test_one", "failed")]
+    assert [(scenario["nodeid"].partition("::")[2], scenario["outcome"]) for scenario in stored["scenarios"]] == [
+        ("test_one", "failed")
+    ]
     assert [name.partition("::")[2] for name in stored["not_reached"]] == ["test_two"]
 
 
@@ -129,16 +131,16 @@ def test_two(rmq_random):
 """
 
 
-def drawn(session: Session, *arguments: str) -> list[str]:
+def list_draws(session: Session, *arguments: str) -> list[str]:
     return [line for line in session(DRAWS, "-s", *arguments).outlines if "drawn" in line]
 
 
 def test_random_numbers_depend_on_the_seed_and_the_test(session: Session) -> None:
-    both = drawn(session, "--rmq-seed=7")
+    both = list_draws(session, "--rmq-seed=7")
     assert len(set(both)) == len(both) == 2
     numbers = [line.partition("drawn")[2] for line in both]
-    assert [line.partition("drawn")[2] for line in drawn(session, "--rmq-seed=7", "-k", "two")] == numbers[1:]
-    assert numbers[0] not in "".join(drawn(session, "--rmq-seed=8"))
+    assert [line.partition("drawn")[2] for line in list_draws(session, "--rmq-seed=7", "-k", "two")] == numbers[1:]
+    assert numbers[0] not in "".join(list_draws(session, "--rmq-seed=8"))
 
 
 def test_a_session_that_is_refused_writes_no_manifest(session: Session, pytester: pytest.Pytester) -> None:

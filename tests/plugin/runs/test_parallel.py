@@ -116,8 +116,13 @@ def test_one_worker_boots_brokers_while_its_neighbour_tests_balancers(session: S
     )
     result = session(body, "-n2", "-v")
 
-    ran = re.findall(r"\[(gw\d)\].* PASSED .*::test_([NV]\d)", result.stdout.str())
-    assert sorted(ran, key=lambda entry: entry[0]) == [("gw0", "N1"), ("gw0", "V1"), ("gw1", "V2"), ("gw1", "N2")]
+    passed_by_worker = re.findall(r"\[(gw\d)\].* PASSED .*::test_([NV]\d)", result.stdout.str())
+    assert sorted(passed_by_worker, key=lambda entry: entry[0]) == [
+        ("gw0", "N1"),
+        ("gw0", "V1"),
+        ("gw1", "V2"),
+        ("gw1", "N2"),
+    ]
 
 
 def test_a_session_without_scenarios_is_left_to_xdist(session: Session) -> None:

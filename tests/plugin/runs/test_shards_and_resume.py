@@ -51,7 +51,9 @@ def test_measured_durations_do_not_change_the_shards(session: Session, pytester:
     before.stdout.fnmatch_lines(
         ["*in 1 experiment,*", "deselected *: belongs to shard 2/3", "deselected *: belongs to shard 3/3"]
     )
-    assert [line for line in before.outlines if "left out" in line] == [x for x in after.outlines if "left out" in x]
+    assert [line for line in before.outlines if "left out" in line] == [
+        line for line in after.outlines if "left out" in line
+    ]
 
 
 def test_more_shards_than_experiments_are_refused(session: Session) -> None:
@@ -73,8 +75,8 @@ Ending = Callable[..., pytest.RunResult]
 def ending(session: Session, monkeypatch: pytest.MonkeyPatch) -> Ending:
     """Return a function that runs a session whose tests end as ``how`` says. Their code must not change to resume."""
 
-    def run(*arguments: str, **how: str) -> pytest.RunResult:
-        monkeypatch.setenv("ENDS", " ".join(f"{test}={outcome}" for test, outcome in how.items()))
+    def run(*arguments: str, **behaviour: str) -> pytest.RunResult:
+        monkeypatch.setenv("ENDS", " ".join(f"{test}={outcome}" for test, outcome in behaviour.items()))
         return session(SCENARIOS_WITH_ENDINGS, *arguments)
 
     return run
@@ -129,7 +131,7 @@ USES = LETTERED_SCENARIOS.replace("def a_play(stage): pass", "from plays import 
 
 
 @pytest.mark.parametrize(
-    ("edit", "named"),
+    ("edit", "message"),
     [
         ({"plays": EXPERIMENT.format(2)}, "plays.py"),
         ({"conftest": "# later"}, "conftest.py"),
@@ -138,7 +140,7 @@ USES = LETTERED_SCENARIOS.replace("def a_play(stage): pass", "from plays import 
     ids=["a-play", "the-conftest", "the-tests"],
 )
 def test_results_of_changed_code_are_not_reused(
-    session: Session, pytester: pytest.Pytester, edit: dict[str, str], named: str
+    session: Session, pytester: pytest.Pytester, edit: dict[str, str], message: str
 ) -> None:
     pytester.makepyfile(plays=EXPERIMENT.format(1))
     session(USES, "--rmq-seed=1")
@@ -149,7 +151,7 @@ def test_results_of_changed_code_are_not_reused(
     result = in_session(f"--rmq-resume={read_newest_manifest(pytester)['run']}")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines([f"ERROR: --rmq-resume: got *the code differs: *{named}*"])
+    result.stderr.fnmatch_lines([f"ERROR: --rmq-resume: got *the code differs: *{message}*"])
     assert len(list_manifests(pytester)) == 1
 
 
@@ -166,13 +168,13 @@ def test_run_with_other_settings_is_not_resumed(session: Session, pytester: pyte
 PLAIN = "\n\ndef test_plain(): pass\n"
 
 
-@pytest.mark.parametrize("how", ["broken", "holds"])
-def test_a_run_is_not_resumed_without_a_scenario(ending: Ending, pytester: pytest.Pytester, how: str) -> None:
+@pytest.mark.parametrize("behaviour", ["broken", "holds"])
+def test_a_run_is_not_resumed_without_a_scenario(ending: Ending, pytester: pytest.Pytester, behaviour: str) -> None:
     """Otherwise passing plain tests would make the session succeed, although the run has a failure."""
-    ending("--rmq-seed=1", test_b=how)
+    ending("--rmq-seed=1", test_b=behaviour)
     (plain := pytester.path / "test_plain.py").write_text(PLAIN)
-    for chosen in (["-k", "plain"], [str(plain)]):
-        result = ending(f"--rmq-resume={read_newest_manifest(pytester)['run']}", *chosen)
+    for selection in (["-k", "plain"], [str(plain)]):
+        result = ending(f"--rmq-resume={read_newest_manifest(pytester)['run']}", *selection)
         assert result.ret == pytest.ExitCode.USAGE_ERROR
         result.stderr.fnmatch_lines(
             ["ERROR: --rmq-resume: got *, and no scenario is selected; expected a session that selects *"]

@@ -44,9 +44,9 @@ def test_former_name_deselects_the_renamed_test():
 
 
 def test_user_test_of_the_same_name_is_left_alone():
-    own = FORMER.replace("suites/test_0_promises", "tests/test_mine")
+    user_test = FORMER.replace("suites/test_0_promises", "tests/test_mine")
 
-    assert (to_present_nodeid(own), former_names.find_former_nodeid(own)) == (own, "")
+    assert (to_present_nodeid(user_test), former_names.find_former_nodeid(user_test)) == (user_test, "")
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -77,9 +77,9 @@ def test_only_universal_checks_are_renamed_in_a_users_stored_test(tmp_path):
     checks = [record["checks"][0] | {"checker": name} for name in ("repeats_say_so", "it_boots_alone")]
     write(tmp_path, stored | {"scenarios": [record | {"nodeid": "test_mine.py::test_it", "checks": checks}]})
 
-    [own] = read_manifest(tmp_path, asked_by="a test").scenarios
+    [user_record] = read_manifest(tmp_path, asked_by="a test").scenarios
 
-    assert [check.name for check in own.checks] == ["redeliveries_are_flagged", "it_boots_alone"]
+    assert [check.name for check in user_record.checks] == ["redeliveries_are_flagged", "it_boots_alone"]
 
 
 def test_stored_run_opens_with_the_present_names():

@@ -12,10 +12,10 @@ from tests.support.session_scenarios import UNORDERED_SCENARIOS
 def test_short_experiments_run_first_and_balancers_before_brokers(session: Session, pytester: pytest.Pytester) -> None:
     pytester.mkdir("theirs").joinpath("haproxy.cfg").write_text("global\n")
 
-    own = list_planned_ids(session(UNORDERED_SCENARIOS, "--rmq-config=theirs", "--rmq-plan", "-v"))
+    user_order = list_planned_ids(session(UNORDERED_SCENARIOS, "--rmq-config=theirs", "--rmq-plan", "-v"))
     reference = list_planned_ids(session(UNORDERED_SCENARIOS, "--rmq-plan", "-v"))
 
-    assert own == ["G10", "G3", "V4 K1", "V1", "N2", "B1", "G11", "G1", "N3"]
+    assert user_order == ["G10", "G3", "V4 K1", "V1", "N2", "B1", "G11", "G1", "N3"]
     assert reference == ["G3", "G10", "N2", "B1", "V1", "V4 K1", "G11", "G1", "N3"]
 
 

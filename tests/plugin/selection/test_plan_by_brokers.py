@@ -26,11 +26,11 @@ def plan(compose: Path, *options: str) -> tuple[set[str], str]:
     return {name for names in PLANNED_PROMISE.findall(result.out) for name in names.split()}, result.out
 
 
-@pytest.mark.parametrize(("line", "more"), [("3.10", {"S2", "S10", "P2", "P3"}), ("4.3", {"P3", "P16"})])
-def test_five_brokers_run_the_same_promises_as_three(line: str, more: set[str]) -> None:
+@pytest.mark.parametrize(("line", "extra_ids"), [("3.10", {"S2", "S10", "P2", "P3"}), ("4.3", {"P3", "P16"})])
+def test_five_brokers_run_the_same_promises_as_three(line: str, extra_ids: set[str]) -> None:
     runs, output = plan(EXAMPLE / "compose.yaml", f"--rmq-config={EXAMPLE / 'config'}", f"--rmq-version={line}")
 
-    assert runs >= WITH_A_MAJORITY | more
+    assert runs >= WITH_A_MAJORITY | extra_ids
     assert "requires exactly 3" not in output
 
 

@@ -134,8 +134,8 @@ def test_order_follows_chapters_groups_variants_and_ends_with_fresh_clusters(ses
         """,
         "-v",
     )
-    ran = [line.split("::test_")[1][0] for line in result.outlines if "::test_" in line and "PASSED" in line]
-    assert ran == ["1", "2", "3", "0", "4", "5", "6", "7"]
+    passed = [line.split("::test_")[1][0] for line in result.outlines if "::test_" in line and "PASSED" in line]
+    assert passed == ["1", "2", "3", "0", "4", "5", "6", "7"]
 
 
 def test_hooks_add_user_scenarios_and_capabilities(session: Session, pytester: pytest.Pytester) -> None:

@@ -61,7 +61,7 @@ def accept(tmp_path, monkeypatch, request):
     def run(planted, *words):
         (tmp_path / "suites/test_one.py").write_text(HEAD + SCENARIO + planted)
         arguments = []
-        monkeypatch.setattr(verify, "_become_pytest", lambda given: arguments.extend(given) or 0)
+        monkeypatch.setattr(verify, "_become_pytest", lambda pytest_arguments: arguments.extend(pytest_arguments) or 0)
         assert cli.main(["accept", "../stack", *words]) == 0
         return machine.run("session", arguments, Path.cwd(), os.environ, partial(os.umask, 0))
 

@@ -79,10 +79,10 @@ def test_options_that_do_not_fit_are_refused(session, arguments, message):
 
 
 @pytest.mark.parametrize(
-    ("more", "names"), [([], {"one_member", "several"}), (["--rmq-allow-clients"], {"one_member"})]
+    ("extra_options", "names"), [([], {"one_member", "several"}), (["--rmq-allow-clients"], {"one_member"})]
 )
-def test_only_marked_scenarios_are_selected(session, more, names):
-    result = session(BODY, SERVERS, CONFIRM, "--collect-only", "-q", *more)
+def test_only_marked_scenarios_are_selected(session, extra_options, names):
+    result = session(BODY, SERVERS, CONFIRM, "--collect-only", "-q", *extra_options)
     assert {line.partition("::test_")[2] for line in result.outlines if "::test_" in line} == names
 
 

@@ -22,7 +22,7 @@ def slow(measured=68.0, measure="publishing", **more):
 AGREED = """deviations:
   - {{scenario: {scenario}, measure: publishing, seconds: 80, owner: Ann, reason: old switches, expires: {expires}}}
 """
-RED = {
+FAILURES = {
     "loss": "broken()",
     "second_holder": 'judge(Verdict(Outcome.BROKEN, "one_holder", "two held the VIP", (), 6.0, 5.0))',
     "second_leader": 'assert not "a second leader"',
@@ -80,8 +80,8 @@ def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester:
 
 def test_deviation_hides_no_other_failure(agreed: Agreed) -> None:
     """The other failure may come before the deviation or after it, or be caught by the test."""
-    tests = [scenario(f"slow(); {red}", f"{name}_after") for name, red in RED.items()]
-    tests += [scenario(f"{red}; slow()", f"{name}_before") for name, red in RED.items()]
+    tests = [scenario(f"slow(); {failure}", f"{name}_after") for name, failure in FAILURES.items()]
+    tests += [scenario(f"{failure}; slow()", f"{name}_before") for name, failure in FAILURES.items()]
     caught = "slow()\n    try: broken()\n    except AssertionError: pass"
 
     result = agreed("".join([*tests, scenario(caught, "caught")]))

@@ -20,7 +20,7 @@ def test_two(): {two}
 
 
 @pytest.mark.parametrize(
-    ("two", "arguments", "code", "plain"),
+    ("second_test", "arguments", "code", "plain"),
     [
         ("holds()", (), SAFE, 0),
         ("broken()", (), UNSAFE, 1),
@@ -32,9 +32,9 @@ def test_two(): {two}
     ],
 )
 def test_each_result_has_its_own_exit_code(
-    session: Session, two: str, arguments: tuple[str, ...], code: int, plain: int
+    session: Session, second_test: str, arguments: tuple[str, ...], code: int, plain: int
 ) -> None:
-    body = TWO.format(whole=REQUIRE_NO_PROMISES, two=two)
+    body = TWO.format(whole=REQUIRE_NO_PROMISES, two=second_test)
     assert session(body, *VERIFY, *arguments).ret == code
     assert session(body, *arguments).ret == plain
 
@@ -44,13 +44,13 @@ def test_plain_tests_give_no_verdict_on_the_stack(session: Session) -> None:
 
 
 @pytest.mark.parametrize(
-    "beside", [TWO.format(whole=REQUIRE_NO_PROMISES, two="holds()"), ""], ids=["scenarios", "nothing"]
+    "other_test", [TWO.format(whole=REQUIRE_NO_PROMISES, two="holds()"), ""], ids=["scenarios", "nothing"]
 )
-def test_collection_error_is_not_an_interrupt(session: Session, pytester: pytest.Pytester, beside: str) -> None:
+def test_collection_error_is_not_an_interrupt(session: Session, pytester: pytest.Pytester, other_test: str) -> None:
     pytester.makepyfile(test_other="import not_there_at_all")
-    result = session(beside, *VERIFY)
+    result = session(other_test, *VERIFY)
     assert result.ret == NO_VERDICT
-    assert bool(beside) == ("INCOMPLETE: nothing failed, but" in result.stdout.str())
+    assert bool(other_test) == ("INCOMPLETE: nothing failed, but" in result.stdout.str())
 
 
 def test_session_that_only_plans_succeeds(session: Session) -> None:

@@ -142,8 +142,8 @@ def test_both_fixtures_give_the_same_result(session, pytester):
     assert {case: record.outcome for case, record in observed.items()} == OUTCOMES
     for case, record in staged.items():
         if case in CHECKED_FIRST:
-            own = ("order", "stalls")
-            checks = tuple(check for check in record.checks if check.checker not in own)
+            differing_keys = ("order", "stalls")
+            checks = tuple(check for check in record.checks if check.checker not in differing_keys)
             record = replace(record, checks=checks, verdicts=observed[case].verdicts)
         assert record == observed[case], case
     assert staged.keys() == observed.keys()

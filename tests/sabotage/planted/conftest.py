@@ -56,11 +56,11 @@ def in_the_client(rmq_stack: Any) -> Iterator[Callable[[str], TriggerCheck]]:
 
 
 @contextmanager
-def replaced(target: Any, name: str, by: Any) -> Iterator[None]:
+def replaced(target: Any, name: str, replacement: Any) -> Iterator[None]:
     """Replace an attribute for the duration of the block."""
     # Prefer vars(), because getattr() would return a class method already bound.
     original = vars(target).get(name, getattr(target, name))
-    setattr(target, name, by)
+    setattr(target, name, replacement)
     try:
         yield
     finally:

@@ -40,7 +40,10 @@ def ordinary_load(stage: Stage, until: Callable[[], bool] = lambda: True) -> Non
 
     with workload.running(progress_within=seconds(6)):
         await_match(
-            lambda: workload.progress()[stream][0], lambda n: n > ENOUGH, what=f"{ENOUGH} confirms", within=seconds(10)
+            lambda: workload.progress()[stream][0],
+            lambda confirmed: confirmed > ENOUGH,
+            what=f"{ENOUGH} confirms",
+            within=seconds(10),
         )
         await_match(until, bool, what="the planted defect's strike", within=seconds(10))
 

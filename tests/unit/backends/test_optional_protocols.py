@@ -18,18 +18,18 @@ from pytest_rmqha.scenarios.stage import Stage
 
 
 @pytest.mark.parametrize(
-    ("protocol", "of_copy", "of_servers"),
+    ("protocol", "copy_class", "servers_class"),
     [
         (Rebuildable, Stack, ServerStack),
         (ServiceFiles, Engine, ServerServices),
         (HostPower, ContainerHosts, ServerServices),
     ],
 )
-def test_servers_have_no_part_of_an_optional_protocol(protocol, of_copy, of_servers):
+def test_servers_have_no_part_of_an_optional_protocol(protocol, copy_class, servers_class):
     names = {name for name in dir(protocol) if not name.startswith("_")}
 
-    assert names <= set(dir(of_copy))
-    assert names.isdisjoint(dir(of_servers))
+    assert names <= set(dir(copy_class))
+    assert names.isdisjoint(dir(servers_class))
 
 
 def test_healthy_servers_need_no_preparation():

@@ -139,7 +139,7 @@ def test_extensions_are_bounded_and_spare_service_levels(budget: Budget, answers
 
 
 @pytest.mark.parametrize(
-    ("kind", "took", "error", "most_polls", "extensions"),
+    ("kind", "duration", "error", "most_polls", "extensions"),
     [
         (FaultKind.BROKER, 0.55, 0.1, 7, 0),
         (FaultKind.BROKER, 10, 0.5, 40, 0),
@@ -148,12 +148,12 @@ def test_extensions_are_bounded_and_spare_service_levels(budget: Budget, answers
     ],
 )
 def test_chaos_records_the_whole_recovery(
-    kind: FaultKind, took: float, error: float, most_polls: int, extensions: int
+    kind: FaultKind, duration: float, error: float, most_polls: int, extensions: int
 ) -> None:
     clock = Clock()
     timeline = Timeline()
     extend = Mock(return_value=True)
-    is_gone = Mock(side_effect=lambda: clock.at >= took)
+    is_gone = Mock(side_effect=lambda: clock.at >= duration)
     in_effect = Mock(side_effect=[False, True])
     fault = Fault(title="a fault", inject=Mock(), heal=Mock(), in_effect=in_effect, is_gone=is_gone, kinds=(kind,))
 
@@ -161,6 +161,6 @@ def test_chaos_records_the_whole_recovery(
         pass
 
     [gone] = [event for event in timeline.events if event.kind == EventKind.FAULT_GONE]
-    assert took <= gone.at <= took + error
+    assert duration <= gone.at <= duration + error
     assert is_gone.call_count <= most_polls
     assert extend.call_count == extensions

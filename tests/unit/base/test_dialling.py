@@ -54,8 +54,8 @@ def test_other_addresses_stay_reachable(server: socket.socket) -> None:
 
 
 def test_a_sealed_address_is_reached_through_the_tunnel(server: socket.socket) -> None:
-    asked: list[tuple[str, int]] = []
+    dialled: list[tuple[str, int]] = []
     dialling.seal(["127.0.0.2"])
-    dialling.use_tunnel(lambda host, port, _: asked.append((host, port)) or server.getsockname())
+    dialling.use_tunnel(lambda host, port, _: dialled.append((host, port)) or server.getsockname())
 
-    assert (dialling.probe("127.0.0.2", 5672), asked) == ("open", [("127.0.0.2", 5672)])
+    assert (dialling.probe("127.0.0.2", 5672), dialled) == ("open", [("127.0.0.2", 5672)])

@@ -30,7 +30,7 @@ def test_a_match_at_once_returns_without_sleeping() -> None:
     fake_clock = ManualClock()
 
     result = await_match(
-        lambda: 7, lambda n: n == 7, what="7", within=seconds(5), clock=fake_clock.clock, sleep=fake_clock.sleep
+        lambda: 7, lambda value: value == 7, what="7", within=seconds(5), clock=fake_clock.clock, sleep=fake_clock.sleep
     )
 
     assert result == 7
@@ -39,11 +39,11 @@ def test_a_match_at_once_returns_without_sleeping() -> None:
 
 def test_wait_never_sleeps_past_the_deadline_and_polls_once_more_there() -> None:
     fake_clock = ManualClock()
-    asked: list[float] = []
+    polled_at: list[float] = []
 
     with pytest.raises(BudgetSpent):
         await_match(
-            lambda: asked.append(round(fake_clock.at - 100, 6)),
+            lambda: polled_at.append(round(fake_clock.at - 100, 6)),
             bool,
             what="it",
             within=seconds(0.5),
@@ -53,7 +53,7 @@ def test_wait_never_sleeps_past_the_deadline_and_polls_once_more_there() -> None
         )
 
     assert fake_clock.slept == [0.2, 0.2, 0.1]
-    assert asked == [0.0, 0.2, 0.4, 0.5]
+    assert polled_at == [0.0, 0.2, 0.4, 0.5]
 
 
 def test_match_at_the_deadline_counts() -> None:
@@ -61,7 +61,7 @@ def test_match_at_the_deadline_counts() -> None:
 
     result = await_match(
         fake_clock.clock,
-        lambda t: t >= 101,
+        lambda moment: moment >= 101,
         what="it",
         within=seconds(1),
         every=0.4,
@@ -99,7 +99,7 @@ def test_timeout_names_the_last_value_the_duration_and_the_budget() -> None:
     with pytest.raises(NoVerdict) as caught:
         await_match(
             lambda: {"rmq2"},
-            lambda s: not s,
+            lambda value: not value,
             what="every node up",
             within=seconds(3),
             every=1,

@@ -13,7 +13,7 @@ DEAD, ALIVE = "198.18.0.1", "198.18.0.2"
 
 
 @pytest.fixture
-def tried(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+def dialled_hosts(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     hosts: list[str] = []
 
     def connect(parameters: Any) -> None:
@@ -29,20 +29,20 @@ def make_target(*hosts: str) -> ConnectionTarget:
     return ConnectionTarget(",".join(hosts), 5672, "user", "password", "/", 20)
 
 
-def test_a_dead_address_is_no_failed_attempt_if_the_next_one_answers(tried: list[str]) -> None:
+def test_a_dead_address_is_no_failed_attempt_if_the_next_one_answers(dialled_hosts: list[str]) -> None:
     meter = Meter()
 
     open_blocking(make_target(DEAD, ALIVE), "prober", meter)
 
-    assert tried == [DEAD, ALIVE]
-    assert [(one["ok"], one["peer"]) for one in meter.connects] == [(True, f"{ALIVE}:5672")]
+    assert dialled_hosts == [DEAD, ALIVE]
+    assert [(attempt["ok"], attempt["peer"]) for attempt in meter.connects] == [(True, f"{ALIVE}:5672")]
 
 
-def test_an_attempt_fails_once_after_trying_each_address_once(tried: list[str]) -> None:
+def test_an_attempt_fails_once_after_trying_each_address_once(dialled_hosts: list[str]) -> None:
     meter = Meter()
 
     with pytest.raises(ConnectionRefusedError):
         open_blocking(make_target(DEAD, "198.18.0.3"), "prober", meter)
 
-    assert tried == [DEAD, "198.18.0.3"]
-    assert [one["ok"] for one in meter.connects] == [False]
+    assert dialled_hosts == [DEAD, "198.18.0.3"]
+    assert [attempt["ok"] for attempt in meter.connects] == [False]

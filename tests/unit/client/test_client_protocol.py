@@ -74,7 +74,7 @@ def test_invalid_request_lines_are_answered_and_skipped(
 
     assert list(wire.requests()) == [{"id": 1, "do": "hello"}]
     answers = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    assert [a["ok"] for a in answers] == [False] * 4
+    assert [response["ok"] for response in answers] == [False] * 4
 
 
 def test_event_has_a_time_and_a_source(capsys: pytest.CaptureFixture[str]) -> None:
@@ -89,7 +89,7 @@ def test_event_has_a_time_and_a_source(capsys: pytest.CaptureFixture[str]) -> No
 
 
 @pytest.mark.parametrize(
-    ("verb", "request_", "message"),
+    ("verb", "fields", "message"),
     [
         ("dance", {}, "unknown verb 'dance'; expected one of hello, open, "),
         ("publish", {"stream": "p"}, "publish needs queue"),
@@ -102,9 +102,9 @@ def test_event_has_a_time_and_a_source(capsys: pytest.CaptureFixture[str]) -> No
         ("release", {"role": "c"}, "no consumer 'c'; known roles: none"),
     ],
 )
-def test_invalid_request_is_refused_with_a_reason(verb: str, request_: dict[str, Any], message: str) -> None:
+def test_invalid_request_is_refused_with_a_reason(verb: str, fields: dict[str, Any], message: str) -> None:
     with pytest.raises(InvalidRequest, match=message):
-        Session().do(verb, request_)
+        Session().do(verb, fields)
 
 
 def test_a_new_session_is_empty() -> None:
@@ -118,12 +118,12 @@ def test_a_new_session_is_empty() -> None:
 def test_the_program_answers_until_its_input_ends() -> None:
     program = "import sys; from pytest_rmqha.client.__main__ import main; main()"
     lines = '{"id": 1, "do": "hello"}\n{"id": 2, "do": "dance"}\n'
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], input=lines, capture_output=True, text=True, timeout=WAIT_TIMEOUT
     )
-    hello, refused = map(json.loads, done.stdout.splitlines())
+    hello, refused = map(json.loads, result.stdout.splitlines())
 
-    assert done.returncode == 0
+    assert result.returncode == 0
     assert (hello["id"], hello["ok"], hello["protocol"]) == (1, True, 1)
     assert (refused["id"], refused["ok"]) == (2, False)
 
@@ -195,8 +195,8 @@ class _Channel:
         self.acked.append(tag)
 
 
-def answer(publisher: Publisher, tag: int, *, good: bool = True, multiple: bool = False) -> None:
-    kind = pika.spec.Basic.Ack if good else pika.spec.Basic.Nack
+def answer(publisher: Publisher, tag: int, *, is_ack: bool = True, multiple: bool = False) -> None:
+    kind = pika.spec.Basic.Ack if is_ack else pika.spec.Basic.Nack
     publisher._on_answer(pika.frame.Method(1, kind(delivery_tag=tag, multiple=multiple)))
 
 
@@ -222,7 +222,7 @@ def test_one_confirm_may_cover_multiple_messages() -> None:
     publisher = make_publisher(window=5, limit=5)
     publisher._publish_due()
     answer(publisher, 3, multiple=True)
-    answer(publisher, 5, good=False)
+    answer(publisher, 5, is_ack=False)
 
     assert list(publisher.ledger.confirmed.ones()) == [0, 1, 2]
     assert list(publisher.ledger.nacked.ones()) == [4]
@@ -299,21 +299,21 @@ class _Redelivery(_Method):
 
 
 def test_a_delivery_is_in_the_ledger_before_its_ack() -> None:
-    ledger, seen = Ledger(), []
+    ledger, observed = Ledger(), []
     stream = ledger.stream("p", "q")
     stream.attempt()
 
     class Watching(_Channel):
         def basic_ack(self, tag: int, multiple: bool = False) -> None:
-            seen.append((tag, multiple, stream.delivered.test(0)))
+            observed.append((tag, multiple, stream.delivered.test(0)))
 
     consumer = make_consumer(ledger)
     consumer._on_message(Watching(), _Method(), None, b"p:0:1:")
-    assert seen == []
+    assert observed == []
     consumer._acknowledge_batch(Watching())
     consumer._acknowledge_batch(Watching())
 
-    assert seen == [(7, True, True)]
+    assert observed == [(7, True, True)]
 
 
 @pytest.mark.parametrize(("options", "acked"), [({}, [(7, True)]), ({"hold": True}, []), ({"ack": False}, [])])
@@ -393,19 +393,19 @@ def test_messages_held_by_a_dead_session_are_owed_until_redelivered() -> None:
 def test_message_redelivered_before_the_session_died_is_not_owed() -> None:
     consumer, stream, get = make_holding_consumer()
     other = Consumer("other", consumer.ledger, consumer.lock, TARGET, Meter(), {"queue": "q"})
-    again = [
+    redeliveries = [
         lambda: other._on_message(_Subscribed(), _Redelivery(), None, b"p:0:1:now:"),
         make_failing_step(ConnectionResetError()),
     ]
-    consumer._serve(_Connection(_Subscribed(), lambda: get(0), lambda: get(1), *again))
+    consumer._serve(_Connection(_Subscribed(), lambda: get(0), lambda: get(1), *redeliveries))
 
     assert list(stream.missing().ones()) == [1]
 
 
-@pytest.mark.parametrize(("how", "owed"), [("stop", [0, 1]), ("end", [0])])
-def test_session_owes_messages_if_cancelled_or_stopped_but_not_at_load_end(how: str, owed: list[int]) -> None:
+@pytest.mark.parametrize(("ending", "owed"), [("stop", [0, 1]), ("end", [0])])
+def test_session_owes_messages_if_cancelled_or_stopped_but_not_at_load_end(ending: str, owed: list[int]) -> None:
     consumer, stream, get = make_holding_consumer()
-    steps = [lambda: get(0), lambda: consumer._on_cancel(None), lambda: get(1), getattr(consumer, how)]
+    steps = [lambda: get(0), lambda: consumer._on_cancel(None), lambda: get(1), getattr(consumer, ending)]
     consumer._serve(_Connection(_Subscribed(), *steps))
 
     assert list(stream.missing().ones()) == owed
@@ -474,10 +474,10 @@ def test_each_planted_defect_takes_effect_and_is_reported_once(
         arrivals(sabotage.AT - 1)
         assert read_reported_defects(capsys) == [], "not before it does anything"
         planted(defect)
-    heard = arrivals(400)
+    received = arrivals(400)
 
-    assert len(heard) == 400 + change
-    assert heard != [(b"p:%d:0:" % n, False) for n in range(400)]
+    assert len(received) == 400 + change
+    assert received != [(b"p:%d:0:" % n, False) for n in range(400)]
     assert read_reported_defects(capsys) == [defect]
 
 
@@ -540,12 +540,12 @@ def test_publisher_reconnects_after_eight_seconds_of_rejections(monkeypatch: pyt
     monkeypatch.setattr("pytest_rmqha.client.publisher.time.monotonic", lambda: at[0])
     publisher = make_publisher(window=2, limit=4)
     publisher._publish_due()
-    answer(publisher, 2, good=False, multiple=True)
+    answer(publisher, 2, is_ack=False, multiple=True)
 
     at[0] += 7
     publisher._publish_due()
     assert not publisher._is_confirm_overdue()
-    answer(publisher, 3, good=False)
+    answer(publisher, 3, is_ack=False)
     at[0] += 1.5
     assert publisher._is_confirm_overdue(), "every answer was a refusal since then"
 
@@ -569,10 +569,10 @@ def test_confirm_timeout_is_configurable(
 
 
 def test_consumer_leaves_a_queue_that_confirms_but_does_not_deliver() -> None:
-    drought = Starvation()
-    assert not any(drought.lasts(confirmed, 500, confirmed / 10) for confirmed in range(150))
-    assert drought.lasts(200, 500, 18)
-    assert not drought.lasts(210, 501, 19), "one delivery ends it"
+    starvation = Starvation()
+    assert not any(starvation.lasts(confirmed, 500, confirmed / 10) for confirmed in range(150))
+    assert starvation.lasts(200, 500, 18)
+    assert not starvation.lasts(210, 501, 19), "one delivery ends it"
 
 
 @pytest.mark.parametrize(
@@ -584,5 +584,5 @@ def test_consumer_leaves_a_queue_that_confirms_but_does_not_deliver() -> None:
     ],
 )
 def test_consumer_stays_if_no_message_is_due(counts: list[tuple[int, int]]) -> None:
-    drought = Starvation()
-    assert not any(drought.lasts(*now, at / 10) for at, now in enumerate(counts))
+    starvation = Starvation()
+    assert not any(starvation.lasts(*now, at / 10) for at, now in enumerate(counts))

@@ -15,17 +15,22 @@ from pytest_rmqha.client.meter import Meter
 
 
 @pytest.mark.parametrize(
-    ("found_in", "died_in", "missing"),
+    ("received_from", "dead_lettered_from", "missing"),
     [("orders", None, 0), ("dead", "orders", 0), ("audit", None, 1), ("dead", "audit", 1), ("orders", "audit", 1)],
 )
-def test_message_is_kept_only_in_its_own_queue_or_its_dead_letter_queue(found_in, died_in, missing):
+def test_message_is_kept_only_in_its_own_queue_or_its_dead_letter_queue(received_from, dead_lettered_from, missing):
     ledger = Ledger("load")
     stream = ledger.stream("live", "orders")
     stream.confirm(stream.attempt())
     consumer = Consumer(
-        "reader", ledger, threading.Lock(), SimpleNamespace(lifetime=60), Meter(), {"queue": found_in, "follow": True}
+        "reader",
+        ledger,
+        threading.Lock(),
+        SimpleNamespace(lifetime=60),
+        Meter(),
+        {"queue": received_from, "follow": True},
     )
-    properties = SimpleNamespace(headers={"x-first-death-queue": died_in} if died_in else None)
+    properties = SimpleNamespace(headers={"x-first-death-queue": dead_lettered_from} if dead_lettered_from else None)
     body = message.body(message.build_header("live"), 0, 1.0, 64, b"load")
 
     consumer._on_message(Mock(), SimpleNamespace(redelivered=False, delivery_tag=1), properties, body)

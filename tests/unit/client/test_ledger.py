@@ -11,7 +11,7 @@ from pytest_rmqha.client.ledger import Bitmap, Ledger, StreamLedger
 from pytest_rmqha.workload.history import History
 
 
-def dumped(ledger: Ledger) -> History:
+def to_history(ledger: Ledger) -> History:
     empty = {"gaps": [], "connects": [], "rates": {"publish": [], "deliver": []}, "latency": {}, "window": [0.0, 1.0]}
     return History.from_dump({**ledger.dump(), **empty})
 
@@ -43,7 +43,7 @@ def test_each_attempt_ends_as_confirmed_nacked_returned_or_unknown() -> None:
     stream.record_return(2)
     assert not stream.confirm(2)
 
-    recorded = dumped(ledger).streams[0]
+    recorded = to_history(ledger).streams[0]
     assert (recorded.attempted, list(recorded.confirmed.ones()), list(recorded.nacked.ones())) == (5, [0], [1])
     assert list(recorded.returned.ones()) == [2]
     assert list(recorded.unknown.ones()) == [3, 4]
@@ -59,7 +59,7 @@ def test_missing_confirmed_message_is_lost_and_delivered_unknown_is_recovered() 
     ledger.arrive("p", 1, False, b"p:1")
     ledger.arrive("p", 2, False, b"p:2")
 
-    recorded = dumped(ledger).streams[0]
+    recorded = to_history(ledger).streams[0]
     assert list(recorded.lost.ones()) == [0]
     assert list(recorded.recovered.ones()) == [2]
 
@@ -76,7 +76,7 @@ def test_owed_message_is_lost_unless_redelivered_or_swept() -> None:
     ledger.arrive("p", 1, True, b"", "c", "now")
     ledger.record_swept("p", 2, b"", "now")
 
-    recorded = dumped(ledger).streams[0]
+    recorded = to_history(ledger).streams[0]
     assert list(recorded.owed.ones()) == [0, 2]
     assert list(recorded.lost.ones()) == list(stream.missing().ones()) == [0]
 
@@ -89,24 +89,24 @@ def test_held_copy_of_a_consumed_message_is_not_owed() -> None:
         stream.attempt()
         stream.confirm(number)
 
-    def kept(number: int, session: str, *, again: bool) -> None:
-        is_first = ledger.arrive("p", number, again, b"", "held", "now")
+    def deliver_and_hold(number: int, session: str, *, redelivered: bool) -> None:
+        is_first = ledger.arrive("p", number, redelivered, b"", "held", "now")
         ledger.hold("p", number, session, is_first=is_first)
 
-    def taken(number: int, *, again: bool) -> None:
-        if not ledger.arrive("p", number, again, b"", "c", "now"):
+    def deliver_and_take(number: int, *, redelivered: bool) -> None:
+        if not ledger.arrive("p", number, redelivered, b"", "c", "now"):
             ledger.take("p", number)
 
     for number in (0, 1, 2):
-        kept(number, "held#1", again=False)
-    taken(3, again=False)
+        deliver_and_hold(number, "held#1", redelivered=False)
+    deliver_and_take(3, redelivered=False)
     ledger.end_session("held#1")
-    taken(0, again=True)
+    deliver_and_take(0, redelivered=True)
     for number in (0, 1, 3):
-        kept(number, "held#2", again=True)
+        deliver_and_hold(number, "held#2", redelivered=True)
     ledger.end_session("held#2")
 
-    assert list(dumped(ledger).streams[0].lost.ones()) == [1, 2]
+    assert list(to_history(ledger).streams[0].lost.ones()) == [1, 2]
 
 
 def test_message_of_an_earlier_load_is_ignored_and_a_foreign_one_is_a_phantom() -> None:
@@ -116,11 +116,11 @@ def test_message_of_an_earlier_load_is_ignored_and_a_foreign_one_is_a_phantom() 
     stream.confirm(0)
     assert not ledger.arrive("p", 0, False, b"p:0:1:before:", "c", "before")
     ledger.record_swept("p", 0, b"p:0:1:before:", "before")
-    recorded = dumped(ledger)
+    recorded = to_history(ledger)
     assert (recorded.left_over, recorded.unexpected.count, recorded.streams[0].lost.count()) == (2, 0, 1)
 
     assert not ledger.arrive("p", 0, False, b"p:0:1:strange:", "c", "strange")
-    recorded = dumped(ledger)
+    recorded = to_history(ledger)
     assert (recorded.unexpected.examples, recorded.streams[0].lost.count()) == (("p:0:1:strange:",), 1)
     assert ledger.arrive("p", 0, False, b"p:0:1:now:", "c", "now")
 
@@ -133,7 +133,7 @@ def test_a_repeat_without_the_flag_is_counted_and_one_with_it_is_not() -> None:
     for number, redelivered in ((0, False), (0, True), (1, False), (1, False)):
         ledger.arrive("p", number, redelivered, b"")
 
-    recorded = dumped(ledger).streams[0]
+    recorded = to_history(ledger).streams[0]
     assert recorded.repeated.count() == 2
     assert (recorded.unflagged.count, recorded.unflagged.examples) == (1, (1,))
 
@@ -146,7 +146,7 @@ def test_a_republished_message_may_arrive_twice_without_blame() -> None:
     stream.republish(0)
     ledger.arrive("p", 0, False, b"")
 
-    recorded = dumped(ledger).streams[0]
+    recorded = to_history(ledger).streams[0]
     assert recorded.unflagged.count == 0
     assert list((recorded.republished & recorded.repeated).ones()) == [0]
 
@@ -159,7 +159,7 @@ def test_a_first_arrival_behind_a_later_one_is_out_of_order() -> None:
     for number, redelivered in ((0, False), (2, False), (1, True), (1, False)):
         ledger.arrive("p", number, redelivered, b"")
 
-    assert dumped(ledger).streams[0].out_of_order.examples == (1,)
+    assert to_history(ledger).streams[0].out_of_order.examples == (1,)
 
 
 def test_message_that_was_never_attempted_is_unexpected() -> None:
@@ -169,7 +169,7 @@ def test_message_that_was_never_attempted_is_unexpected() -> None:
     ledger.arrive("somebody", 0, False, b"somebody:0")
     ledger.arrive("", -1, False, b"hello")
 
-    assert dumped(ledger).unexpected.count == 3
+    assert to_history(ledger).unexpected.count == 3
 
 
 def test_examples_are_bounded_and_the_count_is_not() -> None:
@@ -177,7 +177,7 @@ def test_examples_are_bounded_and_the_count_is_not() -> None:
     for number in range(100):
         ledger.arrive("nobody", number, False, b"%d" % number)
 
-    recorded = dumped(ledger).unexpected
+    recorded = to_history(ledger).unexpected
     assert (recorded.count, len(recorded.examples)) == (100, 20)
 
 
@@ -189,24 +189,24 @@ def make_stream(count: int) -> StreamLedger:
 
 
 def test_a_bitmap_agrees_with_a_set() -> None:
-    chance = random.Random(7)
-    one, two = ({chance.randrange(5000) for _ in range(800)} for _ in range(2))
-    a, b = Bitmap.of(*one), Bitmap.of(*two)
+    generator = random.Random(7)
+    first_numbers, second_numbers = ({generator.randrange(5000) for _ in range(800)} for _ in range(2))
+    first_bitmap, second_bitmap = Bitmap.of(*first_numbers), Bitmap.of(*second_numbers)
 
-    assert list(a.ones()) == sorted(one)
-    assert a.count() == len(one)
-    assert list((a & b).ones()) == sorted(one & two)
-    assert list((a | b).ones()) == sorted(one | two)
-    assert list((a - b).ones()) == sorted(one - two)
-    assert all(a.test(n) == (n in one) for n in range(6000))
+    assert list(first_bitmap.ones()) == sorted(first_numbers)
+    assert first_bitmap.count() == len(first_numbers)
+    assert list((first_bitmap & second_bitmap).ones()) == sorted(first_numbers & second_numbers)
+    assert list((first_bitmap | second_bitmap).ones()) == sorted(first_numbers | second_numbers)
+    assert list((first_bitmap - second_bitmap).ones()) == sorted(first_numbers - second_numbers)
+    assert all(first_bitmap.test(n) == (n in first_numbers) for n in range(6000))
 
 
 def test_bitmap_equality_ignores_capacity() -> None:
-    roomy = Bitmap.of(3)
-    roomy.set(9000)
+    oversized = Bitmap.of(3)
+    oversized.set(9000)
 
-    assert roomy - Bitmap.of(9000) == Bitmap.of(3)
-    assert hash(roomy - Bitmap.of(9000)) == hash(Bitmap.of(3))
+    assert oversized - Bitmap.of(9000) == Bitmap.of(3)
+    assert hash(oversized - Bitmap.of(9000)) == hash(Bitmap.of(3))
 
 
 @pytest.mark.parametrize("count", [0, 1, 7, 8, 9, 1000])
@@ -297,7 +297,7 @@ def test_messages_of_a_new_channel_may_overtake_those_of_the_old_one() -> None:
     for number in (2, 0, 1):
         ledger.arrive("p", number, False, b"")
 
-    assert dumped(ledger).streams[0].out_of_order.count == 0
+    assert to_history(ledger).streams[0].out_of_order.count == 0
 
 
 def test_within_a_channel_nothing_may_overtake() -> None:
@@ -309,4 +309,4 @@ def test_within_a_channel_nothing_may_overtake() -> None:
     for number in (0, 2, 1):
         ledger.arrive("p", number, False, b"")
 
-    assert dumped(ledger).streams[0].out_of_order.examples == (1,)
+    assert to_history(ledger).streams[0].out_of_order.examples == (1,)

@@ -50,10 +50,10 @@ def test_header_precedes_the_handshake_only_at_listed_endpoints(connect, greetin
         port = server.getsockname()[1]
         (tmp_path / "list").write_text(json.dumps([[HOST, port if is_listed else port + 1]]))
         monkeypatch.setattr(proxy_header, "ENDPOINTS_FILE", tmp_path / "list")
-        done = pool.submit(connect, port)
+        connecting = pool.submit(connect, port)
         accepted, (_, source_port) = server.accept()
         accepted.settimeout(WAIT_TIMEOUT)
         expected = f"PROXY TCP4 {HOST} {HOST} {source_port} {port}\r\n".encode() * is_listed + greeting
         with accepted, accepted.makefile("rb") as stream:
             assert stream.read(len(expected)) == expected
-        done.result()
+        connecting.result()

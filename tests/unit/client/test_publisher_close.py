@@ -29,13 +29,13 @@ class Connection:
 
 
 @pytest.mark.parametrize(
-    ("connection", "done"),
+    ("connection", "expected_calls"),
     [
         (Connection(), ["close"]),
         (Connection(is_closing=True), [(CLOSE_TIMEOUT, "stop")]),
         (Connection(raises=True), ["stop"]),
     ],
 )
-def test_publisher_waits_for_a_close_in_progress(connection: Connection, done: list[Any]) -> None:
+def test_publisher_waits_for_a_close_in_progress(connection: Connection, expected_calls: list[Any]) -> None:
     Publisher._close_inside(connection)
-    assert connection.done == done
+    assert connection.done == expected_calls

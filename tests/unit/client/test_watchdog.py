@@ -182,7 +182,7 @@ def test_a_handshake_that_times_out_is_the_probers_own_wait(server, session):
     session.do("probe", {"role": "prober", "timeout": 1})
     gate = threading.Event()
     server._loop.call_soon_threadsafe(gate.wait)
-    wait_for(lambda: any(not one["ok"] for one in session.meter.connects))
+    wait_for(lambda: any(not attempt["ok"] for attempt in session.meter.connects))
     gate.set()
     wait_for(lambda: session.meter.connects[-1]["ok"])
 
@@ -223,7 +223,7 @@ def test_no_default_limit_is_within_reach_of_the_timers(is_reference):
 def test_the_wait_for_a_silent_address_of_a_list_is_the_clients_own(server, session):
     with socket.create_server(("127.0.0.2", server.port)):
         session.do("probe", {"role": "prober", "host": "127.0.0.2,127.0.0.1", "timeout": 1})
-        wait_for(lambda: any(one["seconds"] >= 1 for one in session.meter.connects))
+        wait_for(lambda: any(attempt["seconds"] >= 1 for attempt in session.meter.connects))
 
     history = History.from_dump(session.do("dump", {})["dump"])
     assert new_connections_are_served_within(seconds(0.8))(history).outcome is Outcome.UNDECIDED

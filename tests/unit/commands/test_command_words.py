@@ -29,10 +29,10 @@ def started(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
     def start(words):
-        found = []
-        monkeypatch.setattr(verify, "_become_pytest", lambda arguments: found.extend(arguments) or 0)
+        calls = []
+        monkeypatch.setattr(verify, "_become_pytest", lambda arguments: calls.extend(arguments) or 0)
         code = cli.main(["verify", *shlex.split(words), "--plan"])
-        return code or " ".join(found[found.index(verify.PLUGIN) + 1 : -1])
+        return code or " ".join(calls[calls.index(verify.PLUGIN) + 1 : -1])
 
     return start
 
@@ -108,7 +108,7 @@ def test_run_expands_short_options_before_the_separator(monkeypatch, words, expe
 
 
 def test_no_short_option_hides_one_of_pytest(pytestconfig):
-    known = {name for group in pytestconfig._parser._groups for one in group.options for name in one.names()}
+    known = {name for group in pytestconfig._parser._groups for option in group.options for name in option.names()}
 
     assert known & {option.short for option in options.OPTIONS} == {"--version"}
 
@@ -124,10 +124,10 @@ def test_help_of_verify_has_every_option(capsys):
 @pytest.mark.parametrize("word", ["--help", "--version"])
 def test_help_and_version_import_no_command(word):
     command = [sys.executable, "-X", "importtime", "-m", "pytest_rmqha.cli", word]
-    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    result = subprocess.run(command, capture_output=True, text=True, check=True)
 
-    assert ("verify" if word == "--help" else f"rmqha {metadata.version('pytest-rmqha')}") in done.stdout
-    assert [name for name in ("docker", "pydantic", "yaml", "_pytest") if f" {name}\n" in done.stderr] == []
+    assert ("verify" if word == "--help" else f"rmqha {metadata.version('pytest-rmqha')}") in result.stdout
+    assert [name for name in ("docker", "pydantic", "yaml", "_pytest") if f" {name}\n" in result.stderr] == []
 
 
 def test_every_command_has_a_summary():

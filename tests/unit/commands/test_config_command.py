@@ -74,7 +74,7 @@ def test_check_uses_the_series_of_a_custom_broker_image(
 ) -> None:
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
     lines = list[object]()
-    monkeypatch.setattr(config, "preflight", lambda *asked, **_: lines.append(asked[-1]) or engine)
+    monkeypatch.setattr(config, "preflight", lambda *arguments, **_: lines.append(arguments[-1]) or engine)
     monkeypatch.setattr(
         "pytest_rmqha.backends.containers.images.store.detect_version", {"team/rabbit:1": "4.1.8"}.__getitem__
     )
@@ -143,7 +143,7 @@ def conf(name: str, folder: str, text: str = "") -> ConfigFile:
 
 class FakeContainer:
     def __init__(self, output: str) -> None:
-        self.said, self.done, self.archive = output, list[str](), b""
+        self.scripted_output, self.done, self.archive = output, list[str](), b""
 
     def put_archive(self, _at: str, archive: bytes) -> bool:
         self.archive = archive
@@ -156,7 +156,7 @@ class FakeContainer:
         self.done.append("wait")
 
     def logs(self) -> bytes:
-        return self.said.encode()
+        return self.scripted_output.encode()
 
     def remove(self, force: bool, v: bool) -> None:
         self.done.append("remove")
@@ -164,18 +164,18 @@ class FakeContainer:
 
 class FakeDocker:
     def __init__(self, *output: str) -> None:
-        self.said, self.made, self.asked, self.containers = (
+        self.scripted_output, self.made, self.asked, self.containers = (
             list(output),
             list[FakeContainer](),
             list[dict[str, Any]](),
             self,
         )
 
-    def create(self, image: str, **asked: Any) -> FakeContainer:
-        if not self.said:
+    def create(self, image: str, **options: Any) -> FakeContainer:
+        if not self.scripted_output:
             raise docker.errors.DockerException("no engine")
-        self.asked.append({"image": image, **asked})
-        self.made.append(FakeContainer(self.said.pop(0)))
+        self.asked.append({"image": image, **options})
+        self.made.append(FakeContainer(self.scripted_output.pop(0)))
         return self.made[-1]
 
 
@@ -205,11 +205,11 @@ IMAGES = {"broker": "b:1", "balancer": "l:1"}
 def test_members_with_identical_files_are_checked_once() -> None:
     engine = FakeDocker(BROKER_FINE, BALANCER_FINE, BALANCER_FINE)
     assert preflight(three_nodes(), IMAGES, FILES, {"rmqha.run": "r"}, "3.10", engine) == []
-    assert [asked["image"] for asked in engine.asked] == ["b:1", "l:1", "l:1"]
-    for asked, made in zip(engine.asked, engine.made, strict=True):
-        assert asked["network_mode"] == "none"
-        assert asked["labels"] == {"rmqha.run": "r", "rmqha.role": "preflight"}
-        assert made.done == ["start", "wait", "remove"]
+    assert [options["image"] for options in engine.asked] == ["b:1", "l:1", "l:1"]
+    for options, container in zip(engine.asked, engine.made, strict=True):
+        assert options["network_mode"] == "none"
+        assert options["labels"] == {"rmqha.run": "r", "rmqha.role": "preflight"}
+        assert container.done == ["start", "wait", "remove"]
     with tarfile.open(fileobj=io.BytesIO(engine.made[1].archive)) as archive:
         assert {"etc/keepalived/keepalived.conf", "etc/keepalived/auth_pass.conf", "etc/default/haproxy"} <= set(
             archive.getnames()
@@ -222,7 +222,7 @@ def test_balancer_is_checked_with_its_own_limit_of_open_files() -> None:
     shape = replace(shape, balancers=(first, replace(second, nofile=(1024, 4096))))
     files = {**FILES, "lb2": FILES["lb1"]}
     assert preflight(shape, IMAGES, files, {}, "3.10", engine) == []
-    assert [asked["ulimits"] for asked in engine.asked] == [
+    assert [options["ulimits"] for options in engine.asked] == [
         [],
         [{"Name": "nofile", "Soft": 524_288, "Hard": 524_288}],
         [{"Name": "nofile", "Soft": 1024, "Hard": 4096}],
@@ -231,7 +231,7 @@ def test_balancer_is_checked_with_its_own_limit_of_open_files() -> None:
 
 def test_engine_failure_is_reported_and_does_not_pass() -> None:
     findings = preflight(three_nodes(), IMAGES, FILES, {}, "3.10", FakeDocker(BROKER_FINE, BALANCER_FINE))
-    assert [(f.file, f.severity) for f in findings] == [("lb2", UNCHECKED)]
+    assert [(finding.file, finding.severity) for finding in findings] == [("lb2", UNCHECKED)]
 
 
 @pytest.mark.parametrize(
@@ -245,7 +245,7 @@ def test_engine_failure_is_reported_and_does_not_pass() -> None:
     ],
 )
 def test_unfinished_check_does_not_pass(output: str) -> None:
-    assert UNCHECKED in {f.severity for f in read("broker", "rmq1", output, FILES["rmq1"])}
+    assert UNCHECKED in {finding.severity for finding in read("broker", "rmq1", output, FILES["rmq1"])}
 
 
 def test_findings_name_the_file_that_the_user_has() -> None:
@@ -253,7 +253,7 @@ def test_findings_name_the_file_that_the_user_has() -> None:
     findings = read(
         "broker", "rmq1", format_sections(("paths", 0, ""), ("scripts", 0, ""), ("broker", 0, row)), FILES["rmq1"]
     )
-    assert [str(f) for f in findings] == ["/mine/rabbitmq.conf:4: error: no [the broker's own check]"]
+    assert [str(finding) for finding in findings] == ["/mine/rabbitmq.conf:4: error: no [the broker's own check]"]
 
 
 def test_output_is_split_into_sections() -> None:

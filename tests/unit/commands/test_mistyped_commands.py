@@ -55,7 +55,7 @@ def assert_refused(command_line, capsys):
 
 
 @pytest.mark.parametrize(
-    ("command_line", "meant"),
+    ("command_line", "suggestion"),
     [
         ("verify shop --scenaro G4", "--scenario"),
         ("verify --scenaro=G4 shop --plan", "--scenario"),
@@ -79,8 +79,8 @@ def assert_refused(command_line, capsys):
         ("--verison", "--version"),
     ],
 )
-def test_misspelt_option_gets_a_suggestion(command_line, meant, capsys):
-    assert assert_refused(command_line, capsys).endswith(f"To do: write {meant}.")
+def test_misspelt_option_gets_a_suggestion(command_line, suggestion, capsys):
+    assert assert_refused(command_line, capsys).endswith(f"To do: write {suggestion}.")
 
 
 @pytest.mark.parametrize(

@@ -16,9 +16,9 @@ def run(folder, *words):
 def test_exit_code_and_arguments_are_those_of_pytest(tmp_path):
     (tmp_path / "test_a.py").write_text("def test_good(): assert 1\ndef test_bad(): assert 0\n")
 
-    selected, whole = run(tmp_path, "--", "-k", "good"), run(tmp_path, "test_a.py")
+    selected, unfiltered = run(tmp_path, "--", "-k", "good"), run(tmp_path, "test_a.py")
 
-    assert (selected.returncode, selected.stderr, whole.returncode) == (0, "", 1)
+    assert (selected.returncode, selected.stderr, unfiltered.returncode) == (0, "", 1)
 
 
 @pytest.mark.parametrize("option", ["--engine-socket", "--registry"])

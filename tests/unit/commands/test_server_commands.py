@@ -31,7 +31,7 @@ def folder(tmp_path, monkeypatch):
 
 def test_accept_passes_its_options_and_adds_up_the_names(monkeypatch):
     arguments = []
-    monkeypatch.setattr(verify, "_become_pytest", lambda given: arguments.extend(given) or 0)
+    monkeypatch.setattr(verify, "_become_pytest", lambda pytest_arguments: arguments.extend(pytest_arguments) or 0)
 
     cli.main(["accept", "stack", "--also-affect", "a,b", "--no-reboot", "--also-affect=c", "--ssh-config", "config"])
 
@@ -65,11 +65,11 @@ def test_help_of_accept_begins_with_the_reboots(capsys):
 
 @pytest.mark.parametrize("name", [None, "config"])
 def test_clean_passes_the_ssh_config(monkeypatch, tmp_path, name):
-    given = []
-    monkeypatch.setattr(cleaning, "clean", lambda _folder, _say, ssh_config: not given.append(ssh_config))
+    calls = []
+    monkeypatch.setattr(cleaning, "clean", lambda _folder, _say, ssh_config: not calls.append(ssh_config))
 
     assert cli.main(["clean", "--servers", "stack", *(["--ssh-config", name] if name else [])]) == 0
-    assert given == [name and tmp_path / name]
+    assert calls == [name and tmp_path / name]
 
 
 @pytest.mark.parametrize("words", ["collect mq1 --into new", "collect --check stack", "clean --servers stack"])

@@ -23,21 +23,21 @@ class Stack:
     keep = container_stack.Stack.keep
 
     def __init__(self, strikes: bool) -> None:
-        self.strikes, self.did = strikes, list[str]()
+        self.strikes, self.operations = strikes, list[str]()
         self.disposable = self
 
     def up(self) -> None:
-        self.did.append("up")
+        self.operations.append("up")
         if self.strikes:
             os.kill(os.getpid(), signal.SIGTERM)
             await_match(lambda: False, bool, what="the brokers", within=seconds(5))
 
     def run_preflight(self, *_: object) -> list[str]:
-        self.did.append("checked")
+        self.operations.append("checked")
         return ["haproxy.cfg: a warning"]
 
     def mark_as_kept(self, *_: object) -> list[str]:
-        self.did.append("kept")
+        self.operations.append("kept")
         return ["get in so"]
 
     def keep_files(self) -> None:
@@ -47,14 +47,14 @@ class Stack:
         pass
 
     def down(self) -> None:
-        self.did.append("down")
+        self.operations.append("down")
 
 
 def run_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool) -> tuple[Stack, Any]:
     """Run the command. Return the stack, and the exit code or the exception."""
     stack = Stack(strikes)
     monkeypatch.setattr(from_settings, "make_stack", lambda *_: stack)
-    monkeypatch.setattr(container_stack, "check_running_version", lambda *_: stack.did.append("version"))
+    monkeypatch.setattr(container_stack, "check_running_version", lambda *_: stack.operations.append("version"))
     monkeypatch.setattr(lifecycle, "load_configuration", lambda *_: object())
     for name in ("read_topology", "validate_files", "validate_machine"):
         monkeypatch.setattr(from_settings, name, lambda *_, **__: object())
@@ -71,7 +71,7 @@ def test_own_files_are_checked_and_the_stack_stays(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     stack, code = run_up(monkeypatch, tmp_path, strikes=False)
-    assert (code, stack.did) == (0, ["checked", "up", "version", "kept"])
+    assert (code, stack.operations) == (0, ["checked", "up", "version", "kept"])
     assert "preflight: haproxy.cfg: a warning" in capsys.readouterr().out
 
 
@@ -79,5 +79,5 @@ def test_a_sigterm_in_the_bring_up_leaves_nothing(monkeypatch: pytest.MonkeyPatc
     before = signal.getsignal(signal.SIGTERM)
     stack, ended = run_up(monkeypatch, tmp_path, strikes=True)
     assert isinstance(ended, KeyboardInterrupt)
-    assert stack.did == ["checked", "up", "down"]
+    assert stack.operations == ["checked", "up", "down"]
     assert signal.getsignal(signal.SIGTERM) == before

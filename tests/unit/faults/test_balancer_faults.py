@@ -18,7 +18,7 @@ def world() -> World:
     return World()
 
 
-OF_A_BALANCER = [
+BALANCER_FAULTS = [
     vip.killed,
     vip.haproxy_killed,
     vip.haproxy_frozen,
@@ -29,15 +29,15 @@ OF_A_BALANCER = [
 ]
 
 
-@pytest.mark.parametrize("fault_of", OF_A_BALANCER)
+@pytest.mark.parametrize("make_fault", BALANCER_FAULTS)
 def test_a_healthy_balancer_has_no_fault_and_a_heal_restarts_nothing(
-    world: World, fault_of: Callable[..., Fault]
+    world: World, make_fault: Callable[..., Fault]
 ) -> None:
-    fault = fault_of(world.balancers[0], world.vip)
+    fault = make_fault(world.balancers[0], world.vip)
     fault.heal()
 
     assert (fault.in_effect(), fault.is_gone()) == (False, True)
-    assert [done for done in world.containers.done if "CONT" not in done] == []
+    assert [operation for operation in world.containers.done if "CONT" not in operation] == []
     assert fault.targets == ("lb1",)
 
 
@@ -61,7 +61,7 @@ def format_boot(program: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("fault_of", "program", "signal", "heal"),
+    ("make_fault", "program", "signal", "heal"),
     [
         (vip.haproxy_killed, "haproxy", "KILL", format_boot("haproxy")),
         (vip.haproxy_frozen, "haproxy", "STOP", f"sh -c {SIGNAL_SCRIPT} sh -CONT -x haproxy"),
@@ -71,14 +71,14 @@ def format_boot(program: str) -> str:
     ids=["haproxy killed", "haproxy frozen", "keepalived stopped", "keepalived killed"],
 )
 def test_single_balancer_program_is_stopped_and_restarted(
-    world: World, fault_of: Callable[..., Fault], program: str, signal: str, heal: str
+    world: World, make_fault: Callable[..., Fault], program: str, signal: str, heal: str
 ) -> None:
-    fault = fault_of(world.balancers[0], world.vip)
+    fault = make_fault(world.balancers[0], world.vip)
 
     fault.inject()
     assert not fault.in_effect()
-    hit = world.frozen if fault_of is vip.haproxy_frozen else world.stopped
-    hit.add(("lb1", program))
+    affected = world.frozen if make_fault is vip.haproxy_frozen else world.stopped
+    affected.add(("lb1", program))
     if program == "haproxy":
         assert not fault.in_effect(), "its page still answers"
         world.pages["lb1"].servers = None
@@ -91,7 +91,7 @@ def test_single_balancer_program_is_stopped_and_restarted(
         f"lb1: sh -c {SIGNAL_SCRIPT} sh -{signal} -x {program}",
         f"lb1: {heal}",
     ]
-    hit.clear()
+    affected.clear()
     world.pages["lb1"].servers = {"amqp/rmq1": "UP"}
     assert (fault.in_effect(), fault.is_gone()) == (False, True)
 
@@ -106,33 +106,33 @@ def test_a_haproxy_that_died_instead_of_stopping_is_not_frozen(world: World) -> 
 
 @pytest.mark.parametrize("state", ["exited", "paused"])
 @pytest.mark.parametrize(
-    "fault_of", [vip.haproxy_killed, vip.haproxy_frozen, vip.keepalived_stopped, vip.keepalived_killed]
+    "make_fault", [vip.haproxy_killed, vip.haproxy_frozen, vip.keepalived_stopped, vip.keepalived_killed]
 )
 def test_dead_or_frozen_host_does_not_confirm_a_program_fault(
-    world: World, fault_of: Callable[..., Fault], state: str
+    world: World, make_fault: Callable[..., Fault], state: str
 ) -> None:
-    fault = fault_of(world.balancers[0], world.vip)
+    fault = make_fault(world.balancers[0], world.vip)
 
     world.containers.states["lb1"] = state
     world.pages["lb1"].servers = None
     assert not fault.in_effect()
 
 
-@pytest.mark.parametrize("fault_of", [vip.haproxy_killed, vip.keepalived_killed])
+@pytest.mark.parametrize("make_fault", [vip.haproxy_killed, vip.keepalived_killed])
 def test_host_that_dies_during_the_probe_does_not_confirm_a_program_fault(
-    world: World, monkeypatch: pytest.MonkeyPatch, fault_of: Callable[..., Fault]
+    world: World, monkeypatch: pytest.MonkeyPatch, make_fault: Callable[..., Fault]
 ) -> None:
     states = iter(["running", "exited"])
     monkeypatch.setattr(world.containers, "state", lambda _service: next(states))
     monkeypatch.setattr(world.containers, "exec", lambda *_command: Answer(code=1))
     world.pages["lb1"].servers = None
 
-    assert not fault_of(world.balancers[0], world.vip).in_effect()
+    assert not make_fault(world.balancers[0], world.vip).in_effect()
 
 
-@pytest.mark.parametrize("fault_of", [vip.vrrp_dropped, vip.vrrp_deaf])
-def test_vrrp_drop_is_not_confirmed_without_vrrp_traffic(world: World, fault_of: Callable[..., Fault]) -> None:
-    fault = fault_of(world.balancers[0], world.vip)
+@pytest.mark.parametrize("make_fault", [vip.vrrp_dropped, vip.vrrp_deaf])
+def test_vrrp_drop_is_not_confirmed_without_vrrp_traffic(world: World, make_fault: Callable[..., Fault]) -> None:
+    fault = make_fault(world.balancers[0], world.vip)
 
     fault.inject()
     world.filters["lb1"].packets = 5
@@ -145,16 +145,16 @@ def test_vrrp_drop_is_not_confirmed_without_vrrp_traffic(world: World, fault_of:
 
 
 @pytest.mark.parametrize(
-    ("fault_of", "rules"),
+    ("make_fault", "rules"),
     [
         (vip.vrrp_dropped, (("input", "meta l4proto 112"), ("output", "meta l4proto 112"))),
         (vip.vrrp_deaf, (("input", "meta l4proto 112"),)),
     ],
 )
 def test_vrrp_is_dropped_at_one_balancer(
-    world: World, fault_of: Callable[..., Fault], rules: tuple[tuple[str, str], ...]
+    world: World, make_fault: Callable[..., Fault], rules: tuple[tuple[str, str], ...]
 ) -> None:
-    fault = fault_of(world.balancers[0], world.vip)
+    fault = make_fault(world.balancers[0], world.vip)
 
     fault.inject()
     assert not fault.in_effect()
@@ -168,7 +168,7 @@ def test_vrrp_is_dropped_at_one_balancer(
 
 
 @pytest.mark.parametrize(
-    ("servers", "keepalived", "holders", "whole"),
+    ("servers", "keepalived", "holders", "has_recovered"),
     [
         ({"amqp/rmq1": "UP"}, True, ["lb2"], True),
         ({"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}, True, ["lb1"], False),
@@ -180,15 +180,15 @@ def test_vrrp_is_dropped_at_one_balancer(
     ],
 )
 def test_balancer_has_recovered_when_it_serves_and_the_vip_has_one_holder(
-    world: World, servers: dict[str, str] | None, keepalived: bool, holders: list[str], whole: bool
+    world: World, servers: dict[str, str] | None, keepalived: bool, holders: list[str], has_recovered: bool
 ) -> None:
     world.pages["lb1"].servers = servers
     world.holders[:] = holders
     if not keepalived:
         world.stopped.add(("lb1", "keepalived"))
 
-    for fault_of in OF_A_BALANCER:
-        assert fault_of(world.balancers[0], world.vip).is_gone() is whole
+    for make_fault in BALANCER_FAULTS:
+        assert make_fault(world.balancers[0], world.vip).is_gone() is has_recovered
 
 
 def test_engine_failure_does_not_count_as_recovery(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -204,8 +204,8 @@ def test_haproxy_has_not_recovered_before_its_first_health_checks(world: World) 
     """HAProxy starts with every server UP. This was observed for 0.8 s while all brokers were dead."""
     world.pages["lb1"].check = "INI"
 
-    for fault_of in OF_A_BALANCER:
-        assert not fault_of(world.balancers[0], world.vip).is_gone()
+    for make_fault in BALANCER_FAULTS:
+        assert not make_fault(world.balancers[0], world.vip).is_gone()
 
 
 @pytest.mark.parametrize(("answer", "is_dead"), [("silent", True), ("refused", False)])

@@ -62,10 +62,10 @@ def world() -> World:
 
 
 def fail(error: BaseException) -> Callable[[], object]:
-    def raise_it() -> object:
+    def raise_error() -> object:
         raise error
 
-    return raise_it
+    return raise_error
 
 
 def test_a_fault_lasts_as_long_as_its_block_and_is_on_the_timeline(world: World) -> None:
@@ -89,8 +89,8 @@ def test_enter_waits_for_confirmation_and_returns_the_start_time(world: World) -
     with world.chaos.inject(slow):
         assert world.at >= 1.5
 
-    seen = world.timeline.last("fault.seen")
-    assert seen is not None and seen.data["after"] == pytest.approx(1.5, abs=0.11)
+    confirmation = world.timeline.last("fault.seen")
+    assert confirmation is not None and confirmation.data["after"] == pytest.approx(1.5, abs=0.11)
     injected = world.timeline.last("fault.injected")
     assert injected is not None and injected.at == 0.0
 
@@ -139,12 +139,12 @@ def test_any_injection_failure_is_a_harness_error(world: World, error: Exception
 
 
 def test_probe_error_counts_as_not_yet_confirmed(world: World) -> None:
-    def looks() -> bool:
+    def probe() -> bool:
         if world.at < 1:
             raise ToolFailed("the API does not answer")
         return True
 
-    with world.chaos.inject(world.fault("cut", in_effect=looks)):
+    with world.chaos.inject(world.fault("cut", in_effect=probe)):
         assert world.at >= 1
 
 
@@ -264,28 +264,33 @@ def test_each_action_is_a_step_of_the_report(world: World) -> None:
 
 
 def test_together_is_in_effect_when_each_is_and_heals_newest_first(world: World) -> None:
-    both = together(world.fault("a"), world.fault("b"))
+    combined = together(world.fault("a"), world.fault("b"))
 
-    with world.chaos.inject(both):
+    with world.chaos.inject(combined):
         assert world.broken == {"a", "b"}
 
     assert world.done == ["inject a", "inject b", "heal b", "heal a"]
-    assert (both.title, both.targets, both.within, both.gone_within) == ("a + b", ("a", "b"), seconds(2), seconds(3))
+    assert (combined.title, combined.targets, combined.within, combined.gone_within) == (
+        "a + b",
+        ("a", "b"),
+        seconds(2),
+        seconds(3),
+    )
 
 
 def test_together_is_unconfirmed_while_one_part_is(world: World) -> None:
-    half = together(world.fault("a"), world.fault("b", inject=lambda: None))
+    partly_injected = together(world.fault("a"), world.fault("b", inject=lambda: None))
 
-    with pytest.raises(FaultNotInjected), world.chaos.inject(half):
+    with pytest.raises(FaultNotInjected), world.chaos.inject(partly_injected):
         pytest.fail("the block must not run")
 
     assert world.broken == set()
 
 
 def test_a_compound_heals_the_rest_when_one_heal_fails(world: World) -> None:
-    both = together(world.fault("a"), world.fault("b", heal=fail(ToolFailed("no b"))))
+    combined = together(world.fault("a"), world.fault("b", heal=fail(ToolFailed("no b"))))
 
-    with pytest.raises(NotHealed, match="no b"), world.chaos.inject(both):
+    with pytest.raises(NotHealed, match="no b"), world.chaos.inject(combined):
         pass
 
     assert world.broken == {"b"}
@@ -323,8 +328,8 @@ def test_fault_already_in_effect_is_refused_before_injection(world: World) -> No
 
 
 def test_probe_that_needs_the_injection_confirms_nothing_before_it(world: World) -> None:
-    found: list[str] = []
-    late = world.fault("late", inject=lambda: found.append("x"), in_effect=lambda: found[0] == "x")
+    observed: list[str] = []
+    late = world.fault("late", inject=lambda: observed.append("x"), in_effect=lambda: observed[0] == "x")
 
     with world.chaos.inject(late):
         assert world.chaos.confirmed == (late,)
@@ -350,4 +355,4 @@ def test_part_already_in_effect_before_its_injection_is_refused(world: World, co
     ):
         pytest.fail("the block must not run")
 
-    assert not [done for done in world.done if done.startswith("inject")]
+    assert not [operation for operation in world.done if operation.startswith("inject")]

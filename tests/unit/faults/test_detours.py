@@ -79,13 +79,13 @@ def test_latency_must_be_measured_to_be_in_effect(broker: str) -> None:
     assert not fault.in_effect()
 
 
-@pytest.mark.parametrize(("check", "named"), [("L4OK", "L4OK"), ("", "no check")])
-def test_a_balancer_whose_check_does_not_speak_to_the_broker_gets_no_detour(check: str, named: str) -> None:
+@pytest.mark.parametrize(("check", "message"), [("L4OK", "L4OK"), ("", "no check")])
+def test_a_balancer_whose_check_does_not_speak_to_the_broker_gets_no_detour(check: str, message: str) -> None:
     world = World()
     stage = _stage(world)
     world.balancers[0].page.check = check  # type: ignore[attr-defined]
 
-    with pytest.raises(NoVerdict, match=rf"lb1 has no L7 health check for amqp/rmq1 \({named}\).*always succeeds"):
+    with pytest.raises(NoVerdict, match=rf"lb1 has no L7 health check for amqp/rmq1 \({message}\).*always succeeds"):
         stage.detour_between(world.balancers[0], world.nodes[0])
 
 

@@ -26,25 +26,25 @@ def victim(world: World) -> Node:
 # one broker
 
 
-OF_ONE_BROKER = [node.killed, node.host_killed, node.stopped, node.restarted, node.frozen, node.app_stopped]
+BROKER_FAULTS = [node.killed, node.host_killed, node.stopped, node.restarted, node.frozen, node.app_stopped]
 
 
-@pytest.mark.parametrize("fault_of", OF_ONE_BROKER)
-def test_a_healthy_broker_has_no_fault(world: World, victim: Node, fault_of: Callable[..., Fault]) -> None:
-    fault = fault_of(world.cluster, victim)
+@pytest.mark.parametrize("make_fault", BROKER_FAULTS)
+def test_a_healthy_broker_has_no_fault(world: World, victim: Node, make_fault: Callable[..., Fault]) -> None:
+    fault = make_fault(world.cluster, victim)
 
     assert (fault.in_effect(), fault.is_gone()) == (False, True)
     assert fault.targets == ("rmq1",)
 
 
-@pytest.mark.parametrize("fault_of", [node.stopped, node.restarted])
+@pytest.mark.parametrize("make_fault", [node.stopped, node.restarted])
 def test_a_broker_that_had_to_be_killed_was_not_stopped(
-    world: World, victim: Node, fault_of: Callable[..., Fault]
+    world: World, victim: Node, make_fault: Callable[..., Fault]
 ) -> None:
     world.containers.deaf.add("rmq1")
 
     with pytest.raises(ToolFailed, match=r"rmq1 did not shut down within 30 s of SIGTERM and had to be killed"):
-        fault_of(world.cluster, victim).inject()
+        make_fault(world.cluster, victim).inject()
 
 
 @pytest.mark.parametrize(("erlang", "grace"), [("23.2.6", 120), ("24", 120), ("25.2.3", 30), ("R16B", 30)])
@@ -59,17 +59,17 @@ def test_erlang_gets_longer_to_exit_while_it_unloads_modules(
     assert world.containers.graces == {"rmq1": grace}
 
 
-@pytest.mark.parametrize("fault_of", OF_ONE_BROKER)
+@pytest.mark.parametrize("make_fault", BROKER_FAULTS)
 def test_healing_what_was_never_injected_touches_nothing(
-    world: World, victim: Node, fault_of: Callable[..., Fault]
+    world: World, victim: Node, make_fault: Callable[..., Fault]
 ) -> None:
-    fault_of(world.cluster, victim).heal()
+    make_fault(world.cluster, victim).heal()
 
     assert world.containers.done == []
 
 
 @pytest.mark.parametrize(
-    ("fault_of", "injects", "heals"),
+    ("make_fault", "injects", "heals"),
     [
         (node.killed, "kill rmq1", "start rmq1"),
         (node.host_killed, "kill rmq1", "start rmq1"),
@@ -80,9 +80,9 @@ def test_healing_what_was_never_injected_touches_nothing(
     ],
 )
 def test_broker_fault_is_undone_once(
-    world: World, victim: Node, fault_of: Callable[..., Fault], injects: str, heals: str
+    world: World, victim: Node, make_fault: Callable[..., Fault], injects: str, heals: str
 ) -> None:
-    fault = fault_of(world.cluster, victim)
+    fault = make_fault(world.cluster, victim)
 
     fault.inject()
     world.loses(victim)
@@ -95,30 +95,30 @@ def test_broker_fault_is_undone_once(
     assert world.containers.done == [injects, heals]
 
 
-@pytest.mark.parametrize("fault_of", [node.killed, node.stopped])
+@pytest.mark.parametrize("make_fault", [node.killed, node.stopped])
 def test_kill_is_not_in_effect_until_a_survivor_notices_it(
-    world: World, victim: Node, fault_of: Callable[..., Fault]
+    world: World, victim: Node, make_fault: Callable[..., Fault]
 ) -> None:
     world.containers.states["rmq1"] = "exited"
     world.apis[0].mute = True
 
-    assert not fault_of(world.cluster, victim).in_effect()
+    assert not make_fault(world.cluster, victim).in_effect()
 
 
-@pytest.mark.parametrize("fault_of", [node.killed, node.stopped])
+@pytest.mark.parametrize("make_fault", [node.killed, node.stopped])
 def test_kill_is_not_in_effect_if_no_survivor_answers(
-    world: World, victim: Node, fault_of: Callable[..., Fault]
+    world: World, victim: Node, make_fault: Callable[..., Fault]
 ) -> None:
     world.containers.states["rmq1"] = "exited"
     for api in world.apis:
         api.mute = True
 
-    assert not fault_of(world.cluster, victim).in_effect()
+    assert not make_fault(world.cluster, victim).in_effect()
 
 
-@pytest.mark.parametrize("fault_of", [node.killed, node.stopped])
-def test_paused_survivors_confirm_a_kill(world: World, victim: Node, fault_of: Callable[..., Fault]) -> None:
-    fault = fault_of(world.cluster, victim)
+@pytest.mark.parametrize("make_fault", [node.killed, node.stopped])
+def test_paused_survivors_confirm_a_kill(world: World, victim: Node, make_fault: Callable[..., Fault]) -> None:
+    fault = make_fault(world.cluster, victim)
     fault.inject()
     world.loses(victim)
     for api in world.apis[1:]:
@@ -129,10 +129,10 @@ def test_paused_survivors_confirm_a_kill(world: World, victim: Node, fault_of: C
     assert not fault.in_effect()
 
 
-@pytest.mark.parametrize("fault_of", [node.killed, node.stopped, node.app_stopped, node.frozen])
-def test_kill_of_a_single_broker_needs_no_survivor(fault_of: Callable[..., Fault]) -> None:
+@pytest.mark.parametrize("make_fault", [node.killed, node.stopped, node.app_stopped, node.frozen])
+def test_kill_of_a_single_broker_needs_no_survivor(make_fault: Callable[..., Fault]) -> None:
     world = World(size=1)
-    fault = fault_of(world.cluster, world.nodes[0])
+    fault = make_fault(world.cluster, world.nodes[0])
 
     fault.inject()
     world.loses(world.nodes[0])
@@ -156,11 +156,11 @@ def test_broker_kill_leaves_the_host_up_and_host_kill_does_not(world: World, vic
     assert victim.dialled() == "open"
 
 
-@pytest.mark.parametrize("fault_of", [node.killed, node.stopped, node.restarted])
+@pytest.mark.parametrize("make_fault", [node.killed, node.stopped, node.restarted])
 def test_broker_kill_requires_its_host_to_refuse_connections(
-    world: World, victim: Node, fault_of: Callable[..., Fault]
+    world: World, victim: Node, make_fault: Callable[..., Fault]
 ) -> None:
-    fault = fault_of(world.cluster, victim)
+    fault = make_fault(world.cluster, victim)
     fault.inject()
     world.loses(victim)
     assert fault.in_effect()

@@ -36,43 +36,43 @@ def world() -> World:
 
 
 @pytest.fixture
-def leaver(world: World) -> Node:
+def leaving_node(world: World) -> Node:
     return world.nodes[2]
 
 
 @pytest.fixture
-def fault(world: World, leaver: Node) -> Fault:
-    return left_by_reset(world.cluster, world.links, leaver, through=world.nodes[0])
+def fault(world: World, leaving_node: Node) -> Fault:
+    return left_by_reset(world.cluster, world.links, leaving_node, through=world.nodes[0])
 
 
 @pytest.fixture
 def list_commands(world: World) -> list[str]:
     """Return the ``rabbitmqctl`` commands that ran on this broker only."""
-    asked: list[str] = []
+    commands: list[str] = []
     original_exec = world.containers.exec
 
     def exec_(service: str, *command: str, user: str = "") -> Answer:
         if command[0] == "rabbitmqctl":
-            asked.append(" ".join(command[1:]))
+            commands.append(" ".join(command[1:]))
         return original_exec(service, *command)
 
     world.containers.exec = exec_  # type: ignore[method-assign]
-    return asked
+    return commands
 
 
 @pytest.fixture
-def grow(world: World, leaver: Node) -> list[Answer]:
+def grow(world: World, leaving_node: Node) -> list[Answer]:
     """Script the answers to ``grow``; the last one repeats. The broker is alone until ``start_app``."""
     answers = [Answer()]
     for api in world.apis:
-        api.seen.pop(leaver.name)
+        api.seen.pop(leaving_node.name)
     world.apis[2].mute = True
 
     def original_exec(_service: str, command: tuple[str, ...]) -> Answer:
         if command[-1] == "start_app":
             world.apis[2].mute = False
             for api in world.apis:
-                api.seen[leaver.name] = {"name": leaver.name, "running": True}
+                api.seen[leaving_node.name] = {"name": leaving_node.name, "running": True}
         if "cluster_status" in command:
             return Answer(out=ALONE)
         if "grow" in command:
@@ -100,30 +100,34 @@ def test_broker_leaves_and_restarts_behind_cut_links(world: World, fault: Fault)
 
     def original_exec(_service: str, _command: tuple[str, ...]) -> Answer:
         closed.append(
-            not any(world.proxies.enabled.get(p, True) for link in get_leaver_links(world) for p in link.proxies)
+            not any(
+                world.proxies.enabled.get(proxy, True)
+                for link in get_leaving_node_links(world)
+                for proxy in link.proxies
+            )
         )
         return Answer()
 
     world.containers.says = original_exec
     fault.inject()
 
-    left = ["stop_app", "reset", "start_app", "suspend_listeners"]
+    leave_commands = ["stop_app", "reset", "start_app", "suspend_listeners"]
     assert world.containers.done == [
         "rmq1: rabbitmq-queues shrink rabbit@host3",
-        *(f"rmq3: rabbitmqctl {x}" for x in left),
+        *(f"rmq3: rabbitmqctl {command}" for command in leave_commands),
     ]
     assert closed == [False, False, False, True, True]
     assert not fault.is_gone()
 
 
-def get_leaver_links(world: World) -> tuple[Link, ...]:
+def get_leaving_node_links(world: World) -> tuple[Link, ...]:
     return world.links.around(world.nodes[2])
 
 
-def test_links_are_restored_before_the_join(world: World, leaver: Node, grow: list[Answer]) -> None:
-    apply_in_parallel(get_leaver_links(world), Link.close)
-    join_by_hand(world.links, leaver, through=world.nodes[0])
-    assert all(link.is_clear() for link in get_leaver_links(world))
+def test_links_are_restored_before_the_join(world: World, leaving_node: Node, grow: list[Answer]) -> None:
+    apply_in_parallel(get_leaving_node_links(world), Link.close)
+    join_by_hand(world.links, leaving_node, through=world.nodes[0])
+    assert all(link.is_clear() for link in get_leaving_node_links(world))
 
 
 @pytest.mark.parametrize("running", [["rabbit@host1", "rabbit@host2", "rabbit@host3"], []])
@@ -133,38 +137,38 @@ def test_broker_with_peers_has_not_left(world: World, fault: Fault, grow: list[A
 
 
 @pytest.mark.parametrize("running", [["rabbit@host3"], ["rabbit@host1", "rabbit@host3"]])
-def test_running_nodes_are_read_if_the_broker_runs_their_names_together(world, leaver, running):
+def test_running_nodes_are_read_if_the_broker_runs_their_names_together(world, leaving_node, running):
     status = {"running_nodes": "".join(running), "versions": {name: {"rabbitmq_version": "4.1.3"} for name in running}}
     world.containers.says = lambda _service, _command: Answer(out=json.dumps(status))
 
-    assert running_by_itself(leaver) == set(running)
+    assert running_by_itself(leaving_node) == set(running)
 
 
 @pytest.mark.parametrize("out", ["", "Error: no", "{}"])
-def test_unreadable_list_of_running_nodes_is_a_tool_failure(world: World, leaver: Node, out: str) -> None:
+def test_unreadable_list_of_running_nodes_is_a_tool_failure(world: World, leaving_node: Node, out: str) -> None:
     world.containers.says = lambda _service, _command: Answer(out=out)
     with pytest.raises(ToolFailed, match="rmq3 did not list the running nodes"):
-        running_by_itself(leaver)
+        running_by_itself(leaving_node)
 
 
 @pytest.mark.parametrize("refused", ["stop_app", "join_cluster", "start_app"])
-def test_a_join_that_is_refused_is_the_stacks_failure(world: World, leaver: Node, refused: str) -> None:
+def test_a_join_that_is_refused_is_the_stacks_failure(world: World, leaving_node: Node, refused: str) -> None:
     world.containers.says = lambda _service, command: (
         Answer(code=69, err="Error: inconsistent_cluster") if refused in command else Answer()
     )
     with pytest.raises(
         InvariantNotUpheld, match=f"rabbitmqctl {refused}.* on rmq3 exited with code 69: Error: inconsistent"
     ):
-        join_by_hand(world.links, leaver, through=world.nodes[0])
+        join_by_hand(world.links, leaving_node, through=world.nodes[0])
 
 
 def test_replicas_that_do_not_grow_while_it_is_joined_are_the_stacks_failure(
-    world: World, leaver: Node, grow: list[Answer]
+    world: World, leaving_node: Node, grow: list[Answer]
 ) -> None:
-    world.apis[0].seen[leaver.name] = {"name": leaver.name, "running": True}
+    world.apis[0].seen[leaving_node.name] = {"name": leaving_node.name, "running": True}
     grow[:] = [Answer(out=OLD_ERROR)]
     with pytest.raises(InvariantNotUpheld, match=r"a replica of every quorum queue on rmq3.*cluster_change_not"):
-        grow_replicas(leaver, world.nodes[0])
+        grow_replicas(leaving_node, world.nodes[0])
 
 
 @pytest.mark.parametrize("out", ["", BANNER], ids=["nothing", "no-row"])
@@ -216,11 +220,11 @@ def test_repeated_heal_joins_the_broker_once(
 
 
 def test_replicas_are_grown_only_after_the_broker_runs(
-    world: World, leaver: Node, fault: Fault, fake_clock: FakeClock
+    world: World, leaving_node: Node, fault: Fault, fake_clock: FakeClock
 ) -> None:
     """``grow`` would silently skip every queue."""
-    world.apis[0].seen[leaver.name]["running"] = False
-    fake_clock.then = lambda: world.finds(leaver)
+    world.apis[0].seen[leaving_node.name]["running"] = False
+    fake_clock.then = lambda: world.finds(leaving_node)
 
     fault.heal()
 

@@ -32,7 +32,7 @@ def epmd(*parts: bytes, hang: bool = False, endless: bytes = b"") -> Iterator[st
 
     ``hang`` then keeps the connection open, and ``endless`` is sent repeatedly.
     """
-    over = threading.Event()
+    finished = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as server:
 
         def serve() -> None:
@@ -43,18 +43,18 @@ def epmd(*parts: bytes, hang: bool = False, endless: bytes = b"") -> Iterator[st
                     wire.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     for part in parts:
                         wire.sendall(part)
-                        over.wait(0.005)
-                    while endless and not over.wait(0.005):
+                        finished.wait(0.005)
+                    while endless and not finished.wait(0.005):
                         wire.sendall(endless)
                     if hang:
-                        over.wait()
+                        finished.wait()
 
         thread = threading.Thread(target=serve, daemon=True)
         thread.start()
         try:
             yield f"127.0.0.1:{server.getsockname()[1]}"
         finally:
-            over.set()
+            finished.set()
             with contextlib.suppress(OSError):
                 server.shutdown(socket.SHUT_RDWR)
             thread.join(WAIT_TIMEOUT)
@@ -146,11 +146,11 @@ def answering(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 CUTS: list[Callable[[World], Fault]] = [
-    lambda w: network.isolated(w.cluster, w.links, w.nodes[0]),
-    lambda w: network.isolated(w.cluster, w.links, w.nodes[0], silently=True),
-    lambda w: network.pair_cut(w.cluster, w.links, w.nodes[0], w.nodes[1]),
-    lambda w: network.pair_cut(w.cluster, w.links, w.nodes[0], w.nodes[1], silently=True),
-    lambda w: network.one_way_cut(w.cluster, w.links, w.nodes[0], w.nodes[1]),
+    lambda world: network.isolated(world.cluster, world.links, world.nodes[0]),
+    lambda world: network.isolated(world.cluster, world.links, world.nodes[0], silently=True),
+    lambda world: network.pair_cut(world.cluster, world.links, world.nodes[0], world.nodes[1]),
+    lambda world: network.pair_cut(world.cluster, world.links, world.nodes[0], world.nodes[1], silently=True),
+    lambda world: network.one_way_cut(world.cluster, world.links, world.nodes[0], world.nodes[1]),
 ]
 
 
@@ -232,24 +232,24 @@ def test_titles_name_the_members_and_the_kind_of_fault(world: World) -> None:
 
 
 @pytest.mark.parametrize(
-    ("took", "slow"), [([0.2, 0.2], True), ([0.2, 0.17], False), ([0.2, None], False), ([None, None], False)]
+    ("round_trips", "slow"), [([0.2, 0.2], True), ([0.2, 0.17], False), ([0.2, None], False), ([None, None], False)]
 )
 def test_latency_is_confirmed_by_a_round_trip_through_each_link(
-    world: World, monkeypatch: pytest.MonkeyPatch, took: list[float | None], slow: bool
+    world: World, monkeypatch: pytest.MonkeyPatch, round_trips: list[float | None], slow: bool
 ) -> None:
     links = world.links.between(*world.nodes[:2])
-    trips = dict(zip(links, took, strict=True))
+    trips = dict(zip(links, round_trips, strict=True))
     monkeypatch.setattr(network, "_round_trip", lambda link: trips[link])
 
     assert network.slowed(world.cluster, links, milliseconds=100).in_effect() is slow
 
 
-@pytest.mark.parametrize("fault_of", ["slowed", "narrowed"])
-def test_heal_removes_latency_and_rate_limits(world: World, fault_of: str) -> None:
+@pytest.mark.parametrize("fault_name", ["slowed", "narrowed"])
+def test_heal_removes_latency_and_rate_limits(world: World, fault_name: str) -> None:
     links = world.links.between(*world.nodes[:2])
     fault = (
         network.slowed(world.cluster, links, milliseconds=100)
-        if fault_of == "slowed"
+        if fault_name == "slowed"
         else network.narrowed(world.cluster, links, kilobytes_per_second=64)
     )
     fault.heal()
@@ -277,7 +277,7 @@ def test_rate_limit_is_confirmed_on_each_proxy(world: World) -> None:
 
 
 @pytest.mark.parametrize(
-    ("rules", "packets", "whole", "in_effect", "is_gone"),
+    ("rules", "packets", "has_recovered", "in_effect", "is_gone"),
     [
         (False, 0, True, False, True),
         (False, 0, False, False, False),
@@ -287,10 +287,10 @@ def test_rate_limit_is_confirmed_on_each_proxy(world: World) -> None:
     ],
 )
 def test_drop_lasts_from_the_first_dropped_packet_until_recovery(
-    world: World, rules: bool, packets: int, whole: bool, in_effect: bool, is_gone: bool
+    world: World, rules: bool, packets: int, has_recovered: bool, in_effect: bool, is_gone: bool
 ) -> None:
     drops = world.filters["lb1"]
-    fault = network.unplugged("lb1", drops, gone=lambda: whole)
+    fault = network.unplugged("lb1", drops, gone=lambda: has_recovered)
     if rules:
         fault.inject()
     drops.packets = packets
@@ -327,11 +327,11 @@ def test_drops_of_a_member_that_is_gone_are_not_in_effect_and_not_healed(world: 
 @pytest.mark.parametrize(
     "make",
     [
-        lambda w: network.pair_cut(w.cluster, w.links, w.nodes[0], w.nodes[0], silently=True),
-        lambda w: network.one_way_cut(w.cluster, w.links, w.nodes[1], w.nodes[1]),
-        lambda w: network.slowed(w.cluster, (), milliseconds=200),
-        lambda w: network.slowed(w.cluster, w.links.all[:1], milliseconds=0),
-        lambda w: network.narrowed(w.cluster, (), kilobytes_per_second=10),
+        lambda world: network.pair_cut(world.cluster, world.links, world.nodes[0], world.nodes[0], silently=True),
+        lambda world: network.one_way_cut(world.cluster, world.links, world.nodes[1], world.nodes[1]),
+        lambda world: network.slowed(world.cluster, (), milliseconds=200),
+        lambda world: network.slowed(world.cluster, world.links.all[:1], milliseconds=0),
+        lambda world: network.narrowed(world.cluster, (), kilobytes_per_second=10),
     ],
     ids=["a pair of one", "one way to itself", "no link slowed", "slowed by nothing", "no link narrowed"],
 )

@@ -45,7 +45,7 @@ def test_a_healthy_node_has_its_own_type(fault: Fault) -> None:
 def test_quorum_replicas_are_removed_before_the_change_and_restored_after(world: World, fault: Fault) -> None:
     fault.inject()
 
-    assert [done for done in world.containers.done if "diagnostics" not in done] == [
+    assert [operation for operation in world.containers.done if "diagnostics" not in operation] == [
         "rmq2: rabbitmq-queues shrink rabbit@host1",
         "rmq1: rabbitmqctl stop_app",
         f"{TURN} disc",
@@ -67,7 +67,10 @@ def test_node_type_is_restored_once(world: World, fault: Fault) -> None:
     fault.heal()
     fault.heal()
 
-    assert [done for done in world.containers.done if done.startswith(TURN)] == [f"{TURN} disc", f"{TURN} ram"]
+    assert [operation for operation in world.containers.done if operation.startswith(TURN)] == [
+        f"{TURN} disc",
+        f"{TURN} ram",
+    ]
     assert (fault.in_effect(), fault.is_gone(), fault.undone()) == (False, True, True)
 
 
@@ -87,7 +90,7 @@ def test_healing_what_was_never_injected_touches_nothing(world: World, fault: Fa
 
 
 def test_change_to_the_current_type_is_not_a_fault(world: World) -> None:
-    same = type_changed(world.cluster, world.nodes[0], "ram", through=world.nodes[1])
+    unchanged = type_changed(world.cluster, world.nodes[0], "ram", through=world.nodes[1])
 
-    with pytest.raises(FaultNotInjected, match="before it was injected"), Chaos(world.timeline).inject(same):
+    with pytest.raises(FaultNotInjected, match="before it was injected"), Chaos(world.timeline).inject(unchanged):
         pytest.fail("the block must not run")

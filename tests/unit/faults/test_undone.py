@@ -83,10 +83,10 @@ def test_the_scenarios_own_error_comes_first() -> None:
 
 
 def test_stack_failure_raised_by_a_heal_stays_a_stack_failure() -> None:
-    def refused() -> None:
+    def refuse_join() -> None:
         raise InvariantNotUpheld("join_cluster was refused")
 
-    chaos, fault = Chaos(Timeline()), dataclasses.replace(Broken().fault(), heal=refused)
+    chaos, fault = Chaos(Timeline()), dataclasses.replace(Broken().fault(), heal=refuse_join)
 
     with pytest.raises(InvariantNotUpheld, match="join_cluster was refused"), chaos.inject(fault):
         pass
@@ -110,20 +110,20 @@ def test_error_in_the_undo_probe_hides_no_failure() -> None:
 def test_fault_is_undone_once_the_harness_has_reverted_its_action() -> None:
     world = World()
     node, balancer, link = world.nodes[0], world.balancers[0], world.links.all[0]
-    around = world.links.around(node)
+    links = world.links.around(node)
     for fault in (
         killed_whole(world.cluster),
         stopped_whole(world.cluster, stop=world.nodes, start=world.nodes),
-        slowed(world.cluster, around, milliseconds=200),
-        narrowed(world.cluster, around, kilobytes_per_second=10),
+        slowed(world.cluster, links, milliseconds=200),
+        narrowed(world.cluster, links, kilobytes_per_second=10),
         vip.vrrp_dropped(balancer, world.vip),
-        together(killed_whole(world.cluster), slowed(world.cluster, around, milliseconds=5)),
+        together(killed_whole(world.cluster), slowed(world.cluster, links, milliseconds=5)),
     ):
         assert fault.undone(), fault
 
     world.containers.kill(node.service)
     assert not killed_whole(world.cluster).undone()
-    assert not together(slowed(world.cluster, around, milliseconds=5), killed_whole(world.cluster)).undone()
+    assert not together(slowed(world.cluster, links, milliseconds=5), killed_whole(world.cluster)).undone()
     link.delay(5)
     assert not slowed(world.cluster, (link,), milliseconds=5).undone()
     balancer.filter.drop([("input", "tcp")])

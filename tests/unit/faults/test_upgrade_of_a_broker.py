@@ -19,19 +19,19 @@ from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
 
 
 def test_upgrade_ends_when_the_broker_reports_another_version() -> None:
-    world, put = World(), list[Node]()
+    world, upgraded_nodes = World(), list[Node]()
     victim = world.nodes[0]
-    fault = upgraded(world.cluster, victim, put.append)
+    fault = upgraded(world.cluster, victim, upgraded_nodes.append)
 
     fault.inject()
     world.loses(victim)
     assert fault.in_effect()
-    assert put == []
+    assert upgraded_nodes == []
 
     fault.heal()
     fault.heal()
     world.finds(victim)
-    assert (put, victim.state()) == ([victim], "running")
+    assert (upgraded_nodes, victim.state()) == ([victim], "running")
     assert not fault.is_gone(), "it came back with its old version"
 
     world.apis[0].version = "3.11.28"
@@ -44,13 +44,13 @@ def test_new_version_that_does_not_start_fails_with_its_last_log_lines() -> None
     fake_clock.then = lambda: world.loses(victim)
     world.containers.lines["rmq1"] = ["unknown key cluster_formation.randomized_startup_delay_range.min"]
 
-    def ends_at_once() -> None:
+    def exit_at_once() -> None:
         world.containers.kill("rmq1")
 
     message = r"rmq1 failed to boot after the upgrade(?s:.*)unknown key"
     fault = upgraded(world.cluster, victim, lambda _: None)
     with pytest.raises(InvariantNotUpheld, match=message), chaos.inject(fault):
-        fake_clock.then = ends_at_once
+        fake_clock.then = exit_at_once
 
 
 def test_new_version_in_a_restart_loop_is_not_awaited() -> None:
@@ -78,12 +78,12 @@ def test_a_next_version_that_never_joins_is_the_stacks_failure_too() -> None:
 
 
 def test_a_broker_that_was_never_stopped_keeps_its_version() -> None:
-    world, put = World(), list[Node]()
-    fault = upgraded(world.cluster, world.nodes[0], put.append)
+    world, upgraded_nodes = World(), list[Node]()
+    fault = upgraded(world.cluster, world.nodes[0], upgraded_nodes.append)
 
     fault.heal()
 
-    assert put == []
+    assert upgraded_nodes == []
     assert fault.is_gone()
 
 

@@ -264,8 +264,8 @@ def test_longest_stretches_of_harness_time_name_their_first_event() -> None:
     shares = compute_shares(
         event(2, "scenario.begin", "a"), *wait(30, 90, "steady state afterwards", 1), event(95, "vip", "x")
     )
-    assert [s.end - s.start for s in shares.longest] == pytest.approx([30, 10])
-    assert [s.label for s in shares.longest] == ["the start", "wait.end steady state afterwards"]
+    assert [stretch.end - stretch.start for stretch in shares.longest] == pytest.approx([30, 10])
+    assert [stretch.label for stretch in shares.longest] == ["the start", "wait.end steady state afterwards"]
 
 
 @pytest.fixture

@@ -43,6 +43,8 @@ def test_every_answer_has_a_scenario_on_each_of_its_series() -> None:
 
 
 def test_no_series_has_two_answers_to_one_claim() -> None:
-    for of_title in claims.CLAIMS.values():
-        for claim, answers in of_title.items():
-            assert all(SERIES.index(a.series[1]) < SERIES.index(b.series[0]) for a, b in pairwise(answers)), claim
+    for claims_of_title in claims.CLAIMS.values():
+        for claim, answers in claims_of_title.items():
+            assert all(
+                SERIES.index(earlier.series[1]) < SERIES.index(later.series[0]) for earlier, later in pairwise(answers)
+            ), claim

@@ -78,6 +78,6 @@ def test_first_contradicted_line_is_named(commands, output, contradicted):
     ],
 )
 def test_output_of_pytest_is_told_from_ours(line):
-    ours = "haproxy.cfg:3: warning: the timeout is short\nV4 passed: the VIP fails over\n"
+    own_output = "haproxy.cfg:3: warning: the timeout is short\nV4 passed: the VIP fails over\n"
 
-    assert find_foreign_lines(ours + line) == [line]
+    assert find_foreign_lines(own_output + line) == [line]

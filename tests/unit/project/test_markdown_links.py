@@ -76,10 +76,12 @@ def test_no_link_leaves_the_manual(page: Path) -> None:
 def test_every_page_that_the_code_names_exists() -> None:
     """Messages name pages too, and stored reports keep those names."""
     sources = (file for folder in ("pytest_rmqha", "suites", "scripts") for file in ROOT.glob(f"{folder}/**/*.py"))
-    named = {name for file in sources for name in re.findall(r"\bdocs/[\w/-]+\.md", file.read_text(encoding="utf-8"))}
+    mentioned_pages = {
+        name for file in sources for name in re.findall(r"\bdocs/[\w/-]+\.md", file.read_text(encoding="utf-8"))
+    }
 
-    assert "docs/scenarios.md" in named
-    assert [name for name in named if not (ROOT / name).exists()] == []
+    assert "docs/scenarios.md" in mentioned_pages
+    assert [name for name in mentioned_pages if not (ROOT / name).exists()] == []
 
 
 def test_a_missing_file_or_anchor_is_found(tmp_path: Path) -> None:

@@ -45,15 +45,17 @@ def contents(folder: Path) -> dict[str, tuple[int, list[str]]]:
 def changed_lines(before: list[str], after: list[str]) -> tuple[list[str], list[str]]:
     """Return the removed lines and the added lines."""
     diff = list(difflib.ndiff(before, after))
-    return [d[2:] for d in diff if d.startswith("- ")], [d[2:] for d in diff if d.startswith("+ ")]
+    return [line[2:] for line in diff if line.startswith("- ")], [line[2:] for line in diff if line.startswith("+ ")]
 
 
-def touches(line: str, text: str) -> bool:
+def overlaps(line: str, text: str) -> bool:
     """Return whether the text contains the whole line, or the line contains the text's only line."""
     return line in text.splitlines() or ("\n" not in text.strip("\n") and text.strip("\n") in line)
 
 
-def base_of(name: str, edits: tuple[Edit, ...], reference: Mapping[str, tuple[int, list[str]]]) -> list[str]:
+def find_original_lines(
+    name: str, edits: tuple[Edit, ...], reference: Mapping[str, tuple[int, list[str]]]
+) -> list[str]:
     copied = next((edit for edit in edits if isinstance(edit, OwnCopy) and edit.file == name), None)
     return reference[copied.name if copied else name][1] if copied or name in reference else []
 
@@ -67,12 +69,14 @@ def test_a_change_differs_from_the_reference_in_its_own_lines_only(change: Mutan
     assert differing == {edit.file for edit in all_edits}
     for name in differing:
         edits = [edit for edit in all_edits if edit.file == name]
-        gone, new = changed_lines(base_of(name, all_edits, reference), mutant[name][1])
+        gone, new = changed_lines(find_original_lines(name, all_edits, reference), mutant[name][1])
         replaced = [edit for edit in edits if isinstance(edit, Replaced)]
         added = [edit.text for edit in edits if isinstance(edit, Added)]
         assert gone or new or any(isinstance(edit, Mode) for edit in edits)
-        assert all(any(touches(line, edit.old) for edit in replaced) for line in gone), gone
-        assert all(any(touches(line, text) for text in (*(e.new for e in replaced), *added)) for line in new), new
+        assert all(any(overlaps(line, edit.old) for edit in replaced) for line in gone), gone
+        assert all(any(overlaps(line, text) for text in (*(edit.new for edit in replaced), *added)) for line in new), (
+            new
+        )
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.id)

@@ -18,18 +18,22 @@ from tests.mutation.scenarios import collect_sources
 from tests.support.read_folders import locate_suspects
 
 
-def number_of(text: str, file: str = "rabbitmq.conf") -> int:
+def find_line_number(text: str, file: str = "rabbitmq.conf") -> int:
     return next(n for n, line in enumerate((REFERENCE / file).read_text().splitlines(), 1) if line.startswith(text))
 
 
 @pytest.mark.parametrize(
-    ("mutant", "locations", "named"),
+    ("mutant", "locations", "expected"),
     [
-        ("R08", [Location("config/rabbitmq.conf", number_of("heartbeat"))], THE_LINE),
-        ("R08", [Location("rabbitmq.conf", 1), Location("config/rabbitmq.conf", number_of("heartbeat"))], ITS_FILE),
+        ("R08", [Location("config/rabbitmq.conf", find_line_number("heartbeat"))], THE_LINE),
         (
             "R08",
-            [Location("config/haproxy.cfg", 9), Location("config/rabbitmq.conf", number_of("heartbeat"))],
+            [Location("rabbitmq.conf", 1), Location("config/rabbitmq.conf", find_line_number("heartbeat"))],
+            ITS_FILE,
+        ),
+        (
+            "R08",
+            [Location("config/haproxy.cfg", 9), Location("config/rabbitmq.conf", find_line_number("heartbeat"))],
             ELSEWHERE,
         ),
         ("R08", [], NOTHING),
@@ -37,12 +41,14 @@ def number_of(text: str, file: str = "rabbitmq.conf") -> int:
         ("K09", [Location("lb1/keepalived.conf", None, "nopreempt is not set")], ITS_FILE),
     ],
 )
-def test_blame_distinguishes_the_changed_line_from_others(mutant: str, locations: list[Location], named: str) -> None:
-    assert classify_first_suspect(BY_ID[mutant], locations) == named
+def test_blame_distinguishes_the_changed_line_from_others(
+    mutant: str, locations: list[Location], expected: str
+) -> None:
+    assert classify_first_suspect(BY_ID[mutant], locations) == expected
 
 
 def test_file_of_one_member_is_compared_with_its_original() -> None:
-    changed = number_of("cluster_formation.classic_config.nodes.1")
+    changed = find_line_number("cluster_formation.classic_config.nodes.1")
 
     assert classify_first_suspect(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed)]) == THE_LINE
     assert classify_first_suspect(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed + 5)]) == ITS_FILE
@@ -91,15 +97,15 @@ def test_experiments_of_a_test_count_as_its_inputs(tmp_path: Path) -> None:
 def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path, before, after, expires):
     (tmp_path / "plays").mkdir()
     (tmp_path / "plays" / "one.py").write_text("from plays.two import wait\ndef act(): wait()\n")
-    two = tmp_path / "plays" / "two.py"
-    two.write_text("LONG = 5\ndef wait(): return LONG\ndef look(): return 1\ndef other(): return 7\n")
+    second_file = tmp_path / "plays" / "two.py"
+    second_file.write_text("LONG = 5\ndef wait(): return LONG\ndef look(): return 1\ndef other(): return 7\n")
     (tmp_path / "test_x.py").write_text(
         "from plays import two\nfrom plays.one import act\n@pytest.fixture\ndef whole(): return two.look()\n"
         "@pytest.mark.rmq_scenario('G1')\ndef test_a(observe, whole):\n    observe(act)\n"
     )
     sources = collect_sources(["G1"], tmp_path)
 
-    two.write_text(two.read_text().replace(before, after))
+    second_file.write_text(second_file.read_text().replace(before, after))
 
     assert (collect_sources(["G1"], tmp_path) != sources) is expires
 

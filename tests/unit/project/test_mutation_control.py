@@ -20,7 +20,7 @@ from tests.mutation.mutants import BY_ID, MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.run_mutants import with_control
 
-GREEN = Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, asked_of=fingerprint(CONTROL))
+PASSED_CONTROL = Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, asked_of=fingerprint(CONTROL))
 RED = Result(CONTROL.id, judging.FALSE_ALARM, "G6", line="BROKEN connections_are_spread: …", ran=CONTROL.scenarios)
 K08, H05 = BY_ID["K08"], BY_ID["H05"]
 
@@ -47,7 +47,7 @@ def test_control_runs_every_scenario_of_the_mutants() -> None:
 
 
 def test_mutant_has_the_control_of_its_series() -> None:
-    assert with_control([K08, BY_ID["R25"]], {CONTROL.id: GREEN}) == [CONTROLS["4.3"], K08, BY_ID["R25"]]
+    assert with_control([K08, BY_ID["R25"]], {CONTROL.id: PASSED_CONTROL}) == [CONTROLS["4.3"], K08, BY_ID["R25"]]
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_mutant_has_the_control_of_its_series() -> None:
         (None, True),
         (RED, True),
         (Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, asked_of="of-then"), True),
-        (GREEN, False),
+        (PASSED_CONTROL, False),
     ],
     ids=["never-run", "was-red", "asked-something-else-then", "was-green"],
 )
@@ -67,7 +67,7 @@ def test_control_runs_first_until_a_pass_is_stored(kept: Result | None, runs_con
 
 
 def test_requested_control_runs_again_and_first() -> None:
-    assert with_control([K08, CONTROL], {CONTROL.id: GREEN}) == [CONTROL, K08]
+    assert with_control([K08, CONTROL], {CONTROL.id: PASSED_CONTROL}) == [CONTROL, K08]
 
 
 @pytest.fixture
@@ -78,17 +78,17 @@ def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tupl
     monkeypatch.setattr(run_mutants, "PAGE", page)
     monkeypatch.setattr(run_mutants, "RESULTS", results)
 
-    def go(gate_results: dict[str, Result], *arguments: str) -> tuple[int, list[str]]:
-        ran: list[str] = []
+    def run_bench(gate_results: dict[str, Result], *arguments: str) -> tuple[int, list[str]]:
+        case_ids: list[str] = []
 
         def run(change: Any, **_: Any) -> Result:
-            ran.append(change.id)
+            case_ids.append(change.id)
             return gate_results.get(change.id) or Result(change.id, judging.CAUGHT, asked_of=fingerprint(change))
 
         monkeypatch.setattr(run_mutants, "run", run)
-        return run_mutants.main(arguments), ran
+        return run_mutants.main(arguments), case_ids
 
-    return go
+    return run_bench
 
 
 def test_bench_stops_if_the_control_fails(bench: Any, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -101,27 +101,27 @@ def test_bench_stops_if_the_control_fails(bench: Any, tmp_path: Path, capsys: py
 
 
 def test_bench_continues_after_a_passing_control_and_stores_it(bench: Any) -> None:
-    assert bench({CONTROL.id: GREEN}, "K08") == (0, [CONTROL.id, "K08"])
+    assert bench({CONTROL.id: PASSED_CONTROL}, "K08") == (0, [CONTROL.id, "K08"])
     assert bench({}, "H05") == (0, ["H05"])
-    assert bench({CONTROL.id: GREEN}, CONTROL.id) == (0, [CONTROL.id])
+    assert bench({CONTROL.id: PASSED_CONTROL}, CONTROL.id) == (0, [CONTROL.id])
 
 
 def test_run_of_missing_results_starts_with_the_control(bench: Any) -> None:
-    gate_results = {CONTROL.id: GREEN}
+    gate_results = {CONTROL.id: PASSED_CONTROL}
 
     assert bench(gate_results, "--missing", "K08", "H05") == (0, [CONTROL.id, "K08", "H05"])
     assert bench(gate_results, "--missing", "K08", "H05") == (0, [])
 
 
 def test_public_stacks_run_on_request_after_their_control(bench: Any) -> None:
-    green = {
+    passed_controls = {
         control.id: Result(control.id, judging.PASSED_GATE, asked_of=fingerprint(control))
         for control in CONTROLS.values()
     }
     names = [stack.id for stack in PUBLIC_STACKS]
 
-    assert bench(green, "--public") == (0, [*green, *names])
-    assert bench(green, "--public", "--missing") == (0, [])
+    assert bench(passed_controls, "--public") == (0, [*passed_controls, *names])
+    assert bench(passed_controls, "--public", "--missing") == (0, [])
     assert bench({}, "two-vips") == (0, ["two-vips"])
 
 
@@ -157,7 +157,9 @@ def test_mutant_runs_all_scenarios_only_after_failing_for_another_reason(monkeyp
 
 
 def test_harmless_changes_share_a_stack_where_their_edits_allow_it(bench: Any, tmp_path: Path) -> None:
-    gate_results = {name: Result(name, judging.PASSED_GATE) for name in ("together", "inter-2s")} | {CONTROL.id: GREEN}
+    gate_results = {name: Result(name, judging.PASSED_GATE) for name in ("together", "inter-2s")} | {
+        CONTROL.id: PASSED_CONTROL
+    }
 
     assert bench(gate_results, "--together", "inter-faster", "inter-2s", "leastconn") == (
         0,
@@ -167,7 +169,7 @@ def test_harmless_changes_share_a_stack_where_their_edits_allow_it(bench: Any, t
 
 
 def test_changes_that_fail_together_are_rerun_separately(bench: Any) -> None:
-    gate_results = {CONTROL.id: GREEN, "together": RED}
+    gate_results = {CONTROL.id: PASSED_CONTROL, "together": RED}
 
     assert bench(gate_results, "--together", "log-level", "leastconn")[1] == [
         CONTROL.id,

@@ -60,20 +60,20 @@ def test_run_without_scenarios_gives_no_verdict() -> None:
     assert judge_mutant("H05", ".", manifest(), "").outcome == judging.NO_VERDICT
 
 
-@pytest.mark.parametrize("left", [None, manifest()], ids=["nothing", "a manifest without tests"])
-def test_refused_configuration_is_reported_as_refused(left: dict[str, Any] | None) -> None:
+@pytest.mark.parametrize("stored_manifest", [None, manifest()], ids=["nothing", "a manifest without tests"])
+def test_refused_configuration_is_reported_as_refused(stored_manifest: dict[str, Any] | None) -> None:
     output = "ERROR: configuration: got 1 error before anything was started:\n  haproxy.cfg:23: error: no"
 
-    assert judge_mutant("H23", ".", left, output).outcome == judging.REFUSED
-    assert judge_mutant("H23", ".", left, "Segmentation fault").outcome == judging.NO_VERDICT
+    assert judge_mutant("H23", ".", stored_manifest, output).outcome == judging.REFUSED
+    assert judge_mutant("H23", ".", stored_manifest, "Segmentation fault").outcome == judging.NO_VERDICT
 
 
 def test_harmless_change_passes_or_is_a_false_alarm() -> None:
-    good = ("G6", "passed", ["HELD connections_are_spread: well"], "")
+    passed = ("G6", "passed", ["HELD connections_are_spread: well"], "")
 
-    assert judge_harmless("leastconn", manifest(good), "").outcome == judging.PASSED_GATE
-    for bad in (("G6", "failed", ["BROKEN x: 1"], "x"), ("G6", "harness", [], "ToolFailed: x")):
-        assert judge_harmless("leastconn", manifest(good, bad), "").outcome == judging.FALSE_ALARM
+    assert judge_harmless("leastconn", manifest(passed), "").outcome == judging.PASSED_GATE
+    for not_passed in (("G6", "failed", ["BROKEN x: 1"], "x"), ("G6", "harness", [], "ToolFailed: x")):
+        assert judge_harmless("leastconn", manifest(passed, not_passed), "").outcome == judging.FALSE_ALARM
     assert judge_harmless("leastconn", None, "").outcome == judging.FALSE_ALARM
 
 

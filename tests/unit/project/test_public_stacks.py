@@ -146,8 +146,8 @@ def test_erlang_terms_give_the_same_settings_as_the_reference(tmp_path: Path) ->
     )
 
     own_names = ("listeners.tcp.", "log.", "cluster_formation.randomized", "cluster_formation.node_type")
-    assert {k: v for k, v in terms.items() if not k.startswith(own_names)} == {
-        k: v for k, v in reference.items() if not k.startswith(own_names)
+    assert {key: value for key, value in terms.items() if not key.startswith(own_names)} == {
+        key: value for key, value in reference.items() if not key.startswith(own_names)
     }
 
 

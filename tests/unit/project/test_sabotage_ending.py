@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.sabotage.ending import Done, ended
+from tests.sabotage.ending import CommandResult, run_to_completion
 from tests.support.waits import WAIT_TIMEOUT, time_out_first_wait
 
 # A handler would race with the program: if the signal arrives just before time.sleep(), Python runs it only afterwards.
@@ -30,8 +30,8 @@ time.sleep(60)
 """
 
 
-def run(program: str, place: Path, within: float, grace: float = 5) -> Done:
-    return ended(
+def run(program: str, place: Path, within: float, grace: float = 5) -> CommandResult:
+    return run_to_completion(
         [sys.executable, "-S", "-c", program], cwd=place, output=place / "output.txt", within=within, grace=grace
     )
 
@@ -71,15 +71,15 @@ def test_surviving_children_do_not_block_the_caller(tmp_path: Path) -> None:
 
 def test_interrupt_also_ends_the_inner_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     waits = subprocess.Popen.wait
-    tried: list[float | None] = []
+    timeouts: list[float | None] = []
 
     def interrupted(process: subprocess.Popen[bytes], timeout: float | None = None) -> int:
-        tried.append(timeout)
-        if len(tried) == 1:
+        timeouts.append(timeout)
+        if len(timeouts) == 1:
             raise KeyboardInterrupt
         return waits(process, timeout)
 
     monkeypatch.setattr(subprocess.Popen, "wait", interrupted)
     with pytest.raises(KeyboardInterrupt):
         run("import time; time.sleep(60)", tmp_path, within=20)
-    assert len(tried) >= 2
+    assert len(timeouts) >= 2

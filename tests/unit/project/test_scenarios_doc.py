@@ -21,10 +21,10 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     output = tmp_path_factory.mktemp("generated")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
     command = [sys.executable, "-m", "scripts.scenarios", str(output)]
-    done = subprocess.run(
+    result = subprocess.run(
         command, cwd=Path(scenarios.__file__).parents[1], env=environment, capture_output=True, text=True, timeout=120
     )
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert result.returncode == 0, result.stdout + result.stderr
     return output
 
 

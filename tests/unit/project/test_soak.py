@@ -18,7 +18,7 @@ from tests.support.manifests import NOT_CHOSEN, manifest, scenario
 from tests.support.waits import WAIT_TIMEOUT, time_out_first_wait, wait_until
 
 
-def run(number: int, exit_status: int = 0, **more: Any) -> SoakRun:
+def run(number: int, exit_status: int = 0, **fields: Any) -> SoakRun:
     known: dict[str, Any] = {"outcomes": {"N1": "passed"}, "seconds": 500.0 + number, "commit": "abc", "dirty": False}
     known["verdict"] = RunVerdict.NOT_SAFE if exit_status else RunVerdict.SAFE
     return SoakRun(
@@ -28,11 +28,13 @@ def run(number: int, exit_status: int = 0, **more: Any) -> SoakRun:
         profile="gate",
         exit_status=exit_status,
         folder=f"reports/soak/{number}",
-        **{**known, **more},
+        **{**known, **fields},
     )
 
 
-def red(number: int, name: str = "V1", outcome: str = "failed", error: str = "InvariantNotUpheld: 3 lost") -> SoakRun:
+def make_failed_run(
+    number: int, name: str = "V1", outcome: str = "failed", error: str = "InvariantNotUpheld: 3 lost"
+) -> SoakRun:
     return run(number, 1, outcomes={"N1": "passed", name: outcome}, errors={name: error})
 
 
@@ -72,7 +74,7 @@ def test_existing_results_are_never_overwritten(tmp_path: Path) -> None:
 def test_each_run_is_stored_as_one_line(tmp_path: Path) -> None:
     file = tmp_path / "reports" / "soak.jsonl"
     append(file, run(1))
-    append(file, red(2))
+    append(file, make_failed_run(2))
 
     lines = [json.loads(line) for line in file.read_text().splitlines()]
     assert [line["number"] for line in lines] == [1, 2]
@@ -84,7 +86,7 @@ def test_each_run_is_stored_as_one_line(tmp_path: Path) -> None:
     ("soak_run", "expected"),
     [
         (run(1), "run 1 passed after 501 s, seed 1"),
-        (red(2), "run 2 failed after 502 s, seed 2: V1"),
+        (make_failed_run(2), "run 2 failed after 502 s, seed 2: V1"),
         (run(3, 4, outcomes={}, error="ERROR: docker: not found"), "run 3 failed after 503 s, seed 3: ERROR: docker*"),
         (run(4, 2, cut_short=True), "run 4 cut short after 504 s, seed 4"),
     ],
@@ -97,8 +99,8 @@ def test_terminal_line_describes_the_run(soak_run: SoakRun, expected: str) -> No
 
 
 def test_summary_names_each_failed_scenario_with_its_first_error() -> None:
-    late = red(4, "V1", "undecided", "NoVerdict: nobody there")
-    lines = summarise([run(1), red(2), red(3, "N2", error="InvariantNotUpheld: slow"), late])
+    late = make_failed_run(4, "V1", "undecided", "NoVerdict: nobody there")
+    lines = summarise([run(1), make_failed_run(2), make_failed_run(3, "N2", error="InvariantNotUpheld: slow"), late])
 
     assert lines[0] == "soak: 4 runs, 1 passed, 3 failed"
     assert lines[1] == "soak: median 502 s per run (501 to 504 s)"

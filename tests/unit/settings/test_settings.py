@@ -10,7 +10,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.settings import OPTIONS, Settings, configuration_folders, resolve
 
 
-def settled(
+def resolve_settings(
     option: dict[str, str] | None = None,
     environment: dict[str, str] | None = None,
     ini: dict[str, str] | None = None,
@@ -18,9 +18,9 @@ def settled(
     beside_ini: Path = Path("/ini"),
 ) -> Settings:
     return resolve(
-        lambda knob: (option or {}).get(knob.name),
+        lambda setting: (option or {}).get(setting.name),
         environment or {},
-        lambda knob: (ini or {}).get(knob.name),
+        lambda setting: (ini or {}).get(setting.name),
         here=here,
         beside_ini=beside_ini,
         draw=lambda: 42,
@@ -28,7 +28,7 @@ def settled(
 
 
 def test_unset_settings_have_their_defaults() -> None:
-    settings = settled()
+    settings = resolve_settings()
     assert (settings.topology, settings.version, settings.profile, settings.keep) == ("3node", "3.10", "gate", "never")
     assert (settings.seed, settings.budget_scale, settings.plan, settings.config) == (42, 1.0, False, None)
     assert set(settings.sources.values()) == {"default"}
@@ -36,7 +36,7 @@ def test_unset_settings_have_their_defaults() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "version", "source"),
+    ("sources", "version", "source"),
     [
         (
             {"option": {"version": "3.8"}, "environment": {"RMQ_VERSION": "4.0"}, "ini": {"version": "4.3"}},
@@ -47,13 +47,15 @@ def test_unset_settings_have_their_defaults() -> None:
         ({"environment": {"RMQ_VERSION": ""}, "ini": {"version": "4.3"}}, "4.3", "ini"),
     ],
 )
-def test_the_nearest_source_wins_and_is_remembered(given: dict[str, dict[str, str]], version: str, source: str) -> None:
-    settings = settled(**given)  # type: ignore[arg-type]
+def test_the_nearest_source_wins_and_is_remembered(
+    sources: dict[str, dict[str, str]], version: str, source: str
+) -> None:
+    settings = resolve_settings(**sources)  # type: ignore[arg-type]
     assert (settings.version, settings.sources["version"]) == (version, source)
 
 
 @pytest.mark.parametrize(
-    ("given", "line"),
+    ("sources", "line"),
     [
         ({}, "3.10 (mnesia)"),
         ({"option": {"version": "4.1"}}, "4.1 (mnesia)"),
@@ -62,12 +64,12 @@ def test_the_nearest_source_wins_and_is_remembered(given: dict[str, dict[str, st
         ({"environment": {"RMQ_VERSION": "4.3", "RMQ_STORE": "khepri"}}, "4.3 (khepri)"),
     ],
 )
-def test_series_and_metadata_store_are_resolved_together(given: dict[str, dict[str, str]], line: str) -> None:
-    assert str(settled(**given).series) == line  # type: ignore[arg-type]
+def test_series_and_metadata_store_are_resolved_together(sources: dict[str, dict[str, str]], line: str) -> None:
+    assert str(resolve_settings(**sources).series) == line  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
-    ("given", "message"),
+    ("sources", "message"),
     [
         (
             {"option": {"version": "3.13", "store": "khepri"}},
@@ -80,8 +82,8 @@ def test_series_and_metadata_store_are_resolved_together(given: dict[str, dict[s
         ({"option": {"version": "4.3"}, "ini": {"store": "mnesia"}}, "ini rmq_store: got mnesia with RabbitMQ 4.3"),
     ],
 )
-def test_store_that_the_series_lacks_is_refused(given: dict[str, dict[str, str]], message: str) -> None:
-    settings = settled(**given)  # type: ignore[arg-type]
+def test_store_that_the_series_lacks_is_refused(sources: dict[str, dict[str, str]], message: str) -> None:
+    settings = resolve_settings(**sources)  # type: ignore[arg-type]
     with pytest.raises(UserInputError) as caught:
         settings.refuse_other_store()
     assert str(caught.value).startswith(message)
@@ -92,24 +94,28 @@ def test_store_that_the_series_lacks_is_refused(given: dict[str, dict[str, str]]
     [({"version": "3.9"}, "3.10"), ({"version": "4.1"}, "4.0"), ({"version": "4.0", "store": "khepri"}, "4.3")],
 )
 def test_series_selects_its_reference_configuration(options: dict[str, str], folder: str) -> None:
-    reference, of_line, _ = configuration_folders(settled(option=options))
-    assert (reference.name, of_line.parent.name, of_line.name) == ("reference", "lines", folder)
+    reference, series_folder, _ = configuration_folders(resolve_settings(option=options))
+    assert (reference.name, series_folder.parent.name, series_folder.name) == ("reference", "lines", folder)
 
 
 def test_each_setting_has_an_option_a_variable_and_an_ini_key() -> None:
-    knob = next(knob for knob in OPTIONS if knob.name == "budget_scale")
-    assert (knob.option, knob.environment, knob.ini) == ("--rmq-budget-scale", "RMQ_BUDGET_SCALE", "rmq_budget_scale")
-    assert all(knob.help for knob in OPTIONS)
+    setting = next(setting for setting in OPTIONS if setting.name == "budget_scale")
+    assert (setting.option, setting.environment, setting.ini) == (
+        "--rmq-budget-scale",
+        "RMQ_BUDGET_SCALE",
+        "rmq_budget_scale",
+    )
+    assert all(setting.help for setting in OPTIONS)
 
 
 def test_relative_paths_count_from_where_they_are_written() -> None:
-    assert settled(option={"reports": "out"}).reports == Path("/here/out")
-    assert settled(ini={"reports": "out"}).reports == Path("/ini/out")
+    assert resolve_settings(option={"reports": "out"}).reports == Path("/here/out")
+    assert resolve_settings(ini={"reports": "out"}).reports == Path("/ini/out")
 
 
 def test_custom_compose_file_is_accepted(tmp_path: Path) -> None:
     (tmp_path / "own.yaml").touch()
-    settings = settled(option={"topology": "own.yaml"}, here=tmp_path)
+    settings = resolve_settings(option={"topology": "own.yaml"}, here=tmp_path)
     assert settings.topology_name == "own"
     assert settings.topology_file == tmp_path / "own.yaml"
     assert not settings.is_reference
@@ -119,7 +125,7 @@ def test_configuration_folder_is_accepted(tmp_path: Path) -> None:
     for name in ("haproxy.cfg", "README.md", "check.sh", "lb1/keepalived.conf", "server.pem"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text("bind :5671 ssl crt /etc/haproxy/server.pem\n")
-    settings = settled(option={"config": str(tmp_path)})
+    settings = resolve_settings(option={"config": str(tmp_path)})
     assert settings.config == tmp_path
     assert not settings.is_reference
 
@@ -128,7 +134,7 @@ def test_configuration_folder_is_accepted(tmp_path: Path) -> None:
 def test_folder_with_only_additional_files_is_accepted(name: str, tmp_path: Path) -> None:
     (tmp_path / name).parent.mkdir(parents=True)
     (tmp_path / name).write_text("heartbeat = 30\n")
-    assert settled(option={"config": str(tmp_path)}).config == tmp_path
+    assert resolve_settings(option={"config": str(tmp_path)}).config == tmp_path
 
 
 @pytest.mark.parametrize(
@@ -154,25 +160,25 @@ def test_a_file_that_nothing_reads_is_refused(tmp_path: Path, files: list[str], 
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
     with pytest.raises(UserInputError, match=message):
-        settled(option={"config": str(tmp_path)})
+        resolve_settings(option={"config": str(tmp_path)})
 
 
 def test_the_header_shows_what_is_not_default() -> None:
-    line = settled(option={"version": "4.0"}, environment={"RMQ_SEED": "7"}).header()[0]
+    line = resolve_settings(option={"version": "4.0"}, environment={"RMQ_SEED": "7"}).header()[0]
     assert line == "rmqha: topology 3node (default), version 4.0 (option), seed 7 (environment RMQ_SEED)"
 
 
 def test_the_rerun_command_repeats_environment_and_seed() -> None:
-    settings = settled(option={"version": "4.0"}, environment={"RMQ_PROFILE": "nightly"})
-    again = settings.rerun_command(["suites/", "-k", "a or b", "--rmq-version=4.0"])
-    assert again == "RMQ_PROFILE=nightly pytest suites/ -k 'a or b' --rmq-version=4.0 --rmq-seed=42"
+    settings = resolve_settings(option={"version": "4.0"}, environment={"RMQ_PROFILE": "nightly"})
+    command = settings.rerun_command(["suites/", "-k", "a or b", "--rmq-version=4.0"])
+    assert command == "RMQ_PROFILE=nightly pytest suites/ -k 'a or b' --rmq-version=4.0 --rmq-seed=42"
 
 
 def test_the_rerun_command_does_not_name_a_given_seed_twice() -> None:
-    assert settled(option={"seed": "7"}).rerun_command(["--rmq-seed=7"]) == "pytest --rmq-seed=7"
+    assert resolve_settings(option={"seed": "7"}).rerun_command(["--rmq-seed=7"]) == "pytest --rmq-seed=7"
 
 
 def test_the_rerun_command_names_servers_without_their_deployment(tmp_path: Path) -> None:
     (tmp_path / "servers.yaml").touch()
-    settings = settled(environment={"RMQ_SERVERS": str(tmp_path)})
+    settings = resolve_settings(environment={"RMQ_SERVERS": str(tmp_path)})
     assert settings.rerun_command([]) == f"RMQ_SERVERS={tmp_path} pytest --rmq-seed=42"

@@ -50,9 +50,11 @@ def test_text_that_names_no_series_is_refused_with_the_list(option, text):
 
 
 @pytest.mark.parametrize("option", ["version", "upgrade_to", "upgrade_via"])
-@pytest.mark.parametrize(("text", "meant"), [("4,3", "4.3"), ("3,10", "3.10"), ("4-1", "4.1"), ("v4_2_5", "4.2.5")])
-def test_version_with_another_separator_is_corrected(option, text, meant):
-    with pytest.raises(UserInputError, match=rf"To do: write {meant}\b"):
+@pytest.mark.parametrize(
+    ("text", "correction"), [("4,3", "4.3"), ("3,10", "3.10"), ("4-1", "4.1"), ("v4_2_5", "4.2.5")]
+)
+def test_version_with_another_separator_is_corrected(option, text, correction):
+    with pytest.raises(UserInputError, match=rf"To do: write {correction}\b"):
         make_settings(**{option: text})
 
 

@@ -79,7 +79,7 @@ def test_unknown_node_error_lists_the_known_nodes(world: World) -> None:
 def test_a_silent_node_does_not_answer(world: World) -> None:
     world.apis[0].mute = True
 
-    assert [n.answers() for n in world.nodes] == [False, True, True]
+    assert [node.answers() for node in world.nodes] == [False, True, True]
     assert world.cluster.any_answering() == world.nodes[1]
     assert world.cluster.any_answering(excluded=[world.nodes[1]]) == world.nodes[2]
 
@@ -102,26 +102,26 @@ def test_the_leader_is_a_node(world: World) -> None:
 
 
 def test_at_once_runs_concurrently_and_raises_afterwards(world: World) -> None:
-    all_there = threading.Barrier(3)
-    did: list[str] = []
+    barrier = threading.Barrier(3)
+    calls: list[str] = []
 
     def verb(node: Node) -> None:
-        all_there.wait(timeout=WAIT_TIMEOUT)
+        barrier.wait(timeout=WAIT_TIMEOUT)
         if node == world.nodes[0]:
             raise ToolFailed("no rmq1")
-        did.append(node.service)
+        calls.append(node.service)
 
     with pytest.raises(ToolFailed, match="no rmq1"):
         world.cluster.at_once(verb)
-    assert sorted(did) == ["rmq2", "rmq3"]
+    assert sorted(calls) == ["rmq2", "rmq3"]
 
 
 def test_at_once_without_nodes_returns_nothing(world: World) -> None:
-    did: list[str] = []
+    calls: list[str] = []
 
-    world.cluster.at_once(lambda node: did.append(node.service), [])
+    world.cluster.at_once(lambda node: calls.append(node.service), [])
 
-    assert did == []
+    assert calls == []
 
 
 # a new leader
@@ -145,7 +145,7 @@ def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, fake_cloc
 
 
 @pytest.mark.parametrize(
-    ("leader", "state", "why"),
+    ("leader", "state", "reason"),
     [
         (A, "running", "it still names the old one"),
         (B, "down", "the queue does not run"),
@@ -154,13 +154,13 @@ def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, fake_cloc
     ],
 )
 def test_invalid_successor_is_not_accepted_as_the_new_leader(
-    world: World, fake_clock: FakeClock, leader: str | None, state: str, why: str
+    world: World, fake_clock: FakeClock, leader: str | None, state: str, reason: str
 ) -> None:
     world.has_queue("q", node=leader, state=state)
 
     with pytest.raises(InvariantNotUpheld, match="a leader of q other than rmq1"):
         world.cluster.await_leader("q", other_than=world.nodes[0], within=seconds(1))
-    assert world.timeline.last("leader") is None, why
+    assert world.timeline.last("leader") is None, reason
 
 
 def test_the_old_leader_is_not_asked_who_leads(world: World, fake_clock: FakeClock) -> None:

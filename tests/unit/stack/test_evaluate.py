@@ -41,6 +41,6 @@ def test_failed_fast_evaluation_falls_back_to_the_command_line(quick: Answer) ->
 
 def test_host_uptime_is_converted_to_the_local_clock() -> None:
     """Both are read here; a container of this host reads the same file."""
-    up = float(Path("/proc/uptime").read_text().split()[0])
+    uptime = float(Path("/proc/uptime").read_text().split()[0])
 
-    assert uptime_to_monotonic(up) == pytest.approx(now(), abs=0.5)
+    assert uptime_to_monotonic(uptime) == pytest.approx(now(), abs=0.5)

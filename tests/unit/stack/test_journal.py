@@ -17,7 +17,7 @@ def test_an_event_is_on_disk_when_it_has_been_added(tmp_path: Path) -> None:
     timeline = Timeline()
     journal = Journal(timeline, tmp_path / "run")
     timeline.add("fault.injected", "killed rmq1", "größer", pid=7)
-    assert [(e["kind"], e["subject"], e["text"], e["data"]) for e in lines(tmp_path / "run")] == [
+    assert [(event["kind"], event["subject"], event["text"], event["data"]) for event in lines(tmp_path / "run")] == [
         ("fault.injected", "killed rmq1", "größer", {"pid": 7})
     ]
     timeline.add("note", "stack")
@@ -43,7 +43,7 @@ def test_full_disk_stops_the_journal_but_not_the_run(tmp_path: Path) -> None:
     timeline.add("vip", "a")
     assert "a listener was removed after it raised OSError" in timeline.events[-1].text
     timeline.add("vip", "b")
-    assert [e.subject for e in timeline.events] == ["a", "timeline", "b"]
+    assert [event.subject for event in timeline.events] == ["a", "timeline", "b"]
     journal.end(keep=False)
 
 

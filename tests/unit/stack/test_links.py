@@ -60,17 +60,17 @@ def test_a_cut_closes_the_distribution_first_and_opens_epmd_first(world: World, 
 
 def test_clean_cut_of_several_links_drops_data_and_then_closes_all_at_once(world: World) -> None:
     pair = world.links.between(*world.nodes[:2])
-    swallowed: list[dict[str, list[str]]] = []
+    toxics_at_close: list[dict[str, list[str]]] = []
     close = world.proxies.close
 
-    def watched(names: Sequence[str]) -> None:
-        swallowed.append(dict(world.proxies.taken))
+    def record_and_close(names: Sequence[str]) -> None:
+        toxics_at_close.append(dict(world.proxies.taken))
         close(names)
 
-    world.proxies.close = watched  # type: ignore[method-assign]
+    world.proxies.close = record_and_close  # type: ignore[method-assign]
     world.links.close_at_once(pair)
 
-    assert [sorted(taken) for taken in swallowed] == [sorted(p for link in pair for p in link.proxies)]
+    assert [sorted(taken) for taken in toxics_at_close] == [sorted(proxy for link in pair for proxy in link.proxies)]
     assert world.proxies.done == ["close at once rmq1>rmq2:dist rmq1>rmq2:epmd rmq2>rmq1:dist rmq2>rmq1:epmd"]
     assert not any(link.is_clear() for link in pair)
 
@@ -81,10 +81,10 @@ def test_clean_cut_of_several_links_drops_data_and_then_closes_all_at_once(world
 def test_a_clean_cut_that_stopped_half_way_is_undone_too(world: World) -> None:
     pair = world.links.between(*world.nodes[:2])
 
-    def refused(names: Sequence[str]) -> None:
+    def refuse(names: Sequence[str]) -> None:
         raise ToolFailed(f"not {names}")
 
-    world.proxies.close = refused  # type: ignore[method-assign]
+    world.proxies.close = refuse  # type: ignore[method-assign]
     with pytest.raises(ToolFailed):
         world.links.close_at_once(pair)
     world.links.open_again(pair)
@@ -95,8 +95,8 @@ def test_a_clean_cut_that_stopped_half_way_is_undone_too(world: World) -> None:
 def test_silent_cut_drops_both_directions_of_both_proxies(world: World, link: Link) -> None:
     link.swallow()
 
-    both = ["rmqha-silent-upstream", "rmqha-silent-downstream"]
-    assert world.proxies.taken == {"rmq1>rmq2:epmd": both, "rmq1>rmq2:dist": both}
+    toxics = ["rmqha-silent-upstream", "rmqha-silent-downstream"]
+    assert world.proxies.taken == {"rmq1>rmq2:epmd": toxics, "rmq1>rmq2:dist": toxics}
 
 
 def test_direction_of_a_one_way_cut_depends_on_which_side_connects(world: World) -> None:
@@ -127,25 +127,25 @@ def test_restore_restores_every_link(world: World) -> None:
 
 
 def test_each_runs_concurrently(world: World) -> None:
-    all_there = threading.Barrier(len(world.links.all))
+    barrier = threading.Barrier(len(world.links.all))
 
     def verb(_link: Link) -> None:
-        all_there.wait(timeout=WAIT_TIMEOUT)
+        barrier.wait(timeout=WAIT_TIMEOUT)
 
     apply_in_parallel(iter(world.links.all), verb)
 
 
 def test_each_finishes_all_links_before_it_raises(world: World) -> None:
-    did: list[Link] = []
+    visited: list[Link] = []
 
     def verb(link: Link) -> None:
         if link == world.links.all[0]:
             raise ToolFailed("no proxy")
-        did.append(link)
+        visited.append(link)
 
     with pytest.raises(ToolFailed, match="no proxy"):
         apply_in_parallel(world.links.all, verb)
-    assert len(did) == 5
+    assert len(visited) == 5
 
 
 def test_each_without_links_does_nothing() -> None:

@@ -292,9 +292,9 @@ def test_servers_of_other_services_are_not_judged(world: World, steady: SteadySt
     """A run does not start those services."""
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "shop/a": "DOWN", "amqp/sorry": "no"}
     first, second = world.balancers
-    beside = dataclasses.replace(first, elsewhere=frozenset({"shop/a", "amqp/sorry"}))
+    with_other_services = dataclasses.replace(first, elsewhere=frozenset({"shop/a", "amqp/sorry"}))
 
-    assert dataclasses.replace(steady, balancers=(beside, second)).problems() == []
+    assert dataclasses.replace(steady, balancers=(with_other_services, second)).problems() == []
     assert len(steady.problems()) == 2
 
 
@@ -313,7 +313,7 @@ def test_cut_or_slowed_link_is_reported(world: World, steady: SteadyState) -> No
     second.delay(100)
 
     assert describe_problems(steady) == [
-        f"the link from {one.source} to {one.target} is still cut or slowed" for one in (first, second)
+        f"the link from {link.source} to {link.target} is still cut or slowed" for link in (first, second)
     ]
 
 
@@ -408,7 +408,9 @@ def test_brokers_with_late_statistics_are_queried_directly(
     world: World, steady: SteadyState, answer: str, is_whole: bool
 ) -> None:
     before = world.containers.says
-    world.containers.says = lambda s, c: Answer(out=f"{answer}\n") if c[0] == "rabbitmqctl" else before(s, c)
+    world.containers.says = lambda service, command: (
+        Answer(out=f"{answer}\n") if command[0] == "rabbitmqctl" else before(service, command)
+    )
     del world.apis[0].seen[B]["partitions"]
 
     assert (steady.problems() == []) == is_whole

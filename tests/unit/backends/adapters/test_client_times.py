@@ -36,16 +36,16 @@ def test_no_time_of_a_dump_is_left_unconverted(monkeypatch):
 
 @pytest.mark.parametrize("shift", [5000, -5000])
 def test_events_and_dumps_arrive_on_the_local_clock(shift):
-    ours, peer_socket = socket.socketpair()
+    local_socket, peer_socket = socket.socketpair()
     events = []
 
     def serve():
-        for request in map(json.loads, ours.makefile("rb")):
+        for request in map(json.loads, local_socket.makefile("rb")):
             at = now() + shift
             response = {"id": request["id"], "ok": True, "clocks": [at, time.time(), at]}
             response["dump"] = {**Meter().dump(), "window": [at - 32, at]}
             body = f"{json.dumps({'event': 'lost', 'at': at - 9})}\n{json.dumps(response)}\n".encode()
-            ours.sendall(b"\1\0\0\0" + len(body).to_bytes(4, "big") + body)
+            local_socket.sendall(b"\1\0\0\0" + len(body).to_bytes(4, "big") + body)
 
     server = threading.Thread(target=serve, daemon=True)
     server.start()
@@ -54,6 +54,6 @@ def test_events_and_dumps_arrive_on_the_local_clock(shift):
     window = wire.ask("dump")["dump"]["window"]
     wire.close()
     server.join(5)
-    ours.close()
+    local_socket.close()
 
     assert [*window, events[-1]["at"]] == pytest.approx([now() - 32, now(), now() - 9], abs=3)

@@ -104,8 +104,8 @@ def test_toxiproxy_request_is_logged_without_its_body(caplog, no_network):
 
 
 def test_load_client_request_is_logged_without_its_arguments(caplog):
-    near, far = socket.socketpair()
-    with far, contextlib.closing(Wire(near, print)) as wire, pytest.raises(ToolFailed):
+    local_socket, peer_socket = socket.socketpair()
+    with peer_socket, contextlib.closing(Wire(local_socket, print)) as wire, pytest.raises(ToolFailed):
         wire.ask("configure", within=0, login=UNKNOWN_SECRET)
 
     assert caplog.messages == ["request to the load client: configure"]

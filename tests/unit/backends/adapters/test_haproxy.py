@@ -48,11 +48,11 @@ def test_server_without_an_address_differs_from_a_disabled_one() -> None:
 
 def test_the_order_of_columns_and_rows_changes_nothing() -> None:
     """haproxy has added columns with every version."""
-    hand, rows = random.Random(1), list(csv.reader(io.StringIO(CSV.removeprefix("# "))))
+    generator, rows = random.Random(1), list(csv.reader(io.StringIO(CSV.removeprefix("# "))))
     for _ in range(50):
-        columns, body = hand.sample(range(len(rows[0])), len(rows[0])), hand.sample(rows[1:], len(rows) - 1)
+        columns, body = generator.sample(range(len(rows[0])), len(rows[0])), generator.sample(rows[1:], len(rows) - 1)
         text = io.StringIO()
-        csv.writer(text, lineterminator=hand.choice(("\n", "\r\n"))).writerows(
+        csv.writer(text, lineterminator=generator.choice(("\n", "\r\n"))).writerows(
             [row[column] for column in columns] + ["new"] for row in [rows[0], *body]
         )
         assert parse("# " + text.getvalue()) == parse(CSV)

@@ -26,10 +26,19 @@ def owner() -> Iterator[subprocess.Popen[bytes]]:
     process.wait()
 
 
-def labels(of: int, **more: str) -> dict[str, str]:
+def labels(process_id: int, **overrides: str) -> dict[str, str]:
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    ours = {"rmqha.run": "r", "rmqha.pid": str(of), "rmqha.host": socket.gethostname(), "rmqha.boot-id": boot}
-    return {**ours, "rmqha.started": f"{time.time():.0f}", **{f"rmqha.{k}": v for k, v in more.items()}}
+    owner_labels = {
+        "rmqha.run": "r",
+        "rmqha.pid": str(process_id),
+        "rmqha.host": socket.gethostname(),
+        "rmqha.boot-id": boot,
+    }
+    return {
+        **owner_labels,
+        "rmqha.started": f"{time.time():.0f}",
+        **{f"rmqha.{key}": value for key, value in overrides.items()},
+    }
 
 
 def test_a_living_owner_keeps_its_run(owner: subprocess.Popen[bytes]) -> None:

@@ -22,15 +22,15 @@ def respond(status, body):
 
 @pytest.fixture
 def changes(monkeypatch):
-    found = []
+    requests = []
 
     def request(method, url, **options):
         if method != "GET":
-            found.append((method, url.partition("/api/")[2], options["json"]))
+            requests.append((method, url.partition("/api/")[2], options["json"]))
         return respond(200, [{"name": "seeded"}])
 
     monkeypatch.setattr(http, "request", request)
-    return found
+    return requests
 
 
 def test_own_vhost_states_its_queue_type_and_drops_the_defaults(changes):

@@ -26,11 +26,11 @@ MEGABYTE = 2**20
 @contextlib.contextmanager
 def open_tunnel() -> Iterator[socket.socket]:
     """Route this process through a tunnel, and yield the engine's end of it."""
-    near, far = socket.socketpair()
-    opened = tunnel.Tunnel(near)
+    local_socket, peer_socket = socket.socketpair()
+    opened = tunnel.Tunnel(local_socket)
     dialling.use_tunnel(opened.locate)
-    with far, contextlib.closing(opened):
-        yield far
+    with peer_socket, contextlib.closing(opened):
+        yield peer_socket
 
 
 @pytest.fixture
@@ -39,15 +39,15 @@ def engine() -> Iterator[socket.socket]:
 
     def write(data: bytes) -> None:
         with contextlib.suppress(OSError):
-            far.sendall(b"".join(FRAME_HEADER.pack(STDOUT, len(part)) + part for part in (data[:5], data[5:])))
+            peer_socket.sendall(b"".join(FRAME_HEADER.pack(STDOUT, len(part)) + part for part in (data[:5], data[5:])))
 
     def serve() -> None:
-        with contextlib.suppress(OSError), far.makefile("rb") as stream:
+        with contextlib.suppress(OSError), peer_socket.makefile("rb") as stream:
             relay.Relay(stream.read, write).serve(dials=True)
 
-    with open_tunnel() as far:
+    with open_tunnel() as peer_socket:
         threading.Thread(target=serve, daemon=True).start()
-        yield far
+        yield peer_socket
 
 
 @pytest.fixture
@@ -72,14 +72,14 @@ def receive(connection: socket.socket, size: int = -1) -> bytes:
 
 @pytest.mark.usefixtures("engine")
 def test_large_transfers_arrive_intact_in_both_directions_at_once(server: socket.socket) -> None:
-    up, down = (random.Random(seed).randbytes(8 * MEGABYTE) for seed in (1, 2))
+    upload, download = (random.Random(seed).randbytes(8 * MEGABYTE) for seed in (1, 2))
 
     with ThreadPoolExecutor() as pool, connect(server) as (client, accepted):
-        pool.submit(client.sendall, up)
-        pool.submit(accepted.sendall, down)
-        arrived = pool.map(receive, (accepted, client), (len(up), len(down)))
+        pool.submit(client.sendall, upload)
+        pool.submit(accepted.sendall, download)
+        arrived = pool.map(receive, (accepted, client), (len(upload), len(download)))
 
-        assert [one == sent for one, sent in zip(arrived, (up, down), strict=True)] == [True, True]
+        assert [received == sent for received, sent in zip(arrived, (upload, download), strict=True)] == [True, True]
 
 
 @pytest.mark.usefixtures("engine")
@@ -154,9 +154,11 @@ def test_the_stack_cannot_open_a_connection_from_this_machine(monkeypatch: pytes
     monkeypatch.setattr(relay.Relay, "_dial", lambda _relay, _channel, request: dialled.append(request))
     request = relay.FRAME.pack(1, relay.OPEN, 2) + b"[]"
 
-    with open_tunnel() as far:
-        far.sendall(FRAME_HEADER.pack(STDOUT, len(request)) + request)
-        far.shutdown(socket.SHUT_WR)
-        wait_until(lambda: all(one.name != "rmqha-tunnel" for one in threading.enumerate()), "the end of the stream")
+    with open_tunnel() as peer_socket:
+        peer_socket.sendall(FRAME_HEADER.pack(STDOUT, len(request)) + request)
+        peer_socket.shutdown(socket.SHUT_WR)
+        wait_until(
+            lambda: all(thread.name != "rmqha-tunnel" for thread in threading.enumerate()), "the end of the stream"
+        )
 
     assert dialled == []

@@ -31,13 +31,13 @@ class Peer:
     """The client's end of the socket pair. ``ask`` sends from a thread, and returns once the request arrives."""
 
     def __init__(self) -> None:
-        ours, peer_socket = socket.socketpair()
-        ours.settimeout(WAIT_TIMEOUT)
-        self.socket = ours
+        local_socket, peer_socket = socket.socketpair()
+        local_socket.settimeout(WAIT_TIMEOUT)
+        self.socket = local_socket
         self.events: list[Mapping[str, Any]] = []
         self.wire = Wire(peer_socket, self.events.append)
         self.pool = ThreadPoolExecutor(max_workers=4)
-        self._requests = ours.makefile("rb")
+        self._requests = local_socket.makefile("rb")
 
     def request(self) -> dict[str, Any]:
         return dict(json.loads(self._requests.readline()))
@@ -77,11 +77,11 @@ def test_a_request_is_a_line_and_gets_its_answer(peer: Peer) -> None:
 
 
 def test_answers_find_their_requests_in_any_order(peer: Peer) -> None:
-    first, one = peer.ask("a")
-    second, two = peer.ask("b")
+    first, first_answer = peer.ask("a")
+    second, second_answer = peer.ask("b")
 
     peer.say(frame(line(id=second["id"], ok=True, n=2)), frame(line(id=first["id"], ok=True, n=1)))
-    assert (one.result(WAIT_TIMEOUT)["n"], two.result(WAIT_TIMEOUT)["n"]) == (1, 2)
+    assert (first_answer.result(WAIT_TIMEOUT)["n"], second_answer.result(WAIT_TIMEOUT)["n"]) == (1, 2)
 
 
 def test_refused_request_is_a_tool_failure(peer: Peer) -> None:
@@ -231,11 +231,11 @@ def test_events_come_without_being_asked_for(peer: Peer) -> None:
 
 
 def test_end_of_the_stream_fails_all_pending_requests(peer: Peer) -> None:
-    _, one = peer.ask("a")
-    _, two = peer.ask("b")
+    _, first_answer = peer.ask("a")
+    _, second_answer = peer.ask("b")
 
     peer.hang_up()
-    for pending in (one, two):
+    for pending in (first_answer, second_answer):
         with pytest.raises(ToolFailed, match="the load client is gone: its stream ended"):
             pending.result(WAIT_TIMEOUT)
 
@@ -277,8 +277,8 @@ def test_invalid_json_ends_the_stream_with_an_error(peer: Peer) -> None:
 
 def test_a_docker_socket_is_unwrapped() -> None:
     """docker-py hands out a SocketIO whose ``_sock`` is the socket."""
-    ours, peer_socket = socket.socketpair()
-    with ours:
+    local_socket, peer_socket = socket.socketpair()
+    with local_socket:
         raw = socket.SocketIO(peer_socket, "rw")
         wire = Wire(AttachedSocket(raw), lambda _event: None)
         wire.close()

@@ -276,7 +276,7 @@ def test_a_failed_recovery_is_diagnosed_for_the_host_that_stayed_down(world):
 )
 def test_differences_between_hosts_are_reported(configure, edits, expected):
     assert [
-        str(one.location).partition(": ")[2] for one in compare(configure(*edits).members, "lb2", "lb1")
+        str(difference.location).partition(": ")[2] for difference in compare(configure(*edits).members, "lb2", "lb1")
     ] == expected
 
 

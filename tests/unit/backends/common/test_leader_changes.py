@@ -9,8 +9,10 @@ AT = "2026-11-26T11:46:{}000000Z 2026-11-26 11:46:{}+00:00 [info] <0.1131.0> "
 
 
 def elected(second: str, queue: str, node: str, term: int, vhost: str = VHOST) -> str:
-    who = f"{{'{vhost}_{queue}',{node}}}"
-    return AT.format(second, second) + f"queue '{queue}' in vhost '{vhost}': detected a new leader {who} in term {term}"
+    member = f"{{'{vhost}_{queue}',{node}}}"
+    return (
+        AT.format(second, second) + f"queue '{queue}' in vhost '{vhost}': detected a new leader {member} in term {term}"
+    )
 
 
 def promoted(
@@ -31,7 +33,7 @@ def test_quorum_leader_is_recorded_once_per_term() -> None:
         elected("55.739", "q", "rabbit@rmq3", 2),
         elected("56.000", "q", "rabbit@rmq3", 3),
     )
-    assert [(c.node, c.term, c.at.second, c.at.microsecond) for c in changes] == [
+    assert [(change.node, change.term, change.at.second, change.at.microsecond) for change in changes] == [
         ("rabbit@rmq2", 1, 46, 100000),
         ("rabbit@rmq3", 2, 55, 739000),
         ("rabbit@rmq3", 3, 56, 0),
@@ -40,20 +42,21 @@ def test_quorum_leader_is_recorded_once_per_term() -> None:
 
 def test_old_term_from_a_returning_broker_does_not_change_the_leader() -> None:
     changes = read_changes(elected("55.739", "q", "rabbit@rmq3", 2), elected("56.000", "q", "rabbit@rmq2", 1))
-    assert [c.node for c in changes] == ["rabbit@rmq3"]
+    assert [change.node for change in changes] == ["rabbit@rmq3"]
 
 
 def test_lines_of_several_brokers_come_in_the_order_of_their_time() -> None:
     changes = read_changes(elected("57.000", "q", "rabbit@rmq1", 3), elected("55.739", "q", "rabbit@rmq3", 2))
-    assert [c.node for c in changes] == ["rabbit@rmq3", "rabbit@rmq1"]
+    assert [change.node for change in changes] == ["rabbit@rmq3", "rabbit@rmq1"]
 
 
 def test_promoted_mirror_is_identified_by_its_process() -> None:
     assert [
-        (c.queue, c.node, c.term) for c in read_changes(promoted("55.734", "ha.load", "rabbit@rmq-3.example.org"))
+        (change.queue, change.node, change.term)
+        for change in read_changes(promoted("55.734", "ha.load", "rabbit@rmq-3.example.org"))
     ] == [("ha.load", "rabbit@rmq-3.example.org", None)]
     older = promoted("55.734", "ha.load", "rabbit@rmq3", "Promoting slave <{}.2.1131.0> to master")
-    assert [c.node for c in read_changes(older)] == ["rabbit@rmq3"]
+    assert [change.node for change in read_changes(older)] == ["rabbit@rmq3"]
 
 
 def test_other_vhosts_and_unrelated_lines_are_ignored() -> None:

@@ -27,24 +27,24 @@ class ScriptedProbe:
         self.free = threading.Event()
         self.free.set()
         self.is_hanging = threading.Event()
-        self.deadly = False
+        self.is_fatal = False
 
     def __call__(self) -> Mapping[str, str]:
-        seen = self.state
+        state = self.state
         if not self.free.is_set():
             self.is_hanging.set()
             self.free.wait()
-        if self.deadly:
+        if self.is_fatal:
             raise SystemExit
         self.done += 1
-        return {"lb1": seen}
+        return {"lb1": state}
 
 
 @pytest.fixture
 def probe() -> Iterator[ScriptedProbe]:
-    looks = ScriptedProbe()
-    yield looks
-    looks.free.set()
+    scripted_probe = ScriptedProbe()
+    yield scripted_probe
+    scripted_probe.free.set()
 
 
 @pytest.fixture
@@ -84,7 +84,7 @@ def test_responsive_watcher_records_each_change_once(watch: Watch, probe: Script
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
 def test_a_watcher_whose_thread_has_ended_is_blind(watch: Watch, probe: ScriptedProbe) -> None:
-    probe.deadly = True
+    probe.is_fatal = True
     watch.start()
 
     until(lambda: watch.is_stalled, "the watcher blind")
@@ -132,14 +132,14 @@ def test_replaced_probe_records_nothing_when_it_finishes_late(
 def monitored(monkeypatch):
     """Provide watchers that read the VIP only when they are woken, and the far end of their address monitor."""
     monkeypatch.setattr(watching, "MONITORED_INTERVAL", 3600)
-    ours, theirs = socket.socketpair()
+    local_socket, peer_socket = socket.socketpair()
     vip = Mock(address="198.18.40.46", balancers=(Mock(service="lb1"),))
     vip.held_by.return_value = True
-    watchers = watching.Watchers(Timeline(), (), vip, open_on_host=lambda _service, _command: ours)
+    watchers = watching.Watchers(Timeline(), (), vip, open_on_host=lambda _service, _command: local_socket)
     watchers.start()
     until(lambda: watchers.timeline.events, "the first reading")
-    with theirs:
-        yield watchers, theirs
+    with peer_socket:
+        yield watchers, peer_socket
         watchers.stop()
 
 

@@ -25,7 +25,7 @@ AUTHORISATION = "auth_backends.1.authz = ldap\n"
 
 class Engine(dict):
     def put(self, service, files):
-        self.update({(service, one.path): one.content for one in files})
+        self.update({(service, file.path): file.content for file in files})
 
     def holds(self, service, path):
         return (service, path) in self
@@ -106,7 +106,7 @@ def test_copy_trusts_the_clients_certificate_and_keeps_its_own_cas(tmp_path, mon
     files = make_members(TLS)
     files["mq1"].append(ConfigFile("ca.pem", tmp_path, "/ca.pem", b"# their CAs", 0o644))
     stack = make_stack(files=files)
-    stack.engine.update({("mq1", one.target): one.content for one in files["mq1"]})
+    stack.engine.update({("mq1", file.target): file.content for file in files["mq1"]})
 
     for _ in range(2):
         adaptation.equip_clients(stack)

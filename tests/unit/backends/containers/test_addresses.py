@@ -12,18 +12,25 @@ from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, HostSpec
 from tests.support.topologies import make_topology
 
 
-def list_numbers(found: Addresses) -> list[int]:
-    links = (link.address for link in found.links)
-    addresses = (found.machine, found.spare, found.client, found.switch, *links, *found.others.values())
+def list_numbers(allocation: Addresses) -> list[int]:
+    links = (link.address for link in allocation.links)
+    addresses = (
+        allocation.machine,
+        allocation.spare,
+        allocation.client,
+        allocation.switch,
+        *links,
+        *allocation.others.values(),
+    )
     return [int(address.removeprefix("198.18.40.")) for address in addresses]
 
 
 def test_each_ordered_pair_of_brokers_has_an_address_of_its_own() -> None:
-    found = allocate(make_topology())
+    addresses = allocate(make_topology())
 
-    assert found.links[0] == LinkAddress("rmq1", "rmq2", "198.18.40.201", "198.18.40.20")
-    assert [link.source[-1] + link.target[-1] for link in found.links] == ["12", "13", "21", "23", "31", "32"]
-    assert list_numbers(found) == [*range(197, 207)]
+    assert addresses.links[0] == LinkAddress("rmq1", "rmq2", "198.18.40.201", "198.18.40.20")
+    assert [link.source[-1] + link.target[-1] for link in addresses.links] == ["12", "13", "21", "23", "31", "32"]
+    assert list_numbers(addresses) == [*range(197, 207)]
     assert allocate(make_topology(1)).links == ()
 
 
@@ -31,10 +38,10 @@ def test_addresses_in_use_are_skipped() -> None:
     balancer = BalancerSpec("lb1", "lb1", "198.18.40.201")
     crowded = replace(make_topology(2), gateway="198.18.40.197", vip="198.18.40.199", balancers=(balancer,))
 
-    found = allocate(crowded, taken=["198.18.40.203"], others=["web"])
+    addresses = allocate(crowded, taken=["198.18.40.203"], others=["web"])
 
-    assert list_numbers(found) == [198, 200, 202, 204, 205, 206, 207]
-    assert found.others == {"web": "198.18.40.207"}
+    assert list_numbers(addresses) == [198, 200, 202, 204, 205, 206, 207]
+    assert addresses.others == {"web": "198.18.40.207"}
 
 
 def test_a_small_subnet_is_filled_from_the_top_without_its_broadcast_address() -> None:
@@ -54,9 +61,9 @@ def test_a_subnet_without_room_is_refused() -> None:
 
 
 def test_a_broker_is_found_by_each_of_its_names() -> None:
-    one = replace(make_topology(balancers=0), brokers=(BrokerSpec("a", "mq1.example.org", "198.18.40.10"),))
+    single_broker = replace(make_topology(balancers=0), brokers=(BrokerSpec("a", "mq1.example.org", "198.18.40.10"),))
 
-    assert dict(list_names(one, {"a": "rabbit@mq-one"})) == dict.fromkeys(
+    assert dict(list_names(single_broker, {"a": "rabbit@mq-one"})) == dict.fromkeys(
         ("mq1.example.org", "mq1", "a", "mq-one"), "198.18.40.10"
     )
 
@@ -67,15 +74,15 @@ def test_a_host_name_wins_a_clash_and_an_alias_may_stand_for_several_hosts() -> 
     hosts = (HostSpec("b", a, aliases=("all", "mq")), HostSpec("mq.one", b, aliases=("all",)))
     clashing = replace(make_topology(balancers=0), brokers=brokers, declared_hosts=hosts)
 
-    found = list_names(clashing, {"b": "rabbit@mq.one", "c": "rabbit@mq"})
+    names = list_names(clashing, {"b": "rabbit@mq.one", "c": "rabbit@mq"})
 
-    assert sorted(found) == sorted(
+    assert sorted(names) == sorted(
         [("b", a), ("a", a), ("mq.one", b), ("mq.two", c), ("mq", c), ("c", c), ("all", a), ("all", b)]
     )
 
 
 def test_a_hosts_file_is_kept_and_gets_only_the_names_that_it_lacks() -> None:
-    own = "127.0.1.1\tMQ1\n# 198.18.40.9 mq2"
+    hosts_file = "127.0.1.1\tMQ1\n# 198.18.40.9 mq2"
     names = (("mq1", "198.18.40.10"), ("mq2", "198.18.40.20"), ("mq2.example", "198.18.40.20"))
 
-    assert render_hosts_file(own, names) == f"{own}\n127.0.0.1 localhost\n198.18.40.20 mq2 mq2.example\n"
+    assert render_hosts_file(hosts_file, names) == f"{hosts_file}\n127.0.0.1 localhost\n198.18.40.20 mq2 mq2.example\n"

@@ -50,7 +50,7 @@ class Brokers:
     """Two brokers with the feature flag khepri_db. The second sees a change with a delay."""
 
     def __init__(self, series: Series, state: str) -> None:
-        self.series, self.states, self.told = series, [state, state], list[tuple[str, ...]]()
+        self.series, self.states, self.commands = series, [state, state], list[tuple[str, ...]]()
         self.nodes = [SimpleNamespace(service=f"rmq{n + 1}", api=SimpleNamespace(get=self._flags(n))) for n in range(2)]
         self.engine = self
 
@@ -65,7 +65,7 @@ class Brokers:
         return get
 
     def must(self, *command: str) -> str:
-        self.told.append(command)
+        self.commands.append(command)
         self.states[0] = "enabled"
         return ""
 
@@ -95,7 +95,7 @@ def test_cluster_is_migrated_to_khepri_if_that_is_not_its_default(
 
     select_metadata_store(brokers)
 
-    assert brokers.told == expected
+    assert brokers.commands == expected
     assert set(brokers.states) == {"enabled" if series.store == "khepri" and len(series.stores) > 1 else state}
 
 
@@ -125,4 +125,4 @@ def test_store_chosen_by_the_files_or_image_must_match_the_requested_one(
     with pytest.raises(UserInputError, match=message):
         select_metadata_store(brokers)
 
-    assert brokers.told == []
+    assert brokers.commands == []

@@ -159,12 +159,12 @@ def test_named_image_keeps_its_settings_except_for_server_files(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("command", "reads_it"),
+    ("command", "follows_log"),
     [
         ("rabbitmq-server -detached; tail -f /var/log/rabbitmq/*.log", True),
         ("rabbitmq-server & tail -f /dev/null", False),
         ("rabbitmq-server", False),
     ],
 )
-def test_script_that_follows_the_log_file_is_recognised(command, reads_it):
-    assert project.reads_log_file(Service(settings={"command": ["sh", "-c", command]})) == reads_it
+def test_script_that_follows_the_log_file_is_recognised(command, follows_log):
+    assert project.reads_log_file(Service(settings={"command": ["sh", "-c", command]})) == follows_log

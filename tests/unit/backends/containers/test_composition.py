@@ -49,9 +49,19 @@ def test_without_links_there_is_no_toxiproxy() -> None:
 
 
 def test_a_member_and_its_sidecar_have_no_network_but_that_of_their_host() -> None:
-    own = {"ports": [{"target": 5672, "published": "5672"}], "dns": ["198.18.40.53"], "extra_hosts": ["a:198.18.0.9"]}
-    own |= {"hostname": "host1", "networks": {"stack": None}, "sysctls": {"net.core.somaxconn": "1", "kernel.x": "2"}}
-    composition = make_composition(make_topology(2), {"rmq1": own, "sidecar": {"network_mode": "service:rmq1"}})
+    user_settings = {
+        "ports": [{"target": 5672, "published": "5672"}],
+        "dns": ["198.18.40.53"],
+        "extra_hosts": ["a:198.18.0.9"],
+    }
+    user_settings |= {
+        "hostname": "host1",
+        "networks": {"stack": None},
+        "sysctls": {"net.core.somaxconn": "1", "kernel.x": "2"},
+    }
+    composition = make_composition(
+        make_topology(2), {"rmq1": user_settings, "sidecar": {"network_mode": "service:rmq1"}}
+    )
     source = copy.deepcopy(composition.source)
 
     document = composition.render()
@@ -64,7 +74,7 @@ def test_a_member_and_its_sidecar_have_no_network_but_that_of_their_host() -> No
         "rmqha-client": "container:rmqha-r1-host-198.18.40.199",
         "rmqha-toxiproxy": "container:rmqha-r1-switch",
     }
-    assert document["services"]["rmq1"].keys() & own.keys() == {"sysctls"}
+    assert document["services"]["rmq1"].keys() & user_settings.keys() == {"sysctls"}
     assert document["services"]["rmq1"]["sysctls"] == {"kernel.x": "2"}
     assert document["networks"] == {}
     assert composition.source == source
@@ -106,38 +116,42 @@ def test_what_the_compose_file_sets_wins_over_the_defaults() -> None:
     )
     composition.open_files = {"broker": 7, "balancer": 9}
 
-    made = composition.render()["services"]
+    rendered = composition.render()["services"]
 
-    assert (made["rmq1"]["ulimits"], made["rmq1"]["environment"]["http_proxy"]) == ({"nofile": 5}, "x")
-    assert [made[name]["ulimits"]["nofile"]["soft"] for name in ("rmq2", "lb1")] == [7, 9]
-    assert made["lb1"]["environment"]["http_proxy"] == made["rmqha-client"]["environment"]["HTTPS_PROXY"] == ""
+    assert (rendered["rmq1"]["ulimits"], rendered["rmq1"]["environment"]["http_proxy"]) == ({"nofile": 5}, "x")
+    assert [rendered[name]["ulimits"]["nofile"]["soft"] for name in ("rmq2", "lb1")] == [7, 9]
+    assert rendered["lb1"]["environment"]["http_proxy"] == rendered["rmqha-client"]["environment"]["HTTPS_PROXY"] == ""
 
 
 def test_schedulers_of_brokers_are_not_bound_to_the_cores_that_they_share() -> None:
     bind_type = "RABBITMQ_SCHEDULER_BIND_TYPE"
 
-    made = make_composition(make_topology(2), {"rmq1": {"environment": {bind_type: "db"}}}).render()["services"]
+    rendered = make_composition(make_topology(2), {"rmq1": {"environment": {bind_type: "db"}}}).render()["services"]
 
-    assert [made[name]["environment"].get(bind_type) for name in ("rmq1", "rmq2", "lb1")] == ["u", "u", None]
+    assert [rendered[name]["environment"].get(bind_type) for name in ("rmq1", "rmq2", "lb1")] == ["u", "u", None]
 
 
 def test_the_runs_variables_replace_those_of_brokers_only() -> None:
     composition = make_composition(make_topology(2), {"rmq1": {"environment": {project.COOKIE: "theirs"}}})
     composition.variables = {project.COOKIE: "ours"}
 
-    made = composition.render()["services"]
+    rendered = composition.render()["services"]
 
-    assert [made[name]["environment"].get(project.COOKIE) for name in ("rmq1", "rmq2", "lb1")] == ["ours", "ours", None]
+    assert [rendered[name]["environment"].get(project.COOKIE) for name in ("rmq1", "rmq2", "lb1")] == [
+        "ours",
+        "ours",
+        None,
+    ]
 
 
 def test_only_images_without_a_restart_loop_get_one() -> None:
     composition = make_composition(make_topology(2))
     composition.service_images["rmq2"] = "official"
 
-    made = composition.render()["services"]
+    rendered = composition.render()["services"]
 
-    assert "entrypoint" not in made["rmq1"]
-    assert (made["rmq2"]["image"], made["rmq2"]["entrypoint"]) == (
+    assert "entrypoint" not in rendered["rmq1"]
+    assert (rendered["rmq2"]["image"], rendered["rmq2"]["entrypoint"]) == (
         "official",
         restart_loop.wrap_entrypoint({}, OFFICIAL),
     )
@@ -155,7 +169,7 @@ def test_deployment_keeps_dollars_and_restart_policy_and_gets_private_volumes() 
     body = document["services"]["rmq1"]
     assert (body["environment"]["PASSWORD"], body["command"]) == ("a$$b$${c}", ["sh", "-c", "echo $$HOME"])
     assert body["entrypoint"][2] == project.escape(restart_loop.render_script(restarts=False, has_start_script=True))
-    assert [(one["source"], one["target"], one["volume"]["nocopy"]) for one in body["volumes"]] == [
+    assert [(volume["source"], volume["target"], volume["volume"]["nocopy"]) for volume in body["volumes"]] == [
         ("rmq1-0", "/data", False),
         ("rmq1-1", "/logs", True),
     ]
@@ -188,8 +202,10 @@ def test_a_link_is_an_epmd_and_a_distribution_proxy() -> None:
 
 
 def test_members_with_one_address_share_a_host() -> None:
-    of = make_topology(2)
-    hosts = make_composition(replace(of, balancers=(replace(of.balancers[0], address=of.brokers[0].address),))).hosts
+    topology = make_topology(2)
+    hosts = make_composition(
+        replace(topology, balancers=(replace(topology.balancers[0], address=topology.brokers[0].address),))
+    ).hosts
 
     assert hosts.network_mode("lb1") == hosts.network_mode("rmq1") != hosts.network_mode("rmq2")
     assert [hosts.is_shared(name) for name in ("lb1", "rmq1", "rmq2")] == [True, True, False]
@@ -209,10 +225,12 @@ def test_members_with_one_address_share_a_host() -> None:
 def test_brokers_get_only_the_variables_that_the_run_needs(
     series: Series, stated: dict[str, str], cookie: str, added: dict[str, str]
 ) -> None:
-    of = make_topology(2)
-    of = replace(of, brokers=(of.brokers[0], replace(of.brokers[1], environment=tuple(stated.items()))))
+    topology = make_topology(2)
+    topology = replace(
+        topology, brokers=(topology.brokers[0], replace(topology.brokers[1], environment=tuple(stated.items())))
+    )
 
-    assert project.find_broker_variables(of, series, {"rmq1": [], "rmq2": []}, cookie) == added
+    assert project.find_broker_variables(topology, series, {"rmq1": [], "rmq2": []}, cookie) == added
 
 
 class Creation:

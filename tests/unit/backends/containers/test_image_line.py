@@ -38,24 +38,24 @@ def load_three_nodes() -> Topology:
     return from_compose(yaml.safe_load(shipped.topology_file("3node").read_text()), "3node")
 
 
-def make_settings(**given: str) -> Settings:
-    options: dict[str, Any] = given
+def make_settings(**overrides: str) -> Settings:
+    options: dict[str, Any] = overrides
     here = Path("/here")
-    return resolve(lambda knob: options.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
+    return resolve(lambda setting: options.get(setting.name), {}, lambda _: None, here=here, beside_ini=here)
 
 
 @pytest.mark.parametrize(
-    ("version", "line", "store_of_it"),
+    ("version", "line", "metadata_store"),
     [("3.9.29", "3.9", "mnesia"), ("3.13.7", "3.13", "mnesia"), ("4.1.8", "4.1", "mnesia"), ("4.2.8", "4.2", "khepri")],
 )
 def test_series_is_read_from_the_image(
-    image_versions: dict[str, str], load_three_nodes: Topology, version: str, line: str, store_of_it: str
+    image_versions: dict[str, str], load_three_nodes: Topology, version: str, line: str, metadata_store: str
 ) -> None:
     image_versions["team/rabbit:1"] = version
 
     settings = resolve_series(make_settings(image="team/rabbit:1"), load_three_nodes)
 
-    assert (settings.series.name, settings.series.store) == (line, store_of_it)
+    assert (settings.series.name, settings.series.store) == (line, metadata_store)
     assert settings.sources["version"] == "detected from team/rabbit:1"
     assert settings.is_series_detected
 

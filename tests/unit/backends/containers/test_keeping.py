@@ -77,19 +77,21 @@ def test_queues_of_a_killed_run_are_deleted_before_a_kept_stack_is_checked(monke
     api = stack.api
     for vhost in ("rmqha.play", "rmqha.play.next", "orders"):
         api.put_vhost(vhost)
-    there: list[set[str]] = []
-    monkeypatch.setattr(SteadyState, "problems", lambda _self, **_: there.append(set(api.objects.vhosts)) or [])
+    remaining_vhosts: list[set[str]] = []
+    monkeypatch.setattr(
+        SteadyState, "problems", lambda _self, **_: remaining_vhosts.append(set(api.objects.vhosts)) or []
+    )
     monkeypatch.setattr(kept, "kept_runs", lambda: ("r7",))
     for name, answer in {"is_dirty": False, "digest": "d", "_start_client": None}.items():
         monkeypatch.setattr(kept, name, lambda _stack, answer=answer: answer)
-    more = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "enter_network": bool, "connect": bool}
-    more["configuration"] = SimpleNamespace(deployment=SimpleNamespace(allows_start_scripts=False))
+    attributes = {"run": "r7", "nodes": stack.cluster.nodes, "config_files": {}, "enter_network": bool, "connect": bool}
+    attributes["configuration"] = SimpleNamespace(deployment=SimpleNamespace(allows_start_scripts=False))
     engine = SimpleNamespace(container=lambda _service: SimpleNamespace(labels={DIGEST: "d"}), holds=lambda *_: False)
-    more["disks"] = SimpleNamespace(folders={"rmq1": "/data"}, obstacle="")
+    attributes["disks"] = SimpleNamespace(folders={"rmq1": "/data"}, obstacle="")
 
-    kept.attach(cast(Any, SimpleNamespace(**vars(stack), **more, engine=engine)))
+    kept.attach(cast(Any, SimpleNamespace(**vars(stack), **attributes, engine=engine)))
 
-    assert there == [{"/", "orders"}]
+    assert remaining_vhosts == [{"/", "orders"}]
 
 
 @pytest.mark.parametrize("config", ["", "our files"])

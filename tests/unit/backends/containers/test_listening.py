@@ -35,7 +35,7 @@ class Brokers:
             listening, "await_match", functools.partial(await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
         )
         patch.setattr(listening, "_is_open", lambda host, port: port in ports[host])
-        self.nodes = [Named(name) for name in ports]
+        self.nodes = [FakeNode(name) for name in ports]
         self.timeline = Timeline()
         self.services, self.series = DEFAULT_SERVICES, Series("3.10")
         self.engine = SimpleNamespace(
@@ -47,7 +47,7 @@ class Brokers:
         self.config_files: dict[str, list[ConfigFile]] = {name: [conf] if name == "b" else [] for name in ports}
 
 
-class Named:
+class FakeNode:
     def __init__(self, name: str) -> None:
         self.service = self.address = name
         self.service_control = SimpleNamespace(logs=lambda *_, **__: "")
@@ -75,14 +75,14 @@ def test_single_unreachable_broker_is_reported_with_its_line(monkeypatch: pytest
 
 
 @pytest.mark.parametrize(
-    ("port", "named"),
+    ("port", "message"),
     [
         (5673, "; see b/rabbitmq.conf:2: listeners.tcp.default = 5673 (the other brokers listen on a different port)"),
         (5672, ""),
     ],
 )
 def test_a_port_where_the_others_listen_too_is_not_to_blame(
-    port: int, named: str, monkeypatch: pytest.MonkeyPatch
+    port: int, message: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
     text = f"management.tcp.port = 15672\nlisteners.tcp.default = {port}\n".encode()
@@ -90,9 +90,9 @@ def test_a_port_where_the_others_listen_too_is_not_to_blame(
 
     with pytest.raises(StackNotUp) as caught:
         listening.await_listeners(stack)
-    assert str(caught.value).partition("unreachable on 5672")[2].startswith(named)
+    assert str(caught.value).partition("unreachable on 5672")[2].startswith(message)
     assert "management" not in str(caught.value)
-    assert ("; see" in str(caught.value)) == bool(named)
+    assert ("; see" in str(caught.value)) == bool(message)
 
 
 def test_the_classic_file_is_named_too(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -165,7 +165,7 @@ def test_repeated_boot_failure_ends_the_wait(monkeypatch, log, message):
 
 
 @pytest.mark.parametrize(
-    ("text", "environment", "named"),
+    ("text", "environment", "message"),
     [
         ("#\nNODE_IP_ADDRESS=127.0.0.1", {}, "mine/rabbitmq-env.conf:2: NODE_IP_ADDRESS=127.0.0.1"),
         ("NODE_PORT=5673", {}, "mine/rabbitmq-env.conf:1: NODE_PORT=5673"),
@@ -173,7 +173,7 @@ def test_repeated_boot_failure_ends_the_wait(monkeypatch, log, message):
     ],
 )
 def test_broker_made_unreachable_by_a_variable_fails_with_its_line(
-    text: str, environment: dict[str, str], named: str, monkeypatch: pytest.MonkeyPatch
+    text: str, environment: dict[str, str], message: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
     conf = file("rabbitmq-env.conf", text, "/etc/rabbitmq/rabbitmq-env.conf")
@@ -184,9 +184,9 @@ def test_broker_made_unreachable_by_a_variable_fails_with_its_line(
         listening.await_listeners(stack)
 
     reason = (
-        "the other brokers listen on a different port" if "PORT" in named else "the broker does not listen on its own"
+        "the other brokers listen on a different port" if "PORT" in message else "the broker does not listen on its own"
     )
-    assert str(caught.value).startswith(f"broker b is running but unreachable on 5672; see {named} ({reason}")
+    assert str(caught.value).startswith(f"broker b is running but unreachable on 5672; see {message} ({reason}")
 
 
 @pytest.mark.parametrize("state", ["running", ServiceState.STOPPED])

@@ -23,8 +23,8 @@ from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.settings.inputs import read_topology
 
 
-def check(name: str, found: bool | None, *, stops: bool = True, seen: str = "") -> MachineRequirement:
-    return MachineRequirement(name, lambda: (found, seen or f"{name} as it is"), f"mend {name}", stops)
+def check(name: str, is_met: bool | None, *, stops: bool = True, observation: str = "") -> MachineRequirement:
+    return MachineRequirement(name, lambda: (is_met, observation or f"{name} as it is"), f"mend {name}", stops)
 
 
 def test_all_obstacles_are_reported_in_one_message() -> None:
@@ -38,7 +38,9 @@ def test_all_obstacles_are_reported_in_one_message() -> None:
 
 def test_each_cause_is_reported_once() -> None:
     with pytest.raises(ToolFailed) as raised:
-        machine.check_requirements([check("a", False, seen="no docker"), check("b", False, seen="no docker")], print)
+        machine.check_requirements(
+            [check("a", False, observation="no docker"), check("b", False, observation="no docker")], print
+        )
     assert str(raised.value).count("no docker") == 1
 
 
@@ -54,10 +56,10 @@ def test_unavailable_image_is_a_usage_error_only_if_the_user_named_it(
     monkeypatch: pytest.MonkeyPatch, override: str | None, error: type[Exception]
 ) -> None:
     wanted = [SimpleNamespace(tag="here", override=None), SimpleNamespace(tag="gone", override=override)]
-    asked: list[str] = []
+    checked: list[str] = []
 
     def ensure(specs: Sequence[Any], **_: object) -> None:
-        asked.extend(spec.tag for spec in specs)
+        checked.extend(spec.tag for spec in specs)
         raise UserInputError("image", "gone", "one that there is", "correct it")
 
     monkeypatch.setattr(from_settings, "declared_topology", lambda settings, **_: read_topology(settings))
@@ -68,19 +70,19 @@ def test_unavailable_image_is_a_usage_error_only_if_the_user_named_it(
 
     with pytest.raises(error, match="got gone"):
         machine.get_images(verify.parse_settings([]), registry=None, say=print)
-    assert asked == ["gone"]
+    assert checked == ["gone"]
 
 
 def test_upgrade_image_is_provided_with_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    got: list[str] = []
+    provided: list[str] = []
     monkeypatch.setattr(from_settings, "declared_topology", lambda settings, **_: read_topology(settings))
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: resolve_upgrade(settings, "4.1"))
     monkeypatch.setattr(machine, "find_missing", lambda specs: specs)
-    monkeypatch.setattr(machine, "ensure", lambda specs, **_: got.extend(spec.tag for spec in specs))
+    monkeypatch.setattr(machine, "ensure", lambda specs, **_: provided.extend(spec.tag for spec in specs))
 
     machine.get_images(verify.parse_settings(["--rmq-version=4.1", "--rmq-upgrade-to=4.2"]), registry=None, say=print)
 
-    assert [tag for tag in got if "rabbitmq" in tag] == ["rabbitmq:4.1-management", "rabbitmq:4.2-management"]
+    assert [tag for tag in provided if "rabbitmq" in tag] == ["rabbitmq:4.1-management", "rabbitmq:4.2-management"]
 
 
 @pytest.mark.parametrize("code", [0, 3])
@@ -137,8 +139,8 @@ def no_settings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 @pytest.mark.usefixtures("no_settings")
 def test_settings_are_read_as_pytest_reads_them(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTEST_ADDOPTS", "--rmq-version=4.0 --rmq-seed=1")
-    found = verify.parse_settings(["--rmq-version=4.3", "--rmq-version", "3.8", "-k", "x", "--rmq-plan"])
-    assert (found.version, found.seed, found.plan) == ("3.8", 1, True)
+    settings = verify.parse_settings(["--rmq-version=4.3", "--rmq-version", "3.8", "-k", "x", "--rmq-plan"])
+    assert (settings.version, settings.seed, settings.plan) == ("3.8", 1, True)
 
 
 @pytest.mark.usefixtures("no_settings")

@@ -34,8 +34,8 @@ def haproxy(text: str = TLS) -> ConfigFile:
 class Container:
     """A fake container. ``has`` lists the paths in its image."""
 
-    def __init__(self, has: set[str], **created: Any) -> None:
-        self.has, self.created, self.put = has, created, list[str]()
+    def __init__(self, paths: set[str], **created: Any) -> None:
+        self.has, self.created, self.put = paths, created, list[str]()
 
     def get_archive(self, path: str) -> tuple[Iterator[bytes], None]:
         if path not in self.has:
@@ -60,28 +60,28 @@ class Container:
 class Docker:
     """An engine that makes containers and runs nothing."""
 
-    def __init__(self, *has: str) -> None:
-        self.has, self.containers, self.made = {*has}, self, list[Container]()
+    def __init__(self, *paths: str) -> None:
+        self.has, self.containers, self.made = {*paths}, self, list[Container]()
 
     def create(self, image: str, **options: Any) -> Container:
         self.made.append(Container(self.has, image=image, **options))
         return self.made[-1]
 
 
-def check_balancer(engine: Docker, **of_balancer: Any) -> tuple[Container, list[str]]:
+def check_balancer(engine: Docker, **balancer_fields: Any) -> tuple[Container, list[str]]:
     """Run the check. Return the balancer's container and the findings about certificates."""
     topology = Topology(
         "t",
         (BrokerSpec("mq1", "mq1.example.org", "192.0.2.1", environment=(("RABBITMQ_NODENAME", "rabbit@one"),)),),
-        (BalancerSpec("lb1", "edge", "192.0.2.11", **of_balancer),),
+        (BalancerSpec("lb1", "edge", "192.0.2.11", **balancer_fields),),
         "192.0.2.100",
         "192.0.2.0/24",
         "192.0.2.254",
         "stack",
     )
     files = {"mq1": [], "lb1": [haproxy()]}
-    found = preflight(topology, {"broker": "b", "balancer": "l"}, files, {}, "3.10", engine)
-    return engine.made[1], [f.place for f in found if "generates a certificate" in f.text]
+    findings = preflight(topology, {"broker": "b", "balancer": "l"}, files, {}, "3.10", engine)
+    return engine.made[1], [finding.place for finding in findings if "generates a certificate" in finding.text]
 
 
 def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the_others() -> None:
@@ -91,7 +91,9 @@ def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the
 
     environment = container.created["environment"]
     assert (environment["PORT"], environment["ADDRESS"], container.created["hostname"]) == ("5670", "x", "edge")
-    assert [(m["Source"], m["Target"], m["ReadOnly"]) for m in container.created["mounts"]] == [("/srv/a", "/a", True)]
+    assert [(mount["Source"], mount["Target"], mount["ReadOnly"]) for mount in container.created["mounts"]] == [
+        ("/srv/a", "/a", True)
+    ]
     assert environment["RMQHA_HOSTS"].splitlines() == [
         "127.0.0.1 localhost",
         "192.0.2.1 mq1.example.org one mq1",
@@ -114,9 +116,9 @@ def test_a_certificate_of_the_image_or_of_a_mount_is_left_alone() -> None:
 
 
 def test_run_installs_the_same_certificates_as_the_check() -> None:
-    put: list[Any] = []
-    generate_certificates(BalancerSpec("lb1", "lb1", "192.0.2.11"), [haproxy()], lambda _: False, put.extend)
-    assert [(file.path, file.content) for file in put] == [("/etc/haproxy/tls/mq.pem", generate_pem())]
+    installed: list[Any] = []
+    generate_certificates(BalancerSpec("lb1", "lb1", "192.0.2.11"), [haproxy()], lambda _: False, installed.extend)
+    assert [(file.path, file.content) for file in installed] == [("/etc/haproxy/tls/mq.pem", generate_pem())]
 
 
 def test_generated_file_has_a_certificate_and_its_key(tmp_path: Path) -> None:
@@ -128,11 +130,16 @@ def test_certificates_are_named_by_haproxy_and_by_brokers_as_files_and_folders()
     text = "global\n  crt-base /tls\nlisten a\n  bind :1 ssl crt a.pem\n  bind :2 ssl crt /certs/ ca-file @system-ca\n"
     conf = "ssl_options.certfile = /etc/rabbitmq/mq.pem\nmanagement.ssl.keyfile = /etc/rabbitmq/mq.key\n"
     broker = ConfigFile("rabbitmq.conf", Path("c"), "/etc/rabbitmq/rabbitmq.conf", conf.encode(), 0o644)
-    brought = ConfigFile("mq.key", Path("k"), "/etc/rabbitmq/mq.key", b"", 0o644)
+    supplied = ConfigFile("mq.key", Path("k"), "/etc/rabbitmq/mq.key", b"", 0o644)
 
-    assert [one.place for one in find_missing_certificates([haproxy(text)])] == ["/tls/a.pem", "/certs/rmqha.pem"]
-    assert [one.place for one in find_missing_certificates([haproxy(VARIABLE)], (), {"NAME": "mq"})] == ["/tls/mq.pem"]
-    assert [(one.place, one.line) for one in find_missing_certificates([broker, brought])] == [
+    assert [missing.place for missing in find_missing_certificates([haproxy(text)])] == [
+        "/tls/a.pem",
+        "/certs/rmqha.pem",
+    ]
+    assert [missing.place for missing in find_missing_certificates([haproxy(VARIABLE)], (), {"NAME": "mq"})] == [
+        "/tls/mq.pem"
+    ]
+    assert [(missing.place, missing.line) for missing in find_missing_certificates([broker, supplied])] == [
         ("/etc/rabbitmq/mq.pem", 1)
     ]
 
@@ -162,16 +169,16 @@ def suppress_other_findings(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("folder", ["/certs.d/", "/certs.d", "/tls/example.org/"])
 def test_a_folder_with_a_dot_in_its_name_gets_a_certificate_inside(folder: str) -> None:
-    (found,) = find_missing_certificates([haproxy(f"listen a\n  bind :1 ssl crt {folder}\n")])
+    (certificate,) = find_missing_certificates([haproxy(f"listen a\n  bind :1 ssl crt {folder}\n")])
 
-    assert found.place == str(Path(folder) / "rmqha.pem")
+    assert certificate.place == str(Path(folder) / "rmqha.pem")
 
 
 def test_missing_crt_list_entry_is_reported_with_its_line() -> None:
     cfg = haproxy("global\n  crt-base /tls\nlisten a\n  bind :1 ssl crt-list /list\n")
     listed = ConfigFile("list", Path("list"), "/list", b"# ours\na.pem mq.org\nb.pem\n@store/c\n/other/mq\n", 0o644)
-    brought = ConfigFile("b.pem", Path("b.pem"), "/tls/b.pem", b"", 0o644)
+    supplied = ConfigFile("b.pem", Path("b.pem"), "/tls/b.pem", b"", 0o644)
 
-    found = [(one.finding.place, one.place) for one in find_missing_certificates([cfg, listed, brought])]
+    places = [(missing.finding.place, missing.place) for missing in find_missing_certificates([cfg, listed, supplied])]
 
-    assert found == [("list:2", "/tls/a.pem"), ("list:5", "/other/mq")]
+    assert places == [("list:2", "/tls/a.pem"), ("list:5", "/other/mq")]

@@ -68,11 +68,11 @@ def test_missing_part_makes_a_safe_run_incomplete_and_every_report_names_it(tmp_
     *summary, final_line = format_summary(run, None, 200)
     page.write(run, tmp_path)
 
-    named = "my_plugin (enabled_plugins:1; RabbitMQ 4.2.5)"
+    description = "my_plugin (enabled_plugins:1; RabbitMQ 4.2.5)"
     assert get_exit_code(run) == NO_VERDICT
-    assert final_line.startswith(f"INCOMPLETE: nothing failed, but the copy lacks {named}.")
+    assert final_line.startswith(f"INCOMPLETE: nothing failed, but the copy lacks {description}.")
     assert "my_plugin does not run in the copy. Add it." in "\n".join(summary)
-    assert named in (tmp_path / DOCUMENT).read_text()
+    assert description in (tmp_path / DOCUMENT).read_text()
 
 
 def test_merge_keeps_the_missing_part_of_any_run():
@@ -80,10 +80,10 @@ def test_merge_keeps_the_missing_part_of_any_run():
     runs[1]["missing_parts"] = [PLUGIN]
 
     merged = parse(merge(runs, "both"))
-    of_workers = merge_workers([parse(run) for run in runs])
+    merged_workers = merge_workers([parse(run) for run in runs])
 
     assert ([part.name for part in merged.missing_parts], merged.exit_status) == (["my_plugin"], 1)
-    assert [part["name"] for part in of_workers.facts["missing_parts"]] == ["my_plugin"]
+    assert [part["name"] for part in merged_workers.facts["missing_parts"]] == ["my_plugin"]
 
 
 def test_file_with_log_in_its_path_is_missing_like_any_other():

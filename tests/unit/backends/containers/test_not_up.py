@@ -57,7 +57,10 @@ def make_failure(
 
 
 def findings(*members: str) -> list[Finding]:
-    return [Finding(f"/tmp/x/config/{m}/keepalived.conf", 22, WARNING, "virtual_router_id differs") for m in members]
+    return [
+        Finding(f"/tmp/x/config/{member}/keepalived.conf", 22, WARNING, "virtual_router_id differs")
+        for member in members
+    ]
 
 
 def test_first_line_has_the_observation_and_the_suspect_lines() -> None:
@@ -109,47 +112,47 @@ def test_a_line_that_the_bring_up_named_itself_is_not_cut_off() -> None:
 # from what was seen to the line
 
 
-def alarmed(world: World) -> None:
+def raise_disk_alarm(world: World) -> None:
     for api in world.apis:
         api.seen["rabbit@host1"]["disk_free_alarm"] = True
 
 
-def short_of_memory(world: World) -> None:
+def raise_memory_alarm(world: World) -> None:
     world.apis[1].seen["rabbit@host1"]["mem_alarm"] = True
 
 
-def refused(world: World) -> None:
+def mark_broker_down(world: World) -> None:
     world.pages["lb1"].servers = {"amqp_brokers/rmq1": "DOWN", "management_brokers/rmq1": "UP"}
 
 
-def unchecked(world: World) -> None:
+def remove_health_check(world: World) -> None:
     world.pages["lb1"].servers = {"amqp_brokers/rmq1": "no", "management_brokers/rmq1": "UP"}
 
 
-def held_by_nobody(world: World) -> None:
+def release_vip(world: World) -> None:
     world.holders.clear()
 
 
-def held_twice(world: World) -> None:
+def duplicate_vip(world: World) -> None:
     world.holders[:] = ["lb1", "lb2"]
 
 
-def without_a_page(world: World) -> None:
+def silence_statistics_page(world: World) -> None:
     world.pages["lb2"].servers = None
 
 
-def parted(world: World) -> None:
+def report_partition(world: World) -> None:
     world.apis[0].seen["rabbit@host2"]["partitions"] = ["rabbit@host3"]
 
 
-def alone(world: World) -> None:
+def report_missing_peer(world: World) -> None:
     world.apis[0].seen["rabbit@host2"]["running"] = False
 
 
-def catch_steady_error(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackNotUp:
+def catch_steady_error(break_stack: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackNotUp:
     """Return the error of the wait for steady state on a stack with this problem."""
     world = World()
-    amiss(world)
+    break_stack(world)
     FakeClock(stride=30).hold(patch, "steady")
     with pytest.raises(StackNotUp) as raised:
         SteadyState(world.cluster, world.balancers, world.vip, world.links).wait(
@@ -159,41 +162,45 @@ def catch_steady_error(amiss: Callable[[World], None], patch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize(
-    ("mutant", "amiss", "line"),
+    ("mutant", "break_stack", "line"),
     [
         (
             "R11",
-            alarmed,
+            raise_disk_alarm,
             "disk_free_limit.absolute = 500000GB (the broker blocks publishers while less disk space than this is free",
         ),
         (
             "R22",
-            refused,
+            mark_broker_down,
             "proxy_protocol = true (the broker expects the PROXY protocol, but not every balancer sends it)",
         ),
-        ("H03", refused, "inter 60s fall 5"),
-        ("H01", unchecked, "server rmq1 198.18.40.40:5672 (this server has no health check)"),
+        ("H03", mark_broker_down, "inter 60s fall 5"),
+        ("H01", remove_health_check, "server rmq1 198.18.40.40:5672 (this server has no health check)"),
         (
             "K25",
-            held_by_nobody,
+            release_vip,
             (
                 "notify.sh:6: *) pkill -TERM -x haproxy ;; "
                 "(stops HAProxy, and a balancer without HAProxy cannot take the VIP"
             ),
         ),
-        ("K25", without_a_page, "pkill -TERM -x haproxy"),
-        ("R13", alone, "nodes.1 = rabbit@rqm1 (a new broker may not find or join its peers with this setting)"),
-        ("R01", parted, "cluster_partition_handling = ignore (the cluster stays split after a partition)"),
-        ("R04", parted, "pause_if_all_down.nodes.1 = rabbit@rqm1 (no broker has this node name"),
-        ("K05", held_twice, "lb2/keepalived.conf:25: advert_int 3 (VRRP version 2 ignores a peer"),
-        ("K20", held_twice, "unicast_peer { 198.18.40.45 }"),
-        ("K01", held_twice, "auth_pass *** (is inconsistent with the other balancer)"),
+        ("K25", silence_statistics_page, "pkill -TERM -x haproxy"),
+        (
+            "R13",
+            report_missing_peer,
+            "nodes.1 = rabbit@rqm1 (a new broker may not find or join its peers with this setting)",
+        ),
+        ("R01", report_partition, "cluster_partition_handling = ignore (the cluster stays split after a partition)"),
+        ("R04", report_partition, "pause_if_all_down.nodes.1 = rabbit@rqm1 (no broker has this node name"),
+        ("K05", duplicate_vip, "lb2/keepalived.conf:25: advert_int 3 (VRRP version 2 ignores a peer"),
+        ("K20", duplicate_vip, "unicast_peer { 198.18.40.45 }"),
+        ("K01", duplicate_vip, "auth_pass *** (is inconsistent with the other balancer)"),
     ],
 )
 def test_a_problem_leads_to_the_line_of_the_mistake(
-    mutant: str, amiss: Callable[[World], None], line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    mutant: str, break_stack: Callable[[World], None], line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    error = catch_steady_error(amiss, monkeypatch)
+    error = catch_steady_error(break_stack, monkeypatch)
 
     failure = make_failure(error, [], locate_suspects(BY_ID[mutant].write(tmp_path / "config"), error.symptoms))
 

@@ -29,7 +29,7 @@ def file(name: str, text: str, folder: Path = MINE, target: str = "", mode: int 
 
 
 def summarise_findings(findings: list[Finding]) -> list[tuple[str, int, str]]:
-    return [(Path(f.file).name, f.line, f.severity) for f in findings]
+    return [(Path(finding.file).name, finding.line, finding.severity) for finding in findings]
 
 
 def test_output_of_haproxy_2_6_is_parsed() -> None:
@@ -114,7 +114,7 @@ def test_key_rejected_by_the_broker_is_traced_to_its_line() -> None:
         ["error", "/etc/rabbitmq/advanced.config", "2", "syntax error before: 2000"],
         ["torn"],
     ]
-    assert [f.line for f in parse_broker_output(rows, [conf])] == [3, 2, 2, 2, 2]
+    assert [finding.line for finding in parse_broker_output(rows, [conf])] == [3, 2, 2, 2, 2]
 
 
 def test_missing_path_and_unexecutable_script_are_reported() -> None:
@@ -161,7 +161,7 @@ def vrrp(**others: str) -> ConfigFile:
 
 
 @pytest.mark.parametrize(
-    ("one", "other", "message"),
+    ("first", "second", "message"),
     [
         ({}, {"vrid": "8"}, "virtual_router_id 9 here, 8 on lb2"),
         ({"advert": "2"}, {}, "advert_int 2 here, 1 on lb2"),
@@ -170,17 +170,17 @@ def vrrp(**others: str) -> ConfigFile:
         ({}, {"user": ""}, "without script_user"),
     ],
 )
-def test_mismatches_between_balancers_are_reported(one: dict[str, str], other: dict[str, str], message: str) -> None:
-    both = {"lb1": [vrrp(**one)], "lb2": [vrrp(**{"peer": "198.18.40.43", **other})]}
-    findings = check_members({}, both, ADDRESSES, "3.10")
+def test_mismatches_between_balancers_are_reported(first: dict[str, str], second: dict[str, str], message: str) -> None:
+    balancers = {"lb1": [vrrp(**first)], "lb2": [vrrp(**{"peer": "198.18.40.43", **second})]}
+    findings = check_members({}, balancers, ADDRESSES, "3.10")
     assert len(findings) == 1
     assert message in findings[0].text
     assert (findings[0].severity, GOOD["secret"] in findings[0].text) == (WARNING, False)
 
 
 def test_only_eight_characters_of_vrrp_passwords_are_compared() -> None:
-    both = {"lb1": [vrrp()], "lb2": [vrrp(peer="198.18.40.43", secret="abcdefgh2")]}
-    assert check_members({}, both, ADDRESSES, "3.10") == []
+    balancers = {"lb1": [vrrp()], "lb2": [vrrp(peer="198.18.40.43", secret="abcdefgh2")]}
+    assert check_members({}, balancers, ADDRESSES, "3.10") == []
 
 
 def test_included_files_are_checked() -> None:
@@ -192,7 +192,7 @@ def test_included_files_are_checked() -> None:
     findings = check_members(
         {}, {"lb1": side("x", "198.18.40.44"), "lb2": side("y", "198.18.40.43")}, ADDRESSES, "3.10"
     )
-    assert ["the passwords differ (auth_pass; instances" in str(f) for f in findings] == [True]
+    assert ["the passwords differ (auth_pass; instances" in str(finding) for finding in findings] == [True]
 
 
 @pytest.mark.parametrize(
@@ -287,7 +287,7 @@ def test_shell_errors_in_scripts_are_reported() -> None:
         "/etc/keepalived/bash.sh: line 3: syntax error near unexpected token `fi'\n"
         "/etc/keepalived/bash.sh: line 3: ` fi'\n"
     )
-    assert sorted((f.file, f.line, f.text) for f in parse_shell_output(output)) == [
+    assert sorted((finding.file, finding.line, finding.text) for finding in parse_shell_output(output)) == [
         ("/etc/keepalived/bash.sh", 3, "syntax error near unexpected token `fi'"),
         ("/etc/keepalived/dash.sh", 4, 'Syntax error: end of file unexpected (expecting "then")'),
     ]
@@ -297,7 +297,7 @@ def test_shell_errors_in_scripts_are_reported() -> None:
 
 
 @pytest.mark.parametrize(
-    ("most", "lines_", "findings"),
+    ("open_file_limit", "directives", "findings"),
     [
         ("20000", "global\n  maxconn 20000\n", [("haproxy.cfg", 2, ERROR)]),
         ("20000", "global\n  maxconn 8000\nfrontend a\n  maxconn 90000\n", []),
@@ -305,8 +305,10 @@ def test_shell_errors_in_scripts_are_reported() -> None:
         ("1024", "global\n  log x\n\n# maxconn\ndefaults\n  maxconn 90000\n", []),
     ],
 )
-def test_connection_limit_above_the_open_file_limit_is_reported(most: str, lines_: str, findings: list[Any]) -> None:
-    actual = check_file_limit(most, [file("haproxy.cfg", lines_)])
+def test_connection_limit_above_the_open_file_limit_is_reported(
+    open_file_limit: str, directives: str, findings: list[Any]
+) -> None:
+    actual = check_file_limit(open_file_limit, [file("haproxy.cfg", directives)])
     assert summarise_findings(actual) == findings
     assert not actual or "needs about 40100 open files, but the container allows 20000" in actual[0].text
 
@@ -316,7 +318,7 @@ def test_a_script_from_another_system_has_no_interpreter() -> None:
         file("notify.sh", "#!/bin/sh\r\necho\r\n", target="/etc/keepalived/notify.sh"),
         file("check_haproxy.sh", "#!/bin/sh\necho\r\n", target="/etc/keepalived/check_haproxy.sh"),
     ]
-    assert [(f.file, f.line) for f in check_shebangs(files)] == [("/mine/notify.sh", 1)]
+    assert [(finding.file, finding.line) for finding in check_shebangs(files)] == [("/mine/notify.sh", 1)]
 
 
 def test_each_script_is_read_by_the_shell_that_it_names(tmp_path: Path) -> None:
@@ -324,16 +326,19 @@ def test_each_script_is_read_by_the_shell_that_it_names(tmp_path: Path) -> None:
     for path, text in SCRIPTS.items():
         (tmp_path / Path(path).name).write_text(text)
     files = [
-        ConfigFile(Path(p).name, MINE / p, str(tmp_path / Path(p).name), t.encode(), 0o755) for p, t in SCRIPTS.items()
+        ConfigFile(Path(path).name, MINE / path, str(tmp_path / Path(path).name), text.encode(), 0o755)
+        for path, text in SCRIPTS.items()
     ]
     text = script("balancer", files).partition(BALANCER)[0].replace("/etc/hosts", "/dev/null")
 
-    done = subprocess.run(
+    result = subprocess.run(
         ["sh", "-c", text], capture_output=True, text=True, timeout=20, env={**os.environ, "RMQHA_HOSTS": ""}
     )
 
     assert [
-        (Path(f.file).name, f.line) for f in read("balancer", "lb1", done.stdout, files) if f.source == "sh -n"
+        (Path(finding.file).name, finding.line)
+        for finding in read("balancer", "lb1", result.stdout, files)
+        if finding.source == "sh -n"
     ] == [
         ("bash.sh", 3),
         ("dash.sh", 4),
@@ -346,7 +351,7 @@ def test_policy_that_matches_no_queue_is_reported() -> None:
         "policies": [policy("^ha", "/"), policy("^z", "app")],
     }
     findings = definitions(json.dumps(body))
-    assert [("it would match in vhost app" in f.text) for f in findings] == [True, False]
+    assert [("it would match in vhost app" in finding.text) for finding in findings] == [True, False]
     assert "matches no queue defined in vhost app" in findings[1].text
 
 
@@ -364,7 +369,9 @@ def test_a_pattern_that_python_would_read_otherwise_is_left_to_the_broker(patter
 def test_mirroring_policy_on_rabbitmq_4_is_reported() -> None:
     body = json.dumps({"policies": [policy(".*", "/", **{"ha-mode": "all"})]})
     assert definitions(body, "3.13") == []
-    assert ["sets ha-mode, but mirroring was removed in 4.0" in f.text for f in definitions(body, "4.0")] == [True]
+    assert [
+        "sets ha-mode, but mirroring was removed in 4.0" in finding.text for finding in definitions(body, "4.0")
+    ] == [True]
 
 
 def test_errors_end_the_session_with_everything_that_was_found() -> None:

@@ -23,25 +23,25 @@ def container(service: str, tag: str) -> Any:
 
 
 def engine(**client: Any) -> Engine:
-    asked = Engine.__new__(Engine)
-    asked.run, asked.client = "x", SimpleNamespace(**client)
-    return asked
+    fake_engine = Engine.__new__(Engine)
+    fake_engine.run, fake_engine.client = "x", SimpleNamespace(**client)
+    return fake_engine
 
 
-def refused(*_: Any, **__: Any) -> Any:
+def raise_engine_error(*_: Any, **__: Any) -> Any:
     raise docker.errors.DockerException("nobody answers")
 
 
 def test_each_member_has_the_tag_that_it_was_made_from() -> None:
-    made = [container("rmq1", "rmqha/broker:3.10-0123456789ab"), container("lb1", "mine:latest")]
-    made.append(SimpleNamespace(name="rmqha-x-rmq1-1-host", labels={"rmqha.role": "helper"}, attrs={}))
-    asked = engine(containers=SimpleNamespace(list=lambda **_: made))
-    assert versions.image_tags(asked) == {"rmq1": "rmqha/broker:3.10-0123456789ab", "lb1": "mine:latest"}
+    members = [container("rmq1", "rmqha/broker:3.10-0123456789ab"), container("lb1", "mine:latest")]
+    members.append(SimpleNamespace(name="rmqha-x-rmq1-1-host", labels={"rmqha.role": "helper"}, attrs={}))
+    fake_engine = engine(containers=SimpleNamespace(list=lambda **_: members))
+    assert versions.image_tags(fake_engine) == {"rmq1": "rmqha/broker:3.10-0123456789ab", "lb1": "mine:latest"}
 
 
 def test_unavailable_tags_are_reported() -> None:
     with pytest.raises(ToolFailed, match="the containers of run x: nobody answers"):
-        versions.image_tags(engine(containers=SimpleNamespace(list=refused)))
+        versions.image_tags(engine(containers=SimpleNamespace(list=raise_engine_error)))
 
 
 def test_known_facts_of_the_machine_are_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -51,11 +51,11 @@ def test_known_facts_of_the_machine_are_recorded(monkeypatch: pytest.MonkeyPatch
         "compose": "2.5.0",
     }
 
-    def none() -> str:
+    def raise_missing_compose() -> str:
         raise UserInputError("compose plug-in", "none", "one", "install it")
 
-    monkeypatch.setattr(versions, "require_compose", none)
-    assert versions.read_docker_versions(engine(version=refused)) == {}
+    monkeypatch.setattr(versions, "require_compose", raise_missing_compose)
+    assert versions.read_docker_versions(engine(version=raise_engine_error)) == {}
 
 
 def start_stack(running: list[str], *options: str) -> None:

@@ -17,13 +17,13 @@ class Api:
     """Two brokers. The vhost ``a/b`` is down on the second, which starts it on request if ``obeys`` is set."""
 
     def __init__(self, obeys: bool) -> None:
-        self.state, self.obeys, self.told = "stopped", obeys, []
+        self.state, self.obeys, self.requests = "stopped", obeys, []
 
     def get(self, _path: str) -> list[dict[str, Any]]:
         return [{"name": "a/b", "cluster_state": {"rabbit@one": "running", "rabbit@two": self.state}}]
 
     def ask(self, method: str, path: str, timeout: float) -> None:
-        self.told.append((method, path))
+        self.requests.append((method, path))
         self.state = "running" if self.obeys else "stopped"
 
 
@@ -40,5 +40,5 @@ def test_a_vhost_that_did_not_start_is_started(monkeypatch: pytest.MonkeyPatch, 
         with pytest.raises(StackNotUp, match="every vhost to start on every broker"):
             bring_up._await_vhosts(stack, frozenset({"rabbit@one", "rabbit@two"}))
 
-    assert api.told == [("POST", "vhosts/a%2Fb/start/rabbit@two")]
+    assert api.requests == [("POST", "vhosts/a%2Fb/start/rabbit@two")]
     assert "a/b did not start automatically" in stack.timeline.events[0].text

@@ -42,11 +42,11 @@ def test_program_that_cannot_be_identified_is_refused(site):
 
 def test_counters_are_compared_between_two_readings(site):
     def count_one_more(*_):
-        site.counters = [["the virtual host shop", "mq1", len(looks) + 1]]
-        looks.append(site.format_counters())
-        return looks[-1]
+        site.counters = [["the virtual host shop", "mq1", len(readings) + 1]]
+        readings.append(site.format_counters())
+        return readings[-1]
 
-    looks = []
+    readings = []
     site.hosts["mq1"].answers["exometer_slide"] = count_one_more
     with pytest.raises(UserInputError, match="through the virtual host shop"):
         load_files(read_settings(servers=site.folder, confirm="orders"))

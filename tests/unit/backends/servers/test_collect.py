@@ -21,7 +21,7 @@ def folder(tmp_path):
 
 
 def test_folder_loads_without_an_edit_and_is_private(folder):
-    assert {one.service: one.address for one in load_deployment(folder).topology.brokers} == BROKERS
+    assert {broker.service: broker.address for broker in load_deployment(folder).topology.brokers} == BROKERS
     assert (folder / f"mq2{CONF}").read_text() == FILES[CONF]
     assert {path.stat().st_mode & 0o777 for path in folder.rglob("*") if path.is_file()} == {0o600}
     with pytest.raises(UserInputError, match="not empty"):
@@ -116,7 +116,7 @@ def test_export_omits_what_a_run_or_a_connected_client_declared():
     }
     definitions = json.loads(read_fake_servers(export=export).files["definitions.json"].content)
 
-    assert {key: [one.get("name") or one["destination"] for one in definitions[key]] for key in export} == {
+    assert {key: [entry.get("name") or entry["destination"] for entry in definitions[key]] for key in export} == {
         "vhosts": ["/"],
         "users": ["rmqha-fan"],
         "permissions": [],

@@ -166,7 +166,7 @@ def test_foreign_files_of_an_earlier_folder_are_no_drift(collected, tmp_path):
 
 
 def test_brokers_settings_are_followed(tmp_path):
-    own = {
+    broker_files = {
         "/etc/rabbitmq/rabbitmq-env.conf": "DIR=/srv/mq\nCONFIG_FILE=$DIR/main\nMNESIA_BASE=/data/mq\n",
         "/srv/mq/main.conf": "load_definitions = /srv/boot.json\nlog.file = /data/mq.log\ninclude more.conf\n",
         "/srv/mq/more.conf": "ssl_options.certfile = /etc/tls/mq.pem\n",
@@ -177,9 +177,9 @@ def test_brokers_settings_are_followed(tmp_path):
     }
     foreign = dict.fromkeys(("/etc/rabbitmq/admin.token", "/data/mq/queue", "/data/mq.log", "/etc/app/secret"), SECRET)
     broker = make_broker().survey
-    broker.ssh = FolderConnection(tmp_path, own | foreign)
+    broker.ssh = FolderConnection(tmp_path, broker_files | foreign)
 
-    assert host_files.read_host_files(broker).files.keys() == {*own, "/etc/hostname"}
+    assert host_files.read_host_files(broker).files.keys() == {*broker_files, "/etc/hostname"}
 
 
 def test_settings_from_the_command_line_become_the_standard_file(tmp_path):

@@ -35,12 +35,12 @@ def read(monkeypatch, tmp_path):
     [("", "mq1 mq2 edge1"), ("stack", "mq1 mq2 edge1"), ("mq", "mq1 mq2"), ("edge1 mq1", "edge1 mq1")],
 )
 def test_groups_yield_each_host_once(read, names, hosts):
-    assert [one.ssh for one in read(*names.split())] == hosts.split()
+    assert [host.ssh for host in read(*names.split())] == hosts.split()
 
 
 def test_connection_variables_are_taken(read):
-    found = read("mq1", ansible_host={"__ansible_unsafe": "198.18.0.1"}, ansible_user="ops", ansible_port="2200")
-    assert found == [SshAccess(ssh="198.18.0.1", user="ops", port=2200)]
+    hosts = read("mq1", ansible_host={"__ansible_unsafe": "198.18.0.1"}, ansible_user="ops", ansible_port="2200")
+    assert hosts == [SshAccess(ssh="198.18.0.1", user="ops", port=2200)]
 
 
 @pytest.mark.parametrize("arguments", ["-J ops@gate:22", "-o proxyjump=ops@gate:22", "-o 'ProxyJump ops@gate:22' -C"])

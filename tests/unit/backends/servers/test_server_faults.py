@@ -32,7 +32,7 @@ def test_timer_is_armed_and_read_back_before_the_fault(server):
     assert arm.startswith("systemd-run ") and arm.endswith(" sh -c 'the undo; $x'")
     assert int(re.search(r"--on-active=(\d+)", arm)[1]) > 1000
     assert LIST_TIMERS in read_back and fault == "the fault"
-    assert [(one.host, one.command) for one in server.changes] == [("mq1", arm), ("mq1", fault)]
+    assert [(change.host, change.command) for change in server.changes] == [("mq1", arm), ("mq1", fault)]
 
 
 def test_no_fault_without_its_timer(server):
@@ -70,7 +70,7 @@ def test_only_well_formed_timers_of_a_dead_run_are_fired(server):
 
 def test_secret_is_not_recorded(server):
     server.change("add hunter2", logged_as="add a user")
-    assert [one.command for one in server.changes] == ["add a user"]
+    assert [change.command for change in server.changes] == ["add a user"]
 
 
 @pytest.mark.parametrize(
@@ -95,12 +95,12 @@ def test_fault_that_no_timer_can_undo_is_refused(server, action):
 
 @pytest.mark.parametrize("ahead", [0, 3600, -90])
 def test_log_times_are_those_of_this_process(server, ahead):
-    here = clock.utc(clock.now())
-    there = (here + timedelta(seconds=ahead)).astimezone(UTC)
-    in_china = [f"{there + timedelta(hours=8, seconds=-age):%Y-%m-%d %H:%M:%S.%f}" for age in (30, 40)]
+    local_time = clock.utc(clock.now())
+    server_time = (local_time + timedelta(seconds=ahead)).astimezone(UTC)
+    in_china = [f"{server_time + timedelta(hours=8, seconds=-age):%Y-%m-%d %H:%M:%S.%f}" for age in (30, 40)]
     lines = [
-        f"{there.timestamp():.6f} +0800",
-        f"{there.timestamp() - 20:.6f} systemd[1]: Main process exited, code=exited, status=69/n/a",
+        f"{server_time.timestamp():.6f} +0800",
+        f"{server_time.timestamp() - 20:.6f} systemd[1]: Main process exited, code=exited, status=69/n/a",
         f"{in_china[0]}+08:00 [error] with a zone",
         f"{in_china[1]} [error] as 3.8 writes it",
         "  continued",
@@ -109,7 +109,7 @@ def test_log_times_are_those_of_this_process(server, ahead):
 
     log_lines = [*server.read_log("rabbitmq", clock.now() - 60, 100)]
 
-    assert [(here - at).total_seconds() for at, _ in log_lines] == pytest.approx([20, 30, 40, 40], abs=4)
+    assert [(local_time - at).total_seconds() for at, _ in log_lines] == pytest.approx([20, 30, 40, 40], abs=4)
     assert log_lines[0][1] == "systemd: the broker ended with 69 by itself"
 
 

@@ -93,8 +93,8 @@ def test_rebooted_balancer_must_not_be_a_second_holder(suite, stage, monkeypatch
 def test_successor_must_be_the_only_holder(suite, stage, monkeypatch, holders):
     monkeypatch.setattr(suite, "with_grace", lambda limit: limit)
     stage.vip.holders = lambda: holders
-    successor, took = suite.await_successor(stage, "edge1", SOON)
-    assert (successor, math.isfinite(took)) == (("edge2", True) if holders == ("edge2",) else (None, False))
+    successor, duration = suite.await_successor(stage, "edge1", SOON)
+    assert (successor, math.isfinite(duration)) == (("edge2", True) if holders == ("edge2",) else (None, False))
 
 
 def test_unserved_clients_fail_and_stop_further_faults(suite, stage):
@@ -142,7 +142,7 @@ def test_look_alikes_are_one_of_each_kind_and_never_federated(stage):
     policy, definitions = (call.args for call in api.ask.call_args_list)
     assert policy[1:3] == ("policies/rmqha.g4.%2F/ha%2Fall", {"pattern": "", "definition": {"ha-mode": "all"}})
     assert OWN_PATH.fullmatch(policy[1]) and OWN_PATH.fullmatch(definitions[1])
-    assert sorted(one["arguments"]["x-queue-type"] for one in definitions[2]["queues"]) == ["classic", "quorum"]
+    assert sorted(queue["arguments"]["x-queue-type"] for queue in definitions[2]["queues"]) == ["classic", "quorum"]
     assert sum("represented by a look-alike" in str(note) for note in notes) == 2
 
 

@@ -46,12 +46,12 @@ def run_in_parallel(connection, record):
 def test_commands_run_once_beside_long_sessions_and_a_slow_command(connect, tmp_path, max_sessions):
     connection = connect(max_sessions)
     streams = [connection.start("cat") for _ in range(max_sessions - 1)]
-    begun, release = tmp_path / "begun", tmp_path / "release"
+    started, release = tmp_path / "begun", tmp_path / "release"
     script = ': >"$1"; until [ -e "$2" ]; do sleep 0.05; done'
 
     with ThreadPoolExecutor(1) as pool:
-        slow = pool.submit(connection.must, script, str(begun), str(release), within=20)
-        await_match(begun.exists, bool, within=seconds(10), what="the slow command")
+        slow = pool.submit(connection.must, script, str(started), str(release), within=20)
+        await_match(started.exists, bool, within=seconds(10), what="the slow command")
         run_in_parallel(connection, tmp_path / "record")
         release.touch()
         slow.result()

@@ -89,12 +89,12 @@ def test_cookie_file_and_binary_files_do_not_leave(tmp_path):
         ["sh", "-c", script, "sh", REDACT, *tmp_path.iterdir()], capture_output=True, check=True
     ).stdout
 
-    found = {base64.b64decode(line.split()[0]).split(b"/")[-1]: line.split()[-1] for line in output.splitlines()}
-    assert found == {b"keys.p12": b"-", b"a $b'.conf": b"+" + base64.b64encode(b"text"), b"empty": b"+"}
+    contents = {base64.b64decode(line.split()[0]).split(b"/")[-1]: line.split()[-1] for line in output.splitlines()}
+    assert contents == {b"keys.p12": b"-", b"a $b'.conf": b"+" + base64.b64encode(b"text"), b"empty": b"+"}
 
 
 def issue(name, key, signer):
-    subject, issuer = (x509.Name.from_rfc4514_string(f"CN={one}") for one in (name, "ca"))
+    subject, issuer = (x509.Name.from_rfc4514_string(f"CN={common_name}") for common_name in (name, "ca"))
     builder = x509.CertificateBuilder(issuer, subject, key.public_key(), 7, *DATES)
     builder = builder.add_extension(x509.BasicConstraints(ca=name == "ca", path_length=None), True)
     builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), False)

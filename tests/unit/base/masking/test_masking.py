@@ -128,11 +128,11 @@ def test_masking_a_file_keeps_its_other_bytes(tmp_path: Path) -> None:
 
 def test_only_objects_of_the_named_module_are_changed() -> None:
     known.learn(["hunter2xyz"])
-    foreign, ours = SimpleNamespace(text="hunter2xyz"), [("a", "hunter2xyz")]
+    foreign, own_data = SimpleNamespace(text="hunter2xyz"), [("a", "hunter2xyz")]
 
     assert known.mask_within(foreign, "_pytest.").text == "hunter2xyz"
     assert known.mask_within(foreign, "types").text == "***"
-    assert known.mask_within(ours, "_pytest.") == [("a", "***")]
+    assert known.mask_within(own_data, "_pytest.") == [("a", "***")]
 
 
 def test_secrets_in_data_are_found_by_their_keys() -> None:

@@ -225,10 +225,10 @@ def test_lossy_queues_match_by_pattern_and_optionally_by_vhost(tmp_path: Path) -
         "Lossy Queues:\n- {pattern: '^m\\.', reason: samples}\n- {pattern: log, vhost: ops, reason: debug}\n"
     )
 
-    anywhere, in_ops = read_agreement(file, ()).lossy_queues
+    anywhere, in_one_vhost = read_agreement(file, ()).lossy_queues
 
     assert [anywhere.matches("/", name) for name in ("m.cpu", "money")] == [True, False]
-    assert [in_ops.matches(vhost, "app.log") for vhost in ("ops", "/")] == [True, False]
+    assert [in_one_vhost.matches(vhost, "app.log") for vhost in ("ops", "/")] == [True, False]
 
 
 def test_a_lossy_pattern_that_is_no_regular_expression_is_refused_with_its_line(tmp_path: Path) -> None:

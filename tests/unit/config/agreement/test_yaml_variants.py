@@ -43,27 +43,31 @@ networks: {stack: {ipam: {config: [{subnet: 198.18.40.0/24}]}}}
 
 
 @st.composite
-def retyped(draw: st.DrawFn, text: str) -> bytes:
+def reformatted_yaml(draw: st.DrawFn, text: str) -> bytes:
     """The same YAML in block style, with keys and entries in any order."""
-    hand = draw(st.randoms(use_true_random=True))
+    generator = draw(st.randoms(use_true_random=True))
     gap, comment = draw(BLANKS) or " ", f"#{draw(COMMENT_TEXT)}"
 
     def lines(node: object, indent: str) -> list[str]:
         assert isinstance(node, (dict, list))
-        parts = [(f"{k}:", v) for k, v in node.items()] if isinstance(node, dict) else [("-", v) for v in node]
-        found = []
-        for head, value in hand.sample(parts, len(parts)):
-            found += hand.sample(("", gap, comment, gap + comment), hand.randrange(2))
-            behind = hand.choice(("", gap, gap + comment))
+        parts = (
+            [(f"{key}:", child) for key, child in node.items()]
+            if isinstance(node, dict)
+            else [("-", child) for child in node]
+        )
+        output = []
+        for head, value in generator.sample(parts, len(parts)):
+            output += generator.sample(("", gap, comment, gap + comment), generator.randrange(2))
+            trailer = generator.choice(("", gap, gap + comment))
             if isinstance(value, (dict, list)):
-                found += [indent + head + behind, *lines(value, indent + " " * hand.randint(1, 4))]
+                output += [indent + head + trailer, *lines(value, indent + " " * generator.randint(1, 4))]
             else:
-                quote = hand.choice(("'", '"') if "#" in str(value) else ("'", '"', ""))
-                found.append(f"{indent}{head}{gap}{quote}{value}{quote}{behind}")
-        return found
+                quote = generator.choice(("'", '"') if "#" in str(value) else ("'", '"', ""))
+                output.append(f"{indent}{head}{gap}{quote}{value}{quote}{trailer}")
+        return output
 
     end = draw(st.sampled_from(("\n", "\r\n")))
-    return (end.join(lines(yaml.safe_load(text), "")) + hand.choice(("", end))).encode(draw(ENCODINGS))
+    return (end.join(lines(yaml.safe_load(text), "")) + generator.choice(("", end))).encode(draw(ENCODINGS))
 
 
 @pytest.fixture(scope="module")
@@ -71,36 +75,37 @@ def file(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("typed") / "theirs.yaml"
 
 
-def declared(file: Path, content: bytes) -> Topology:
+def load_topology(file: Path, content: bytes) -> Topology:
     file.write_bytes(content)
-    asked, here = {"topology": str(file)}, file.parent
-    settings = resolve(lambda knob: asked.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
+    options, here = {"topology": str(file)}, file.parent
+    settings = resolve(lambda setting: options.get(setting.name), {}, lambda _: None, here=here, beside_ini=here)
     return declared_topology(settings, with_docker=False)
 
 
 def in_any_order(topology: Topology) -> object:
     members = {
-        m.service: {**asdict(m), "environment": dict(m.environment), "hosts": {*m.hosts}} for m in topology.members
+        member.service: {**asdict(member), "environment": dict(member.environment), "hosts": {*member.hosts}}
+        for member in topology.members
     }
     hosts = {*topology.declared_hosts}
     return {**asdict(topology), "brokers": None, "balancers": None, "declared_hosts": hosts, "members": members}
 
 
 @QUICK
-@given(content=retyped(AGREED))
+@given(content=reformatted_yaml(AGREED))
 def test_yaml_formatting_does_not_change_an_agreement(file: Path, content: bytes) -> None:
     file.write_bytes(content)
 
-    found = read_agreement(file, CATALOGUE)
+    agreement = read_agreement(file, CATALOGUE)
 
-    assert found.objectives == {("silent_partition", "publishing"): 40, ("silent_partition", "delivery"): 50.5}
-    assert found.deviations == (Deviation("P2", "publishing", 80, "Müller", "ticket #7", date(2027, 3, 31)),)
+    assert agreement.objectives == {("silent_partition", "publishing"): 40, ("silent_partition", "delivery"): 50.5}
+    assert agreement.deviations == (Deviation("P2", "publishing", 80, "Müller", "ticket #7", date(2027, 3, 31)),)
 
 
 @QUICK
-@given(content=retyped(COMPOSED))
+@given(content=reformatted_yaml(COMPOSED))
 def test_yaml_formatting_does_not_change_a_compose_file(file: Path, content: bytes) -> None:
-    found = declared(file, content)
+    topology = load_topology(file, content)
 
-    assert dict(found.member("a").environment) == {"WORDS": "one two", "TABBED": "a\tb"}
-    assert in_any_order(found) == in_any_order(declared(file, COMPOSED.encode()))
+    assert dict(topology.member("a").environment) == {"WORDS": "one two", "TABBED": "a\tb"}
+    assert in_any_order(topology) == in_any_order(load_topology(file, COMPOSED.encode()))

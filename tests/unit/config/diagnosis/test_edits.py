@@ -422,11 +422,11 @@ def test_edits_keep_the_style_mean_the_same_in_any_style_and_settle(style, rule_
 
 def count_changed_lines(before, after):
     """Count the original lines that are not in the edited file, apart from those that edits are meant to change."""
-    meant = re.compile(rb"auth_pass|killall|weight|state MASTER|default-server|listen |ha-mode")
+    relevant_line = re.compile(rb"auth_pass|killall|weight|state MASTER|default-server|listen |ha-mode")
     old_lines = before.splitlines()
     opcodes = difflib.SequenceMatcher(None, old_lines, after.splitlines()).get_opcodes()
     changed = [line for kind, start, end, _, _ in opcodes if kind != "equal" for line in old_lines[start:end]]
-    return sum(not meant.search(line) for line in changed)
+    return sum(not relevant_line.search(line) for line in changed)
 
 
 def test_classic_queue_that_rejects_to_a_dead_letter_exchange_is_not_made_a_quorum_queue(tmp_path):

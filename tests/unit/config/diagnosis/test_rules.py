@@ -243,7 +243,7 @@ LOCAL = "127.0.0.1:5672"
 
 
 @pytest.mark.parametrize(
-    ("listeners", "named"),
+    ("listeners", "expected"),
     [
         (("tcp.local", LOCAL, "tcp.default", "192.0.2.9:5672"), "tcp.default = 192.0.2.9:5672"),
         (("tcp.local", LOCAL, "tcp.default", "5673"), "tcp.default = 5673"),
@@ -253,12 +253,16 @@ LOCAL = "127.0.0.1:5672"
     ],
 )
 def test_loopback_listener_is_suspect_only_without_an_external_one(
-    listeners: tuple[str, ...], named: str, tmp_path: Path
+    listeners: tuple[str, ...], expected: str, tmp_path: Path
 ) -> None:
-    stated = zip(listeners[::2], listeners[1::2], strict=True)
-    (tmp_path / CONF).write_text("".join(f"listeners.{name} = {value}\n" for name, value in stated))
+    settings = zip(listeners[::2], listeners[1::2], strict=True)
+    (tmp_path / CONF).write_text("".join(f"listeners.{name} = {value}\n" for name, value in settings))
 
-    first, *more = describe_suspects("listening", tmp_path).split("), ")
-    why = "the other brokers listen on a different port" if "5673" in named else "the broker does not listen on its own"
-    assert f": listeners.{named} ({why}" in first
-    assert not any("local" in line for line in more)
+    first, *others = describe_suspects("listening", tmp_path).split("), ")
+    reason = (
+        "the other brokers listen on a different port"
+        if "5673" in expected
+        else "the broker does not listen on its own"
+    )
+    assert f": listeners.{expected} ({reason}" in first
+    assert not any("local" in line for line in others)

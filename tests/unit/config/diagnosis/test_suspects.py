@@ -293,10 +293,10 @@ def test_setting_that_the_series_lacks_is_not_reported_as_missing(
     (tmp_path / "plain/definitions.json").write_text('{"queues": [{"vhost": "/", "name": "orders"}]}')
     folders = {"partition": tmp_path, "policy": tmp_path / "plain", "synchronisation": tmp_path}
 
-    found = [
+    reported = [
         measure for measure, folder in folders.items() if "is not set" in describe_suspects(measure, folder, series)
     ]
-    assert found == measures
+    assert reported == measures
 
 
 def test_rule_requirements_are_known_facts_of_a_series() -> None:
@@ -335,9 +335,9 @@ def test_amqp_section_is_found_by_the_port_of_the_brokers(tmp_path: Path) -> Non
 
 
 def test_amqp_section_overrides_defaults(tmp_path: Path) -> None:
-    own = "listen amqp\n    bind :5672\n    mode http\n    timeout client 9s\n    no option redispatch\n"
+    amqp_section = "listen amqp\n    bind :5672\n    mode http\n    timeout client 9s\n    no option redispatch\n"
     (tmp_path / "haproxy.cfg").write_text(
-        f"defaults\n    mode tcp\n    timeout client 5s\n    option redispatch\n{own}"
+        f"defaults\n    mode tcp\n    timeout client 5s\n    option redispatch\n{amqp_section}"
     )
 
     assert "haproxy.cfg:7: mode http" in describe_suspects("connections served", tmp_path)
@@ -346,8 +346,8 @@ def test_amqp_section_overrides_defaults(tmp_path: Path) -> None:
 
 
 def test_amqp_section_overrides_a_default_timeout(tmp_path: Path) -> None:
-    own = "listen amqp\n    bind :5672\n    timeout client 9s\n"
-    (tmp_path / "haproxy.cfg").write_text(f"defaults\n    timeout client 5s\n{own}")
+    amqp_section = "listen amqp\n    bind :5672\n    timeout client 9s\n"
+    (tmp_path / "haproxy.cfg").write_text(f"defaults\n    timeout client 5s\n{amqp_section}")
 
     assert describe_suspects("idle client", tmp_path) == (
         f"; see {tmp_path.name}/haproxy.cfg:5: timeout client 9s (must be longer than two heartbeats)"
@@ -355,10 +355,10 @@ def test_amqp_section_overrides_a_default_timeout(tmp_path: Path) -> None:
 
 
 def test_frontend_and_backend_each_override_their_own_settings(tmp_path: Path) -> None:
-    front = "frontend f\n    bind :5672\n    timeout client 3h\n    default_backend b\n"
-    back = "backend b\n    timeout server 3h\n    balance leastconn\n    server a 192.0.2.1:5672\n"
+    frontend = "frontend f\n    bind :5672\n    timeout client 3h\n    default_backend b\n"
+    backend = "backend b\n    timeout server 3h\n    balance leastconn\n    server a 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(
-        f"defaults\n    timeout client 5s\n    timeout server 5s\n    balance source\n{front}{back}"
+        f"defaults\n    timeout client 5s\n    timeout server 5s\n    balance source\n{frontend}{backend}"
     )
 
     assert "5s" not in describe_suspects("idle client", tmp_path)
@@ -519,18 +519,18 @@ def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize(
-    ("every", "is_slow"),
+    ("interval", "is_slow"),
     [("1", False), ("1.0", False), ("0.5", False), ("01", False), ("1.5", True), ("3", True), ("10", True)],
 )
-def test_only_adverts_slower_than_the_usual_are_suspect(every: str, is_slow: bool, tmp_path: Path) -> None:
-    (tmp_path / "keepalived.conf").write_text(f"vrrp_instance a {{\n    advert_int {every}\n}}\n")
+def test_only_adverts_slower_than_the_usual_are_suspect(interval: str, is_slow: bool, tmp_path: Path) -> None:
+    (tmp_path / "keepalived.conf").write_text(f"vrrp_instance a {{\n    advert_int {interval}\n}}\n")
 
     for measure in ("take-over", "one holder", "stall"):
-        assert (f"advert_int {every} (" in describe_suspects(measure, tmp_path)) is is_slow
+        assert (f"advert_int {interval} (" in describe_suspects(measure, tmp_path)) is is_slow
 
 
 @pytest.mark.parametrize(
-    ("script", "why"),
+    ("script", "reason"),
     [
         ("/usr/bin/killall -0 haproxy", "only looks for a process, so it passes on a frozen HAProxy"),
         ("/bin/kill -0 `cat /run/haproxy.pid`", "only looks for a process, so it passes on a frozen HAProxy"),
@@ -546,10 +546,10 @@ def test_only_adverts_slower_than_the_usual_are_suspect(every: str, is_slow: boo
         ),
     ],
 )
-def test_inline_check_command_is_recognised(script: str, why: str, tmp_path: Path) -> None:
+def test_inline_check_command_is_recognised(script: str, reason: str, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag="nopreempt", script=script))
 
-    assert f'keepalived.conf:3: script "{script}" ({why})' in describe_suspects("take-over", tmp_path)
+    assert f'keepalived.conf:3: script "{script}" ({reason})' in describe_suspects("take-over", tmp_path)
 
 
 RESTARTS = "#!/bin/bash\nif [ `ps -C haproxy --no-header | wc -l` -eq 0 ]; then\n  killall keepalived\nfi\n"
@@ -588,17 +588,17 @@ def test_external_check_of_a_broker_is_not_a_check_of_haproxy(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize(
-    ("pace", "named"), [("interval 2\nfall 3", ""), ("interval 60", "interval 60"), ("fall 3\ninterval 5", "fall 3")]
+    ("pace", "expected"), [("interval 2\nfall 3", ""), ("interval 60", "interval 60"), ("fall 3\ninterval 5", "fall 3")]
 )
-def test_long_check_interval_is_suspect(pace: str, named: str, tmp_path: Path) -> None:
+def test_long_check_interval_is_suspect(pace: str, expected: str, tmp_path: Path) -> None:
     script = 'vrrp_script {} {{\nscript "/bin/true"\n{}\n}}\n'
     checks = script.format("haproxy", pace) + script.format("gateway", "interval 99")
     (tmp_path / "keepalived.conf").write_text(checks + "vrrp_instance a {\n    track_script { haproxy }\n}\n")
 
     message = describe_suspects("take-over", tmp_path)
     assert "99" not in message and (
-        f": {named} (a failed HAProxy is noticed only after fall times interval, plus timeout" in message
-        if named
+        f": {expected} (a failed HAProxy is noticed only after fall times interval, plus timeout" in message
+        if expected
         else message == ""
     )
 
@@ -613,7 +613,7 @@ def test_sticky_sessions_are_suspect_for_uneven_distribution(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize(
-    ("rules", "named"),
+    ("rules", "expected"),
     [
         ("reject if !inside", "reject if !inside"),
         ("reject unless { src 192.0.2.0/24 }", ""),
@@ -625,15 +625,15 @@ def test_sticky_sessions_are_suspect_for_uneven_distribution(tmp_path: Path) -> 
         ("reject if { src -f /etc/haproxy/others.txt }", "reject if { src -f /etc/haproxy/others.txt }"),
     ],
 )
-def test_line_that_rejects_the_clients_is_suspect(rules: str, named: str) -> None:
+def test_line_that_rejects_the_clients_is_suspect(rules: str, expected: str) -> None:
     """The run's clients are in the network of the balancers."""
     cfg = f"listen a\n bind :5672\n acl inside src 10.0.0.0/8\n tcp-request content {rules}\n server b 10.0.0.1:5672\n"
     message = suspects("connections served", [MemberFiles([file("haproxy.cfg", cfg)], "lb1", "192.0.2.3")])
 
     assert (
-        f": tcp-request content {named} (rejects the test clients, which connect from the stack's own network"
+        f": tcp-request content {expected} (rejects the test clients, which connect from the stack's own network"
         in message
-        if named
+        if expected
         else message == ""
     )
 
@@ -665,9 +665,9 @@ def test_a_page_that_only_the_balancer_reaches_needs_no_password(inside: str, tm
 
 
 def test_forwarding_listen_section_ignores_server_timeouts(tmp_path: Path) -> None:
-    front = "listen a\n bind :5672\n timeout client 3h\n default_backend b\n"
-    back = "backend b\n timeout server 3h\n server a 192.0.2.1:5672\n"
-    (tmp_path / "haproxy.cfg").write_text(f"defaults\n timeout server 5s\n{front}{back}")
+    frontend = "listen a\n bind :5672\n timeout client 3h\n default_backend b\n"
+    backend = "backend b\n timeout server 3h\n server a 192.0.2.1:5672\n"
+    (tmp_path / "haproxy.cfg").write_text(f"defaults\n timeout server 5s\n{frontend}{backend}")
 
     assert describe_suspects("idle client", tmp_path) == ""
 
@@ -680,7 +680,7 @@ def test_fallback_page_needs_no_check(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("measure", "first", "why"),
+    ("measure", "first", "reason"),
     [
         (
             "connections spread",
@@ -692,12 +692,12 @@ def test_fallback_page_needs_no_check(tmp_path: Path) -> None:
         ("connections served", "a 192.0.2.1:5673", ""),
     ],
 )
-def test_server_with_a_different_weight_is_suspect(measure: str, first: str, why: str, tmp_path: Path) -> None:
+def test_server_with_a_different_weight_is_suspect(measure: str, first: str, reason: str, tmp_path: Path) -> None:
     others = " server b 192.0.2.2:5672\n server sorry 127.0.0.1:80 weight 9 backup\n"
     (tmp_path / "haproxy.cfg").write_text(f"listen mq\n bind :5672\n server {first}\n{others}")
 
     message = describe_suspects(measure, tmp_path)
-    assert f"haproxy.cfg:3: server {first} ({why})" in message if why else message == ""
+    assert f"haproxy.cfg:3: server {first} ({reason})" in message if reason else message == ""
 
 
 def test_servers_at_a_port_where_no_broker_listens_are_named(tmp_path: Path) -> None:
@@ -749,8 +749,8 @@ def test_white_space_comments_order_and_line_ends_change_no_suspect() -> None:
     wanted = {"idle client": "timeout client 5s", "connections spread": "balance source", "take-over": "advert_int 9"}
 
     vrrp_variants = generate_variants(vrrp, "#!", ends=("{", "}"), times=20)
-    for one, other in zip(generate_variants(cfg, "#", times=20), vrrp_variants, strict=True):
-        files = [file("haproxy.cfg", one), file("keepalived.conf", other)]
+    for haproxy_cfg, keepalived_conf in zip(generate_variants(cfg, "#", times=20), vrrp_variants, strict=True):
+        files = [file("haproxy.cfg", haproxy_cfg), file("keepalived.conf", keepalived_conf)]
         for measure, line in wanted.items():
             quoted_lines = re.findall(r":\d+: (.*?) \(", suspects(measure, [files]))
             assert [" ".join(text.split()) for text in quoted_lines] == [line]
@@ -769,7 +769,7 @@ def test_each_balancer_is_diagnosed_with_its_own_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("globals_", "is_missed"),
+    ("global_defs", "is_reported"),
     [
         ("", False),
         ("enable_script_security", True),
@@ -777,32 +777,34 @@ def test_each_balancer_is_diagnosed_with_its_own_file(tmp_path: Path) -> None:
         ("enable_script_security\nvrrp_script chk {\n    user root\n}", False),
     ],
 )
-def test_a_script_user_is_missed_only_under_script_security(globals_: str, is_missed: bool, tmp_path: Path) -> None:
-    (tmp_path / "keepalived.conf").write_text(f"{globals_}\ntrack_script {{ chk }}\n")
+def test_a_script_user_is_missed_only_under_script_security(
+    global_defs: str, is_reported: bool, tmp_path: Path
+) -> None:
+    (tmp_path / "keepalived.conf").write_text(f"{global_defs}\ntrack_script {{ chk }}\n")
 
-    assert ("script_user or user is not set" in describe_suspects("take-over", tmp_path)) is is_missed
+    assert ("script_user or user is not set" in describe_suspects("take-over", tmp_path)) is is_reported
 
 
 def test_a_line_of_another_host_is_not_suspect() -> None:
     text = "vrrp_instance a {\n@lb1 advert_int 10\n@lb2 advert_int 1\n@lb2 nopreempt\n@lb1 state MASTER\n}\n"
-    one, two = (MemberFiles([file("keepalived.conf", text)], host) for host in ("lb1", "lb2"))
+    first, second = (MemberFiles([file("keepalived.conf", text)], host) for host in ("lb1", "lb2"))
 
-    assert "advert_int 10" not in suspects("take-over", [two])
-    assert "advert_int 10" in suspects("take-over", [one])
-    assert suspects("return", [two]) == ""
-    assert "nopreempt or preempt_delay is not set" in suspects("return", [one])
+    assert "advert_int 10" not in suspects("take-over", [second])
+    assert "advert_int 10" in suspects("take-over", [first])
+    assert suspects("return", [second]) == ""
+    assert "nopreempt or preempt_delay is not set" in suspects("return", [first])
 
 
 def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Twice as many lines cost twice as much."""
     read = 0
 
-    def counted(line: str, environment: dict[str, str]) -> list[str]:
+    def count_and_expand(line: str, environment: dict[str, str]) -> list[str]:
         nonlocal read
         read += 1
         return expand_words(line, environment)
 
-    monkeypatch.setattr("pytest_rmqha.config.haproxy.parser.expand_words", counted)
+    monkeypatch.setattr("pytest_rmqha.config.haproxy.parser.expand_words", count_and_expand)
 
     def cost(sections: int) -> int:
         nonlocal read

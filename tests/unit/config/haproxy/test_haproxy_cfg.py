@@ -22,7 +22,7 @@ def limits(text: str) -> list[tuple[int, str, float]]:
 
 
 @pytest.mark.parametrize(
-    ("text", "found"),
+    ("text", "expected"),
     [
         (SHORT + AMQP, [(2, "client", 50), (3, "server", 50)]),
         (SHORT + AMQP + "  timeout client 3h\n", [(3, "server", 50), (7, "client", 10800)]),
@@ -45,8 +45,8 @@ def limits(text: str) -> list[tuple[int, str, float]]:
         ('defaults\n  timeout client "50s" # 3h\n' + AMQP, [(2, "client", 50)]),
     ],
 )
-def test_only_the_timeouts_in_force_for_amqp_count(text: str, found: list[tuple[int, str, float]]) -> None:
-    assert limits(text) == found
+def test_only_the_timeouts_in_force_for_amqp_count(text: str, expected: list[tuple[int, str, float]]) -> None:
+    assert limits(text) == expected
 
 
 def test_timeouts_that_the_amqp_section_overrides_are_no_warning() -> None:
@@ -57,10 +57,10 @@ def test_timeouts_that_the_amqp_section_overrides_are_no_warning() -> None:
 
 def test_lines_under_a_condition_are_named() -> None:
     cfg = file("haproxy.cfg", f"{AMQP}  .if defined(FAST) # x\n  timeout client 3h\n  .endif\n")
-    (found,) = check_members({}, {"lb1": [cfg]}, {}, "3.10")
+    (finding,) = check_members({}, {"lb1": [cfg]}, {}, "3.10")
 
-    assert (found.line, found.severity) == (4, UNCHECKED)
-    assert found.text.startswith(".if defined(FAST) # x is not evaluated")
+    assert (finding.line, finding.severity) == (4, UNCHECKED)
+    assert finding.text.startswith(".if defined(FAST) # x is not evaluated")
 
 
 def test_timeouts_of_another_service_are_no_warning_where_amqp_has_a_port_of_its_own() -> None:
@@ -123,10 +123,10 @@ CHECKED = "backend web\n  option httpchk {}\n  server rmq1 192.0.2.1:15672 check
 )
 def test_a_check_of_the_management_without_a_login_finds_every_server_down(text: str, line: int) -> None:
     findings = check_members({}, {"lb1": [file("haproxy.cfg", text)]}, {}, "3.10")
-    found = [finding for finding in findings if finding.rule == "haproxy.check-without-login"]
+    login_findings = [finding for finding in findings if finding.rule == "haproxy.check-without-login"]
 
-    assert [f.line for f in found] == [line] * bool(line)
-    assert all("without credentials, so RabbitMQ answers 401" in f.text for f in found)
+    assert [finding.line for finding in login_findings] == [line] * bool(line)
+    assert all("without credentials, so RabbitMQ answers 401" in finding.text for finding in login_findings)
 
 
 @pytest.mark.parametrize(
@@ -149,14 +149,14 @@ def test_a_check_by_http_at_amqps_port_finds_every_server_down(servers: str, lin
 
     findings = check_members({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10")
 
-    assert [f.line for f in findings if f.rule == "haproxy.http-check-of-amqp"] == [line] * bool(line)
+    assert [finding.line for finding in findings if finding.rule == "haproxy.http-check-of-amqp"] == [line] * bool(line)
 
 
 def test_the_management_may_have_a_port_of_its_own() -> None:
     cfg = file("haproxy.cfg", CHECKED.format("GET /api/overview").replace(":15672", ":8080"))
     conf = file("rabbitmq.conf", "management.tcp.port = 8080\n")
 
-    assert [f.line for f in check_members({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10")] == [2]
+    assert [finding.line for finding in check_members({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10")] == [2]
 
 
 def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
@@ -169,7 +169,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
     ]
     for text in generate_variants(blocks, "#"):
         cfg = file("haproxy.cfg", text)
-        assert sorted((which, seconds) for _, which, seconds in find_idle_timeouts(cfg)) == [
+        assert sorted((side, seconds) for _, side, seconds in find_idle_timeouts(cfg)) == [
             ("client", 10800),
             ("server", 7200),
         ]
@@ -195,8 +195,8 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
 def test_variables_are_those_of_the_file_and_of_the_environment(stated: str, address: str, port: int | None) -> None:
     cfg = file("haproxy.cfg", f"global\n  {stated}\nlisten a\n  bind {address}\n  server b 192.0.2.1:5672\n")
 
-    found = listens([cfg], {"GIVEN": "9000"})
-    assert (found.ports, bool(found.unparsed)) == ({port} if port else frozenset(), port is None)
+    listeners = listens([cfg], {"GIVEN": "9000"})
+    assert (listeners.ports, bool(listeners.unparsed)) == ({port} if port else frozenset(), port is None)
     assert [bound.port for bound in read_binds([cfg], {"GIVEN": "9000"})] == [port]
 
 

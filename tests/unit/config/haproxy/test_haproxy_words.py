@@ -92,8 +92,8 @@ def test_a_variable_counts_in_double_quotes_and_in_addresses(line: str, words: l
 def test_unexpanded_variable_is_reported(line: str, is_reported: bool) -> None:
     cfg = file("haproxy.cfg", f"listen mq\n  {line}\n", "/etc/haproxy/haproxy.cfg")
     findings = [
-        (found.line, found.text.partition(" is not expanded")[0])
-        for found in check_members({}, {"lb1": [cfg]}, {}, "3.10")
+        (finding.line, finding.text.partition(" is not expanded")[0])
+        for finding in check_members({}, {"lb1": [cfg]}, {}, "3.10")
     ]
     assert findings == ([(2, "a variable outside double quotes")] if is_reported else [])
 
@@ -129,12 +129,14 @@ def test_timeouts_under_their_old_names_cut_idle_clients_too() -> None:
 
 
 def test_a_management_behind_the_same_frontend_is_not_judged_as_amqp() -> None:
-    front = "frontend all\n  bind :5672\n  bind :15672\n  use_backend ui if { dst_port 15672 }\n  default_backend mq\n"
+    frontend = (
+        "frontend all\n  bind :5672\n  bind :15672\n  use_backend ui if { dst_port 15672 }\n  default_backend mq\n"
+    )
     ends = "backend mq\n  server a 192.0.2.1:5672 check\nbackend ui\n  server a 192.0.2.1:15672\n"
 
-    assert "has no health check" not in describe_suspects("marked down", front + ends)
+    assert "has no health check" not in describe_suspects("marked down", frontend + ends)
     assert "server a 192.0.2.1:5699 (this server has no health check)" in describe_suspects(
-        "marked down", front + ends.replace("5672 check", "5699")
+        "marked down", frontend + ends.replace("5672 check", "5699")
     )
 
 
@@ -154,12 +156,12 @@ def test_only_the_route_of_the_runs_clients_is_judged() -> None:
 
 
 def test_unused_backend_is_not_judged() -> None:
-    front = "frontend mq\n  bind :5672\n  default_backend old\n"
+    frontend = "frontend mq\n  bind :5672\n  default_backend old\n"
     ends = "backend old\n  server a 192.0.2.1:5672 check\nbackend new\n  balance source\n  server a mq-new:5672\n"
 
-    assert describe_suspects("connections spread", front + ends) == ""
+    assert describe_suspects("connections spread", frontend + ends) == ""
     assert ": balance source (can send all clients to one broker" in describe_suspects(
-        "connections spread", front.replace("old", "new") + ends
+        "connections spread", frontend.replace("old", "new") + ends
     )
 
 
@@ -202,7 +204,7 @@ def test_old_frontends_state_their_address_in_the_heading() -> None:
 
 
 @pytest.mark.parametrize(
-    ("measure", "default", "a", "b", "after", "line"),
+    ("measure", "default", "first", "second", "after", "line"),
     [
         (
             "marked down",
@@ -243,10 +245,10 @@ def test_old_frontends_state_their_address_in_the_heading() -> None:
     ],
 )
 def test_a_server_has_the_options_of_default_server_lines_before_it(
-    measure: str, default: str, a: str, b: str, after: str, line: str
+    measure: str, default: str, first: str, second: str, after: str, line: str
 ) -> None:
-    servers = f"default-server inter 2s {default}\nserver a 192.0.2.1:5672 {a}\nserver b 192.0.2.2:5672 {b}\n"
+    servers = f"default-server inter 2s {default}\nserver a 192.0.2.1:5672 {first}\nserver b 192.0.2.2:5672 {second}\n"
     sound = "listen mq\nbind :5672\noption redispatch\ntcp-check expect binary 01\n"
-    found = describe_suspects(measure, f"{sound}{servers}default-server inter 2s {after}\n".replace(" \n", "\n"))
+    description = describe_suspects(measure, f"{sound}{servers}default-server inter 2s {after}\n".replace(" \n", "\n"))
 
-    assert found.partition(": ")[2].startswith(line) if line else found == ""
+    assert description.partition(": ")[2].startswith(line) if line else description == ""

@@ -22,8 +22,10 @@ PAGE = "backend page\n  server rmq1 192.0.2.1:15672 check"
 
 def select_amqp_lines(*sections: str) -> list[tuple[int, str]]:
     file = ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "", ("\n".join(sections) + "\n").encode(), 0o644)
-    found = read_sections(file)
-    return [(number, file.lines[number - 1]) for number, _ in select_effective_lines(find_amqp_sections(found), found)]
+    parsed = read_sections(file)
+    return [
+        (number, file.lines[number - 1]) for number, _ in select_effective_lines(find_amqp_sections(parsed), parsed)
+    ]
 
 
 @pytest.mark.parametrize(

@@ -44,9 +44,9 @@ def texts(text: str, host: str | None = None) -> list[str]:
 
 
 def instances(text: str, host: str | None = None) -> tuple[VrrpInstance, ...]:
-    found = read_vrrp([file("keepalived.conf", text)], host)
-    assert found is not None
-    return found.instances
+    vrrp = read_vrrp([file("keepalived.conf", text)], host)
+    assert vrrp is not None
+    return vrrp.instances
 
 
 def test_shared_file_is_evaluated_for_each_host() -> None:
@@ -54,12 +54,12 @@ def test_shared_file_is_evaluated_for_each_host() -> None:
 
     assert (first.name, first.vips, first.peers) == ("VI_1", {"192.0.2.6"}, {"192.0.2.4"})
     assert (second.values["priority"][1], second.peers) == ("100", {"192.0.2.3"})
-    both = {name: [file("keepalived.conf", FOR_BOTH)] for name in ADDRESSES}
-    assert check_members({}, both, ADDRESSES, "3.10") == []
-    assert check_members({}, both, ADDRESSES, "3.10", {"lb1": "lb1.example.org", "lb2": "lb2.example.org"}) == []
+    balancers = {name: [file("keepalived.conf", FOR_BOTH)] for name in ADDRESSES}
+    assert check_members({}, balancers, ADDRESSES, "3.10") == []
+    assert check_members({}, balancers, ADDRESSES, "3.10", {"lb1": "lb1.example.org", "lb2": "lb2.example.org"}) == []
     # On hosts of other names both lines of unicast_peer count, and neither priority does.
-    (elsewhere,) = instances(FOR_BOTH, "a")
-    assert elsewhere.peers == {"192.0.2.3", "192.0.2.4"} and "priority" not in elsewhere.values
+    (other_host,) = instances(FOR_BOTH, "a")
+    assert other_host.peers == {"192.0.2.3", "192.0.2.4"} and "priority" not in other_host.values
 
 
 @pytest.mark.parametrize(
@@ -84,51 +84,53 @@ def test_shared_file_is_evaluated_for_each_host() -> None:
     ],
 )
 def test_parameters_and_conditions_are_applied(text: str, read_as: list[str] | None) -> None:
-    found = texts(text, "lb1")
-    assert found == read_as if read_as is not None else len(found) == 1
+    lines = texts(text, "lb1")
+    assert lines == read_as if read_as is not None else len(lines) == 1
 
 
 def test_a_line_that_is_not_understood_is_named() -> None:
     text = "vrrp_instance a {\n  virtual_ipaddress {\n    ~SEQ(N, 1, 9) 10.0.0.$N\n  }\n}\n"
-    (found,) = check_members({}, {"lb1": [file("keepalived.conf", text)]}, ADDRESSES, "3.10")
+    (finding,) = check_members({}, {"lb1": [file("keepalived.conf", text)]}, ADDRESSES, "3.10")
 
-    assert (found.line, found.severity) == (3, UNCHECKED)
-    assert "~SEQ(N, 1, 9)" in found.text
+    assert (finding.line, finding.severity) == (3, UNCHECKED)
+    assert "~SEQ(N, 1, 9)" in finding.text
 
 
 def test_included_files_count_with_their_own_lines() -> None:
     conf = file("keepalived.conf", "include conf.d/*.conf\nincluder /opt/other.inc\n")
-    more = [
+    included = [
         file("b.conf", "\nvrrp_instance b {\n  advert_int 2\n}\n", "/etc/keepalived/conf.d/b.conf"),
         file("other.inc", "include keepalived.conf\nstatic_ipaddress {\n}\n", "/opt/other.inc"),
         file("loose.conf", "vrrp_instance loose {\n}\n", "/etc/keepalived/loose.conf"),
     ]
-    found = read_vrrp([conf, *more])
+    vrrp = read_vrrp([conf, *included])
 
-    assert found is not None and [instance.name for instance in found.instances] == ["b"]
-    line, value = found.instances[0].values["advert_int"]
+    assert vrrp is not None and [instance.name for instance in vrrp.instances] == ["b"]
+    line, value = vrrp.instances[0].values["advert_int"]
     assert (line.file.name, line.number, value) == ("b.conf", 3, "2")
 
 
 @pytest.mark.parametrize(
-    ("address", "beside", "message"),
+    ("address", "other_vips", "message"),
     [
         ("192.0.2.7", ("192.0.2.7",), set()),
         ("2001:db8::7", (), {(UNCHECKED, "2001:db8::7 of VI_2 is not monitored, because only IPv4 is supported")}),
     ],
 )
 def test_a_second_vip_is_watched_if_it_is_of_ipv4(
-    address: str, beside: tuple[str, ...], message: set[tuple[str, str]]
+    address: str, other_vips: tuple[str, ...], message: set[tuple[str, str]]
 ) -> None:
     second = FOR_BOTH.replace("VI_1", "VI_2").replace("192.0.2.6", address).replace("_id 51", "_id 52")
-    both = {name: [file("keepalived.conf", FOR_BOTH + second)] for name in ADDRESSES}
+    balancers = {name: [file("keepalived.conf", FOR_BOTH + second)] for name in ADDRESSES}
 
-    assert find_other_vips("192.0.2.6", both) == beside
-    assert {(f.severity, f.text) for f in check_members({}, both, ADDRESSES, "3.10", vip="192.0.2.6")} == message
+    assert find_other_vips("192.0.2.6", balancers) == other_vips
+    assert {
+        (finding.severity, finding.text) for finding in check_members({}, balancers, ADDRESSES, "3.10", vip="192.0.2.6")
+    } == message
 
 
 @pytest.mark.parametrize(
-    ("here", "there", "message"),
+    ("lb1_value", "lb2_value", "message"),
     [
         ("virtual_router_id 051", "virtual_router_id 51", ""),
         ("advert_int 1.0", "priority 9", ""),
@@ -143,32 +145,32 @@ def test_a_second_vip_is_watched_if_it_is_of_ipv4(
         ("}\nglobal_defs {\nvrrp_version 3", "version 3\nadvert_int 2", ""),
     ],
 )
-def test_balancers_are_compared_as_keepalived_compares_them(here: str, there: str, message: str) -> None:
+def test_balancers_are_compared_as_keepalived_compares_them(lb1_value: str, lb2_value: str, message: str) -> None:
     """VRRP 3 knows no passwords, and a backup takes the master's interval."""
     text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
-    both = {
+    balancers = {
         name: [file("keepalived.conf", text.format(host_values))]
-        for name, host_values in (("lb1", here), ("lb2", there))
+        for name, host_values in (("lb1", lb1_value), ("lb2", lb2_value))
     }
 
-    found = [f.text for f in check_members({}, both, ADDRESSES, "3.10")]
-    assert found == ([f"{message} (instances a, a), so both balancers will hold the VIP"] if message else [])
+    messages = [finding.text for finding in check_members({}, balancers, ADDRESSES, "3.10")]
+    assert messages == ([f"{message} (instances a, a), so both balancers will hold the VIP"] if message else [])
 
 
 def test_password_in_an_unavailable_file_counts_as_set() -> None:
     text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
-    both = {
+    balancers = {
         name: [file("keepalived.conf", text.format(host_values))]
         for name, host_values in (("lb1", INCLUDED), ("lb2", AUTH.format("PASS", 1)))
     }
 
-    (found,) = check_members({}, both, ADDRESSES, "3.10")
+    (finding,) = check_members({}, balancers, ADDRESSES, "3.10")
 
-    assert found.text.startswith("the passwords differ (auth_pass; instances a, a)")
+    assert finding.text.startswith("the passwords differ (auth_pass; instances a, a)")
 
 
 @pytest.mark.parametrize(
-    ("of_script", "tracked", "state", "warned"),
+    ("script_settings", "tracked", "state", "warned"),
     [
         ("weight 2", "chk", "BACKUP", True),
         ("weight -20", "chk", "BACKUP", True),
@@ -179,18 +181,18 @@ def test_password_in_an_unavailable_file_counts_as_set() -> None:
         ("weight 2", "chk", "MASTER", False),
     ],
 )
-def test_weight_with_nopreempt_is_reported(of_script: str, tracked: str, state: str, warned: bool) -> None:
+def test_weight_with_nopreempt_is_reported(script_settings: str, tracked: str, state: str, warned: bool) -> None:
     """``state MASTER`` cancels nopreempt, and a weight of 0 counts as none."""
-    text = FOR_BOTH.replace("{ chk }", f"{{ {tracked} }}").replace('alive.sh" }', f'alive.sh"\n{of_script}\n}}')
-    both = {name: [file("keepalived.conf", text.replace("BACKUP", state))] for name in ADDRESSES}
-    found = [f for f in check_members({}, both, ADDRESSES, "3.10") if "nopreempt" in f.text]
+    text = FOR_BOTH.replace("{ chk }", f"{{ {tracked} }}").replace('alive.sh" }', f'alive.sh"\n{script_settings}\n}}')
+    balancers = {name: [file("keepalived.conf", text.replace("BACKUP", state))] for name in ADDRESSES}
+    findings = [finding for finding in check_members({}, balancers, ADDRESSES, "3.10") if "nopreempt" in finding.text]
 
-    assert [f.severity for f in found] == [WARNING] * warned
-    assert all("cannot move the VIP" in f.text for f in found)
+    assert [finding.severity for finding in findings] == [WARNING] * warned
+    assert all("cannot move the VIP" in finding.text for finding in findings)
 
 
 @pytest.mark.parametrize(
-    ("globals_", "own", "deaf"),
+    ("global_defs", "instance", "expected"),
     [
         ("vrrp_strict", "priority 100", "vrrp_strict"),
         ("vrrp_strict", "priority 100\naccept", "vrrp_strict"),
@@ -201,14 +203,14 @@ def test_weight_with_nopreempt_is_reported(of_script: str, tracked: str, state: 
         ("", "priority 100", ""),
     ],
 )
-def test_vrrp_strict_is_reported_as_blocking_clients(globals_: str, own: str, deaf: str) -> None:
+def test_vrrp_strict_is_reported_as_blocking_clients(global_defs: str, instance: str, expected: str) -> None:
     """The line comes from keepalived's sample configuration."""
-    text = f"global_defs {{\n{globals_}\n}}\nvrrp_instance a {{\n{own}\nvirtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+    text = f"global_defs {{\n{global_defs}\n}}\nvrrp_instance a {{\n{instance}\nvirtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     files = [file("keepalived.conf", text)]
 
-    message = [f.text for f in check_members({}, {"lb1": files}, ADDRESSES, "3.10")]
-    assert message == [f"{deaf} makes a drop packets that clients send to its VIPs"] * bool(deaf)
-    assert (f": {deaf} (the VIP's holder drops" in suspects("connections served", [files])) is bool(deaf)
+    message = [finding.text for finding in check_members({}, {"lb1": files}, ADDRESSES, "3.10")]
+    assert message == [f"{expected} makes a drop packets that clients send to its VIPs"] * bool(expected)
+    assert (f": {expected} (the VIP's holder drops" in suspects("connections served", [files])) is bool(expected)
 
 
 @pytest.mark.parametrize(
@@ -224,7 +226,7 @@ def test_both_balancers_advertise_the_same_addresses(other: str, differing: str)
     texts = {"lb1": "virtual_ipaddress {\n192.0.2.6\n192.0.2.7\n}", "lb2": other}
     files = {name: [file("keepalived.conf", f"vrrp_instance a {{\n{text}\n}}\n")] for name, text in texts.items()}
 
-    message = [f.text for f in check_members({}, files, ADDRESSES, "3.10")]
+    message = [finding.text for finding in check_members({}, files, ADDRESSES, "3.10")]
     assert [text.partition(" differ in ")[2].partition(":")[0] for text in message] == [differing] * bool(differing)
     diagnosis = suspects("one holder", [*files.values()])
     assert ("virtual_ipaddress { 192.0.2.6 192.0.2.7 } (is inconsistent with the other balancer" in diagnosis) is bool(
@@ -236,10 +238,10 @@ def test_a_peer_and_a_source_may_have_a_prefix_length() -> None:
     text = (
         "vrrp_instance a {{\nunicast_src_ip {}/24\nunicast_peer {{\n{}/24\n}}\nvirtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     )
-    one, two = ADDRESSES.values()
+    first, second = ADDRESSES.values()
     files = {
-        "lb1": [file("keepalived.conf", text.format(one, two))],
-        "lb2": [file("keepalived.conf", text.format(two, one))],
+        "lb1": [file("keepalived.conf", text.format(first, second))],
+        "lb2": [file("keepalived.conf", text.format(second, first))],
     }
 
     assert check_members({}, files, ADDRESSES, "3.10") == []
@@ -264,22 +266,25 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
 
 def test_an_instance_is_known_by_its_own_heading() -> None:
     """The name may be quoted, or share a prefix with other names."""
-    ten, one = (
+    tenth, first = (
         f"vrrp_instance {name} {{\n  advert_int 1\n  virtual_ipaddress {{ 192.0.2.{n} }}\n}}\n"
         for n, name in ((7, "VI_10"), (6, '"VI_1"'))
     )
-    found = instances(ten + one)
+    parsed = instances(tenth + first)
 
-    assert [(i.name, i.line.number, i.vips) for i in found] == [("VI_10", 1, {"192.0.2.7"}), ("VI_1", 5, {"192.0.2.6"})]
+    assert [(instance.name, instance.line.number, instance.vips) for instance in parsed] == [
+        ("VI_10", 1, {"192.0.2.7"}),
+        ("VI_1", 5, {"192.0.2.6"}),
+    ]
 
 
 def test_a_second_instance_of_the_same_name_is_left_out_and_named() -> None:
     text = "vrrp_instance A {\n  virtual_ipaddress { 192.0.2.7 }\n}\n"
     copied = file("keepalived.conf", text + text.replace("2.7", "2.6"))
-    (found,) = check_members({}, {"lb1": [copied]}, ADDRESSES, "3.10")
+    (finding,) = check_members({}, {"lb1": [copied]}, ADDRESSES, "3.10")
 
-    assert [i.vips for i in instances(copied.text)] == [{"192.0.2.7"}]
-    assert (found.line, found.text) == (
+    assert [instance.vips for instance in instances(copied.text)] == [{"192.0.2.7"}]
+    assert (finding.line, finding.text) == (
         4,
         "vrrp_instance A is already defined, so keepalived ignores this block",
     )
@@ -298,21 +303,24 @@ def test_source_address_on_another_network_is_accepted_as_a_peer() -> None:
         check_members(
             {},
             {
-                n: [file("keepalived.conf", text.format(*host_values))]
-                for n, host_values in (("lb1", "34"), ("lb2", "43"))
+                host: [file("keepalived.conf", text.format(*host_values))]
+                for host, host_values in (("lb1", "34"), ("lb2", "43"))
             },
             ADDRESSES,
             "3.10",
         )
         == []
     )
-    (found,) = check_members(
+    (finding,) = check_members(
         {},
-        {n: [file("keepalived.conf", text.format(*host_values))] for n, host_values in (("lb1", "35"), ("lb2", "43"))},
+        {
+            host: [file("keepalived.conf", text.format(*host_values))]
+            for host, host_values in (("lb1", "35"), ("lb2", "43"))
+        },
         ADDRESSES,
         "3.10",
     )
-    assert "unicast_peer of A does not list 10.9.0.4 (lb2)" in found.text
+    assert "unicast_peer of A does not list 10.9.0.4 (lb2)" in finding.text
 
 
 def test_file_copied_from_the_other_host_has_the_wrong_source_address() -> None:
@@ -324,10 +332,12 @@ def test_file_copied_from_the_other_host_has_the_wrong_source_address() -> None:
         "}}\n"
     )
     files = {"lb1": [file("keepalived.conf", text.format(4))], "lb2": [file("keepalived.conf", text.format(3))]}
-    (found,) = check_members({}, files, ADDRESSES, "3.10")
-    message = suspects("one holder", [MemberFiles(of, name, ADDRESSES[name]) for name, of in files.items()])
+    (finding,) = check_members({}, files, ADDRESSES, "3.10")
+    message = suspects(
+        "one holder", [MemberFiles(member_files, name, ADDRESSES[name]) for name, member_files in files.items()]
+    )
 
-    assert (found.line, found.text) == (2, "unicast_src_ip of A is the address of lb1, so peers ignore lb2")
+    assert (finding.line, finding.text) == (2, "unicast_src_ip of A is the address of lb1, so peers ignore lb2")
     assert (
         message.startswith(
             "; see mine/keepalived.conf:2: unicast_src_ip 192.0.2.3 (is inconsistent with the other balancer"
@@ -348,7 +358,7 @@ def test_only_wrong_peers_are_blamed_and_the_message_is_bounded() -> None:
             for name, partner_value in (("lb1", ADDRESSES["lb2"]), ("lb2", ADDRESSES["lb1"]))
         ]
         members = [
-            MemberFiles([one], name, address) for one, (name, address) in zip(files, ADDRESSES.items(), strict=True)
+            MemberFiles([conf], name, address) for conf, (name, address) in zip(files, ADDRESSES.items(), strict=True)
         ]
         return suspects("one holder", members)
 
@@ -402,7 +412,7 @@ def test_conditions_and_parameters_come_before_an_include(
 
     balancers = read_folders.read(tmp_path)[1].balancers
 
-    assert [one.target for one in balancers["lb1"] if one.origin == included] == [place]
+    assert [member_file.target for member_file in balancers["lb1"] if member_file.origin == included] == [place]
     assert [
         name for name, host_values in balancers.items() if find_other_vips("", {name: host_values}) == ("192.0.2.7",)
     ] == hosts
@@ -418,4 +428,4 @@ def test_script_path_may_use_a_parameter_of_an_included_file(tmp_path: Path) -> 
 
     files = read_folders.read(tmp_path)[1].members["lb1"]
 
-    assert [one.target for one in files if one.name == "alive.sh"] == ["/opt/checks/alive.sh"]
+    assert [member_file.target for member_file in files if member_file.name == "alive.sh"] == ["/opt/checks/alive.sh"]

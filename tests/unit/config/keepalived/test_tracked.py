@@ -16,10 +16,13 @@ GROUP = "vrrp_sync_group G {\n  group {\n    A\n    B\n  }\n%s}\n"
 TRACKS = "  track_script {\n    chk\n  }\n"
 
 
-def both(text: str) -> dict[str, MemberFiles]:
+def make_balancer_files(text: str) -> dict[str, MemberFiles]:
     """Return the files of both balancers, with a different value for ``PRIORITY`` in each."""
-    found = {"lb1": text.replace("PRIORITY", "150"), "lb2": text.replace("PRIORITY", "100")}
-    return {n: MemberFiles([file("keepalived.conf", host_text)], n, ADDRESSES[n]) for n, host_text in found.items()}
+    texts = {"lb1": text.replace("PRIORITY", "150"), "lb2": text.replace("PRIORITY", "100")}
+    return {
+        host: MemberFiles([file("keepalived.conf", host_text)], host, ADDRESSES[host])
+        for host, host_text in texts.items()
+    }
 
 
 def instance(name: str, vip: int, more: str = "") -> str:
@@ -35,9 +38,9 @@ def instance(name: str, vip: int, more: str = "") -> str:
 
 
 def read(text: str) -> VrrpInstance:
-    found = read_vrrp(both(text)["lb1"])
-    assert found is not None
-    return found.instances[0]
+    vrrp = read_vrrp(make_balancer_files(text)["lb1"])
+    assert vrrp is not None
+    return vrrp.instances[0]
 
 
 @pytest.mark.parametrize(
@@ -77,16 +80,18 @@ def test_a_weighted_check_is_left_out_in_a_sync_group(
     tracked = read(text).tracked
 
     assert {check: weight for check, (_, weight) in tracked.weights.items()} == weights
-    assert {check: why for check, (_, why) in tracked.ignored.items()} == left_out
+    assert {check: reason for check, (_, reason) in tracked.ignored.items()} == left_out
     assert list(tracked.unknown) == ["chk"] * ("vrrp_script check" in text)
 
 
 def test_ignored_check_gets_a_warning_and_is_blamed_first() -> None:
     text = CHECK.replace("/usr/bin/curl -f http://127.0.0.1/alive", "killall -0 haproxy") + GROUP % ""
-    members = both(text + instance("A", 6, TRACKS) + instance("B", 7, TRACKS))
+    members = make_balancer_files(text + instance("A", 6, TRACKS) + instance("B", 7, TRACKS))
 
-    found = [f for f in check_members({}, members, ADDRESSES, "3.10") if "ignores the check chk" in f.text]
-    assert {(f.line, "is in a sync group" in f.text) for f in found} == {(3, True)}
+    findings = [
+        finding for finding in check_members({}, members, ADDRESSES, "3.10") if "ignores the check chk" in finding.text
+    ]
+    assert {(finding.line, "is in a sync group" in finding.text) for finding in findings} == {(3, True)}
     assert (
         "see mine/keepalived.conf:3: weight -60 (keepalived ignores a weighted check in a sync group or at priority 255"
         in suspects("take-over", [*members.values()])
@@ -95,36 +100,38 @@ def test_ignored_check_gets_a_warning_and_is_blamed_first() -> None:
 
 @pytest.mark.parametrize("tracks", ["  track_script {\n    chek\n  }\n", "  track_script { chek weight 9 }\n"])
 def test_a_misspelt_check_is_blamed_where_it_is_tracked(tracks: str) -> None:
-    message = suspects("take-over", [*both(CHECK + instance("A", 6, tracks)).values()])
+    message = suspects("take-over", [*make_balancer_files(CHECK + instance("A", 6, tracks)).values()])
 
     line = tracks.splitlines()[-2 if tracks.count("\n") > 1 else 0].strip()
     assert f": {line} (no earlier vrrp_script has this name, so keepalived ignores it" in message.partition("), ")[0]
 
 
 def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:
-    members = both(instance("A", 6, TRACKS) + CHECK)
+    members = make_balancer_files(instance("A", 6, TRACKS) + CHECK)
 
-    (found,) = check_members({}, members, ADDRESSES, "3.10")
-    assert (found.line, found.text.partition(" because")[0]) == (8, "keepalived ignores the check chk")
+    (finding,) = check_members({}, members, ADDRESSES, "3.10")
+    assert (finding.line, finding.text.partition(" because")[0]) == (8, "keepalived ignores the check chk")
     assert "keepalived.conf:8: chk (no earlier vrrp_script has this name, so keepalived ignores it" in suspects(
         "take-over", [*members.values()]
     )
 
 
 def test_untracked_check_is_not_blamed() -> None:
-    of_nginx = 'vrrp_script web {\n  script "/etc/keepalived/web.sh"\n  interval 90\n  weight 2\n}\n'
-    members = both(of_nginx + CHECK + instance("A", 6, TRACKS))
+    nginx_check = 'vrrp_script web {\n  script "/etc/keepalived/web.sh"\n  interval 90\n  weight 2\n}\n'
+    members = make_balancer_files(nginx_check + CHECK + instance("A", 6, TRACKS))
     for files in members.values():
         files.append(file("web.sh", "#!/bin/sh\nkillall -0 nginx\n"))
     assert suspects("take-over", [*members.values()]) == ""
 
-    tracked = both(of_nginx + CHECK + instance("A", 6, TRACKS.replace("chk", "web")))
+    tracked = make_balancer_files(nginx_check + CHECK + instance("A", 6, TRACKS.replace("chk", "web")))
     assert "keepalived.conf:4: weight 2 (the weight must be larger" in suspects("take-over", [*tracked.values()])
 
 
 def test_untracked_fast_check_does_not_hide_a_slow_one() -> None:
     slow = CHECK.replace("weight -60", "interval 30")
-    members = both('vrrp_script web {\n  script "/bin/true"\n  interval 1\n}\n' + slow + instance("A", 6, TRACKS))
+    members = make_balancer_files(
+        'vrrp_script web {\n  script "/bin/true"\n  interval 1\n}\n' + slow + instance("A", 6, TRACKS)
+    )
 
     assert (
         "keepalived.conf:7: interval 30 (a failed HAProxy is noticed only after fall times interval, plus timeout"

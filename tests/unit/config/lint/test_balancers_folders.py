@@ -62,12 +62,12 @@ def test_splitting_haproxy_cfg_into_two_files_changes_nothing(data: st.DataObjec
     (text,) = join_haproxy_configs(files)
     assert listens(files).ports == {5672, 8404}
     assert find_backup_servers(text) == {"amqp/a"}
-    assert [(which, seconds) for _, which, seconds in find_idle_timeouts(text)] == [("client", 5), ("server", 10800)]
+    assert [(side, seconds) for _, side, seconds in find_idle_timeouts(text)] == [("client", 5), ("server", 10800)]
 
 
 def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
-    put: dict[str, list[FileToPut]] = {}
-    engine = SimpleNamespace(put=put.__setitem__, holds=lambda *_: True)
+    installed: dict[str, list[FileToPut]] = {}
+    engine = SimpleNamespace(put=installed.__setitem__, holds=lambda *_: True)
     engine.container = lambda _: SimpleNamespace(attrs={"Config": {}})
     members = {"lb1": haproxy("", "global"), "lb2": haproxy("")}
     topology = SimpleNamespace(members=[BalancerSpec(name, name, "192.0.2.1") for name in members])
@@ -77,7 +77,10 @@ def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
 
     bring_up.copy_files(cast(Parts, stack))
 
-    options = {name: next(f.content for f in files if f.path == "/etc/default/haproxy") for name, files in put.items()}
+    options = {
+        name: next(member_file.content for member_file in files if member_file.path == "/etc/default/haproxy")
+        for name, files in installed.items()
+    }
     assert b"EXTRAOPTS='-f /etc/haproxy/conf.d -f /run/rmqha/statistics.cfg'\n" in options["lb1"]
     assert b"EXTRAOPTS='-f /run/rmqha/statistics.cfg'\n" in options["lb2"]
     assert "further='-f /etc/haproxy/conf.d'\n" in script("balancer", members["lb1"])
@@ -85,7 +88,7 @@ def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
 
 
 @pytest.mark.parametrize(
-    ("pattern", "read_"),
+    ("pattern", "expected"),
     [
         ("conf.d/*.conf", "a1 b1 b2"),
         ("/etc/keepalived/conf.d/b?.conf", "b1 b2"),
@@ -94,13 +97,15 @@ def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
         ("conf.d", ""),
     ],
 )
-def test_include_is_resolved_as_keepalived_resolves_it(pattern: str, read_: str) -> None:
+def test_include_is_resolved_as_keepalived_resolves_it(pattern: str, expected: str) -> None:
     names = ("b2", "a1", "b1")
-    more = [file(f"keepalived/conf.d/{name}.conf", f"vrrp_instance {name} {{\n  priority 1\n}}\n") for name in names]
+    included = [
+        file(f"keepalived/conf.d/{name}.conf", f"vrrp_instance {name} {{\n  priority 1\n}}\n") for name in names
+    ]
 
-    vrrp = read_vrrp([file("keepalived/keepalived.conf", f"include {pattern}\n"), *more])
+    vrrp = read_vrrp([file("keepalived/keepalived.conf", f"include {pattern}\n"), *included])
     assert vrrp is not None
-    assert [instance.name for instance in vrrp.instances] == read_.split()
+    assert [instance.name for instance in vrrp.instances] == expected.split()
 
 
 def test_executable_included_file_is_skipped_and_reported() -> None:
@@ -125,16 +130,19 @@ def test_include_without_matches_is_reported(include: str, is_reported: bool) ->
     rabbitmq = file("rabbitmq/rabbitmq.conf", "include more/*.conf\n")
 
     reported = check_members({"rmq1": [rabbitmq]}, {"lb1": [keepalived]}, {}, "3.10")
-    assert [(Path(f.file).name, f.line) for f in reported] == [("rabbitmq.conf", 1), ("keepalived.conf", 1)][
-        : 1 + is_reported
-    ]
-    assert all("so nothing is included" in f.text and f.severity == WARNING for f in reported)
+    assert [(Path(finding.file).name, finding.line) for finding in reported] == [
+        ("rabbitmq.conf", 1),
+        ("keepalived.conf", 1),
+    ][: 1 + is_reported]
+    assert all("so nothing is included" in finding.text and finding.severity == WARNING for finding in reported)
 
 
 def test_pattern_with_too_many_expansions_is_skipped_and_reported() -> None:
     files = [file("keepalived/keepalived.conf", f"include {'{a,b}' * 20}\n")]
 
-    assert [(f.line, f.severity) for f in check_members({}, {"lb1": files}, {}, "3.10")] == [(1, UNCHECKED)]
+    assert [(finding.line, finding.severity) for finding in check_members({}, {"lb1": files}, {}, "3.10")] == [
+        (1, UNCHECKED)
+    ]
 
 
 def test_keepalived_names_an_included_file_by_a_relative_path() -> None:
@@ -142,7 +150,7 @@ def test_keepalived_names_an_included_file_by_a_relative_path() -> None:
     reported = "(conf.d/a.conf: Line 1) Unknown keyword 'x'"
     output = f"@@rmqha begin keepalived\n{reported}\n@@rmqha end keepalived 5\n"
 
-    findings = [str(f) for f in read("balancer", "lb1", output, files) if f.source == "keepalived -t"]
+    findings = [str(finding) for finding in read("balancer", "lb1", output, files) if finding.source == "keepalived -t"]
     assert findings == ["/mine/keepalived/conf.d/a.conf:1: warning: Unknown keyword 'x' [keepalived -t]"]
 
 

@@ -24,7 +24,8 @@ from tests.support.rewritten import file
 )
 def test_typographic_quotes_spaces_and_dashes_are_reported(name: str, line: str, character: str) -> None:
     findings = [
-        (f.line, f.text.partition(" is read")[0]) for f in check_members({}, {"lb1": [file(name, line)]}, {}, "3.10")
+        (finding.line, finding.text.partition(" is read")[0])
+        for finding in check_members({}, {"lb1": [file(name, line)]}, {}, "3.10")
     ]
     assert findings == ([(line.count("\n") + 1, character)] if character else [])
 
@@ -43,7 +44,9 @@ def test_typographic_quotes_spaces_and_dashes_are_reported(name: str, line: str,
 )
 def test_unrendered_template_is_reported(name: str, line: str, is_reported: bool) -> None:
     findings = [
-        f.line for f in check_members({}, {"lb1": [file(name, f"\n{line}\n")]}, {}, "3.10") if "template" in f.text
+        finding.line
+        for finding in check_members({}, {"lb1": [file(name, f"\n{line}\n")]}, {}, "3.10")
+        if "template" in finding.text
     ]
     assert findings == [2] * is_reported
 
@@ -64,6 +67,8 @@ def test_unrendered_template_is_reported(name: str, line: str, is_reported: bool
 def test_text_that_unexpectedly_belongs_to_a_value_is_reported(name: str, text: str, line: str, expected: str) -> None:
     broker = [file(name, f"\n{text}\n", f"/etc/rabbitmq/{name}")]
     findings = [
-        (f.line, f.text) for f in check_members({"rmq1": broker}, {}, {}, line) if "part of the value" in f.text
+        (finding.line, finding.text)
+        for finding in check_members({"rmq1": broker}, {}, {}, line)
+        if "part of the value" in finding.text
     ]
     assert [(number, message.startswith(expected)) for number, message in findings] == ([(2, True)] if expected else [])

@@ -22,7 +22,10 @@ def broker(
     body: dict[str, Any], settings: str = "load_definitions = /etc/rabbitmq/definitions.json"
 ) -> list[ConfigFile]:
     texts = {"rabbitmq.conf": settings, "definitions.json": json.dumps(body)}
-    return [ConfigFile(n, Path("/mine") / n, f"/etc/rabbitmq/{n}", text.encode(), 0o644) for n, text in texts.items()]
+    return [
+        ConfigFile(name, Path("/mine") / name, f"/etc/rabbitmq/{name}", text.encode(), 0o644)
+        for name, text in texts.items()
+    ]
 
 
 @pytest.mark.parametrize(("line", "severity"), [("3.8", WARNING), ("3.12", WARNING), ("3.13", ERROR), ("4.3", ERROR)])
@@ -49,7 +52,7 @@ def test_export_of_a_single_vhost_is_reported_once(line: str, severity: str) -> 
 def test_invalid_user_is_reported(user: dict[str, Any], expected: list[str]) -> None:
     findings = check_importable(file("definitions.json", json.dumps({"users": [user]})), "4.2")
 
-    assert [(f.severity, f.text) for f in findings] == [(ERROR, text) for text in expected]
+    assert [(finding.severity, finding.text) for finding in findings] == [(ERROR, text) for text in expected]
 
 
 def test_policy_needs_a_pattern_but_no_priority() -> None:
@@ -58,7 +61,7 @@ def test_policy_needs_a_pattern_but_no_priority() -> None:
         file("definitions.json", json.dumps({"policies": [policy, {**policy, "pattern": "."}]})), "4.2"
     )
 
-    assert [(f.severity, f.text) for f in findings] == [(ERROR, "policies: p lacks pattern")]
+    assert [(finding.severity, finding.text) for finding in findings] == [(ERROR, "policies: p lacks pattern")]
 
 
 def test_permissions_for_an_undeclared_user_or_vhost_are_reported() -> None:
@@ -68,19 +71,19 @@ def test_permissions_for_an_undeclared_user_or_vhost_are_reported() -> None:
     files = broker({"users": [USER], "vhosts": [{"name": "shop"}], "permissions": permissions})
     findings = check_members({"rmq1": files}, {}, {}, "4.2")
 
-    assert [f.text for f in findings] == [
+    assert [finding.text for finding in findings] == [
         "permissions: user ap is not defined under users, so the import fails",
         "permissions: vhost / is not defined under vhosts, so the import fails",
     ]
-    assert {f.severity for f in findings} == {ERROR}
+    assert {finding.severity for finding in findings} == {ERROR}
 
 
-@pytest.mark.parametrize(("line", "wrong"), [("3.8", 0), ("3.10", 2)])
-def test_the_management_of_3_8_finds_the_default_user_and_vhost(line: str, wrong: int) -> None:
+@pytest.mark.parametrize(("line", "finding_count"), [("3.8", 0), ("3.10", 2)])
+def test_the_management_of_3_8_finds_the_default_user_and_vhost(line: str, finding_count: int) -> None:
     body = {"permissions": [{"user": "guest", "vhost": "/", **ALL}]}
     files = broker(body, "management.load_definitions = /etc/rabbitmq/definitions.json")
 
-    assert len(check_members({"rmq1": files}, {}, {}, line)) == wrong
+    assert len(check_members({"rmq1": files}, {}, {}, line)) == finding_count
 
 
 def test_external_definitions_are_reported_as_unchecked() -> None:

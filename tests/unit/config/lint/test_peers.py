@@ -21,11 +21,11 @@ def broker(number: int, text: str, place: str = "/mine", domain: str = "") -> Me
     return MemberFiles([conf], f"mq{number}", environment=known)
 
 
-def listing(*names: str) -> str:
+def list_peers(*names: str) -> str:
     return "".join(f"cluster_formation.classic_config.nodes.{n} = {name}\n" for n, name in enumerate(names, 1))
 
 
-def preferring(*names: str) -> str:
+def pause_if_all_down(*names: str) -> str:
     listed = "".join(
         f"cluster_partition_handling.pause_if_all_down.nodes.{n} = {name}\n" for n, name in enumerate(names, 1)
     )
@@ -43,11 +43,17 @@ def list_findings(*texts: str, line: str = "4.2", domain: str = "") -> list[tupl
 @pytest.mark.parametrize(
     "texts",
     [
-        (listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"),),
-        (listing("rabbit@mq1"),),
-        (listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq33"),),
-        ("", listing("rabbit@mq1"), listing("rabbit@mq2"), listing("rabbit@mq5"), listing("rabbit@mq1", "rabbit@mq4")),
-        (f"{BACKEND}classic\n{listing('rabbit@mq1')}",),
+        (list_peers("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"),),
+        (list_peers("rabbit@mq1"),),
+        (list_peers("rabbit@mq1", "rabbit@mq2", "rabbit@mq33"),),
+        (
+            "",
+            list_peers("rabbit@mq1"),
+            list_peers("rabbit@mq2"),
+            list_peers("rabbit@mq5"),
+            list_peers("rabbit@mq1", "rabbit@mq4"),
+        ),
+        (f"{BACKEND}classic\n{list_peers('rabbit@mq1')}",),
         (f"{BACKEND}consul",),
         (f"{BACKEND}rabbit_peer_discovery_dns",),
     ],
@@ -58,8 +64,10 @@ def test_valid_peer_list_or_discovery_service_has_no_findings(texts: tuple[str, 
 
 
 def test_list_without_an_existing_peer_is_reported_with_its_line() -> None:
-    good = listing(*(f"rabbit@mq{n}" for n in range(1, 5)))
-    findings = list_findings(good, good, good, good, f"heartbeat = 9\n{listing('rabbit@mq', 'rabbit@mq5')}")
+    valid_list = list_peers(*(f"rabbit@mq{n}" for n in range(1, 5)))
+    findings = list_findings(
+        valid_list, valid_list, valid_list, valid_list, f"heartbeat = 9\n{list_peers('rabbit@mq', 'rabbit@mq5')}"
+    )
 
     text = (
         "rabbit@mq is not a broker of this stack, so a node with this list finds no peer and boots alone; "
@@ -69,10 +77,10 @@ def test_list_without_an_existing_peer_is_reported_with_its_line() -> None:
 
 
 def test_short_node_names_do_not_match_long_ones() -> None:
-    ((line, text),) = list_findings(listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"), domain=".a.org")
+    ((line, text),) = list_findings(list_peers("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"), domain=".a.org")
 
     assert (line, text.partition(",")[0]) == (1, "rabbit@mq1 is not a broker of this stack")
-    assert list_findings(listing("rabbit@mq1.a.org"), domain=".a.org") == []
+    assert list_findings(list_peers("rabbit@mq1.a.org"), domain=".a.org") == []
 
 
 def test_missing_peer_list_is_reported_once() -> None:
@@ -115,7 +123,7 @@ def test_unavailable_discovery_service_is_reported(backend: str, line: str, aske
     ],
 )
 def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], findings: list[tuple[int, str]]) -> None:
-    text = listing("rabbit@mq1", "rabbit@mq2") + preferring(*names)
+    text = list_peers("rabbit@mq1", "rabbit@mq2") + pause_if_all_down(*names)
 
     assert list_findings(text, line="3.10") == [
         (n, f"{text} rabbit@mq1, rabbit@mq2, rabbit@mq3") for n, text in findings
@@ -127,6 +135,6 @@ def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], fin
     "backend", ["classic_config", "classic", "config", "rabbit_peer_discovery_classic_config", "dns"]
 )
 def test_listed_peers_count_under_each_name_of_the_classic_backend(backend):
-    peers = find_peers(broker(1, f"{BACKEND}{backend}\n{listing('rabbit@mq1', 'rabbit@mq2')}"))
+    peers = find_peers(broker(1, f"{BACKEND}{backend}\n{list_peers('rabbit@mq1', 'rabbit@mq2')}"))
 
     assert peers == ([] if backend == "dns" else ["mq1", "mq2"])

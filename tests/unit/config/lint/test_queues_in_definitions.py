@@ -23,11 +23,11 @@ def file(name: str, text: str) -> ConfigFile:
 def body(*queues: tuple[str, str], pattern: str = "") -> str:
     """Return definitions with ``queues``, given by name and type."""
     policy = {"vhost": "/", "name": "p", "pattern": pattern, "definition": {"max-length": 900}}
-    stated = [
+    entries = [
         {"vhost": "/", "name": name, "durable": True, "auto_delete": False, "arguments": {"x-queue-type": kind}}
         for name, kind in queues
     ]
-    return json.dumps({"queues": stated, "policies": [policy] if pattern else []})
+    return json.dumps({"queues": entries, "policies": [policy] if pattern else []})
 
 
 def brokers(count: int, settings: str, definitions: str) -> dict[str, list[ConfigFile]]:
@@ -52,12 +52,12 @@ def test_replicated_queue_must_be_declared_after_the_cluster_has_formed(
     members = brokers(count, settings, body(("events", kind)))
 
     findings = [finding.text for finding in check_members(members, {}, {}, "3.10")]
-    named = suspects("replicas", members.values())
+    message = suspects("replicas", members.values())
 
     assert [text.partition(":")[0] for text in findings] == (["events"] if is_alone else [])
     assert (
         f'definitions.json:1: "x-queue-type": "{kind}" '
-        "(the first broker declares this queue before the others have joined" in named
+        "(the first broker declares this queue before the others have joined" in message
     ) is is_alone
     assert all(f"{HINT}{count} to wait for all brokers" in text for text in findings)
 

@@ -64,12 +64,14 @@ def test_file_content_is_unchanged(tmp_path: Path) -> None:
     assert file.sha256 == hashlib.sha256(raw).hexdigest()
 
 
-@pytest.mark.parametrize(("has", "gets"), [(0o644, 0o644), (0o600, 0o644), (0o755, 0o755), (0o700, 0o755)])
-def test_a_script_keeps_its_executable_bit(tmp_path: Path, has: int, gets: int) -> None:
+@pytest.mark.parametrize(
+    ("source_mode", "expected_mode"), [(0o644, 0o644), (0o600, 0o644), (0o755, 0o755), (0o700, 0o755)]
+)
+def test_a_script_keeps_its_executable_bit(tmp_path: Path, source_mode: int, expected_mode: int) -> None:
     write(tmp_path, check_dot_sh="#!/bin/sh\n")
-    (tmp_path / "check.sh").chmod(has)
+    (tmp_path / "check.sh").chmod(source_mode)
 
-    assert load_member_files([tmp_path], "lb1", "balancer")["check.sh"].mode == gets
+    assert load_member_files([tmp_path], "lb1", "balancer")["check.sh"].mode == expected_mode
 
 
 def test_members_own_file_overrides_the_shared_one(tmp_path: Path) -> None:
@@ -130,8 +132,13 @@ def test_file_is_placed_where_the_configuration_refers_to_it(tmp_path: Path) -> 
         **{"ca_dot_pem": "a", "503_dot_http": "b", "check_dot_sh": "c", "old_dot_pem": "d", "loose_dot_sh": "e"},
     )
 
-    broker = {f.name: f.target for f in load_member_files([tmp_path], "rmq1", "broker").values()}
-    balancer = {f.name: f.target for f in load_member_files([tmp_path], "lb1", "balancer").values()}
+    broker = {
+        member_file.name: member_file.target for member_file in load_member_files([tmp_path], "rmq1", "broker").values()
+    }
+    balancer = {
+        member_file.name: member_file.target
+        for member_file in load_member_files([tmp_path], "lb1", "balancer").values()
+    }
     assert broker["ca.pem"] == "/etc/rabbitmq/tls/ca.pem"
     assert not {"old.pem", "503.http", "check.sh"} & broker.keys()
     assert balancer["503.http"] == "/etc/haproxy/errors/503.http"
@@ -144,7 +151,7 @@ def test_references_are_followed_transitively_and_may_be_circular(tmp_path: Path
     write(tmp_path, keepalived_dot_conf="include /etc/keepalived/vrrp.inc\n", vrrp_dot_inc='script "/opt/x/check"\n')
     write(tmp_path, check="#!/bin/sh\n. /etc/keepalived/vrrp.inc\n")
 
-    assert {f.target for f in load_member_files([tmp_path], "lb1", "balancer").values()} == {
+    assert {member_file.target for member_file in load_member_files([tmp_path], "lb1", "balancer").values()} == {
         "/etc/keepalived/keepalived.conf",
         "/etc/keepalived/vrrp.inc",
         "/opt/x/check",
@@ -154,12 +161,15 @@ def test_references_are_followed_transitively_and_may_be_circular(tmp_path: Path
 def test_file_referenced_at_two_paths_is_placed_at_both(tmp_path: Path) -> None:
     write(tmp_path, haproxy_dot_cfg="a /etc/one/x.pem\nb /etc/two/x.pem\n", x_dot_pem="x")
 
-    found = load_member_files([tmp_path], "lb1", "balancer").values()
-    assert sorted(f.target for f in found if f.name == "x.pem") == ["/etc/one/x.pem", "/etc/two/x.pem"]
+    files = load_member_files([tmp_path], "lb1", "balancer").values()
+    assert sorted(member_file.target for member_file in files if member_file.name == "x.pem") == [
+        "/etc/one/x.pem",
+        "/etc/two/x.pem",
+    ]
 
 
 @pytest.mark.parametrize(
-    ("stated", "crt", "stands"),
+    ("stated", "crt", "target"),
     [
         ("maxconn 9", '"${CERTS}/mq.pem"', "/etc/haproxy/certs/mq.pem"),
         ("setenv OURS /srv/certs", '"${OURS}/mq.pem"', "/srv/certs/mq.pem"),
@@ -167,29 +177,29 @@ def test_file_referenced_at_two_paths_is_placed_at_both(tmp_path: Path) -> None:
         ("maxconn 9", '"/opt/certs/${OTHER-mq}.pem"', "/opt/certs/mq.pem"),
     ],
 )
-def test_certificate_path_may_contain_variables(stated: str, crt: str, stands: str, tmp_path: Path) -> None:
+def test_certificate_path_may_contain_variables(stated: str, crt: str, target: str, tmp_path: Path) -> None:
     write(tmp_path, haproxy_dot_cfg=f"global\n  {stated}\nlisten a\n  bind :5671 ssl crt {crt}\n")
     write(tmp_path, certs__mq_dot_pem="x")
     known = {"CERTS": "/etc/haproxy/certs"}
 
-    found = [*load_member_files([tmp_path], "lb1", "balancer", environment=known).values()]
-    assert [f.target for f in found if f.name == "mq.pem"] == [stands]
-    assert find_missing_certificates(found, environment=known) == ()
+    files = [*load_member_files([tmp_path], "lb1", "balancer", environment=known).values()]
+    assert [member_file.target for member_file in files if member_file.name == "mq.pem"] == [target]
+    assert find_missing_certificates(files, environment=known) == ()
 
 
 def test_definitions_path_may_contain_variables_of_the_broker(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="load_definitions = $(DEFINITIONS)/shop.json\n", shop_dot_json="{}")
 
-    found = load_member_files([tmp_path], "rmq1", "broker", environment={"DEFINITIONS": "/srv/mq"})
-    assert found["shop.json"].target == "/srv/mq/shop.json"
+    files = load_member_files([tmp_path], "rmq1", "broker", environment={"DEFINITIONS": "/srv/mq"})
+    assert files["shop.json"].target == "/srv/mq/shop.json"
 
 
 def test_separate_key_file_of_a_certificate_is_optional(tmp_path: Path) -> None:
     store = "crt-store web\n  crt-base /srv/certs\n  key-base /srv/keys\n  load crt mq.crt key mq.key alias mq\n"
     write(tmp_path, haproxy_dot_cfg=f'{store}listen a\n  bind :5671 ssl crt "@web/mq"\n')
 
-    found = find_missing_certificates([*load_member_files([tmp_path], "lb1", "balancer").values()])
-    assert [one.path for one in found] == ["/srv/certs/mq.crt", "/srv/keys/mq.key"]
+    certificates = find_missing_certificates([*load_member_files([tmp_path], "lb1", "balancer").values()])
+    assert [certificate.path for certificate in certificates] == ["/srv/certs/mq.crt", "/srv/keys/mq.key"]
 
 
 def test_users_script_is_placed_where_the_reference_expects_it(tmp_path: Path) -> None:
@@ -197,7 +207,10 @@ def test_users_script_is_placed_where_the_reference_expects_it(tmp_path: Path) -
     write(first, keepalived_dot_conf='script "/usr/libexec/check.sh"\n', check_dot_sh="old")
     write(second, check_dot_sh="new")
 
-    assert [(f.target, f.content) for f in load_member_files([first, second], "lb1", "balancer").values()][1] == (
+    assert [
+        (member_file.target, member_file.content)
+        for member_file in load_member_files([first, second], "lb1", "balancer").values()
+    ][1] == (
         "/usr/libexec/check.sh",
         b"new",
     )
@@ -247,28 +260,28 @@ def test_shared_file_that_every_member_overrides_is_refused(tmp_path: Path) -> N
 
 def test_files_of_an_absent_role_are_reported_as_untested(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="x", haproxy_dot_cfg="y", keepalived_dot_conf="z")
-    alone = dataclasses.replace(THREE, name="alone", balancers=())
+    without_balancers = dataclasses.replace(THREE, name="alone", balancers=())
 
-    check_folder(tmp_path, alone)
+    check_folder(tmp_path, without_balancers)
     assert describe_untested_files(tmp_path, THREE) == []
-    assert describe_untested_files(tmp_path, alone) == [
+    assert describe_untested_files(tmp_path, without_balancers) == [
         "not tested: haproxy.cfg, keepalived.conf (topology alone has no balancer)"
     ]
 
 
 def test_reference_file_does_not_fill_a_path_that_only_the_user_names(tmp_path: Path) -> None:
-    ours, mine = tmp_path / "ours", tmp_path / "mine"
-    write(ours, keepalived_dot_conf="script /etc/keepalived/check.sh\n", check_dot_sh="ours", x_dot_pem="ours")
-    write(mine, keepalived_dot_conf="script /usr/local/bin/check.sh\n", haproxy_dot_cfg="crt /etc/ssl/x.pem\n")
+    reference, user_folder = tmp_path / "ours", tmp_path / "mine"
+    write(reference, keepalived_dot_conf="script /etc/keepalived/check.sh\n", check_dot_sh="ours", x_dot_pem="ours")
+    write(user_folder, keepalived_dot_conf="script /usr/local/bin/check.sh\n", haproxy_dot_cfg="crt /etc/ssl/x.pem\n")
 
     def places(own: Path | None) -> list[str]:
-        found = load_member_files([ours, mine], "lb1", "balancer", own=own).values()
-        return sorted(file.target for file in found if file.name in ("check.sh", "x.pem"))
+        files = load_member_files([reference, user_folder], "lb1", "balancer", own=own).values()
+        return sorted(file.target for file in files if file.name in ("check.sh", "x.pem"))
 
-    assert places(mine) == ["/etc/keepalived/check.sh"]
+    assert places(user_folder) == ["/etc/keepalived/check.sh"]
     assert places(None) == ["/etc/ssl/x.pem", "/usr/local/bin/check.sh"]
-    write(mine, check_dot_sh="mine")
-    assert "/usr/local/bin/check.sh" in places(mine)
+    write(user_folder, check_dot_sh="mine")
+    assert "/usr/local/bin/check.sh" in places(user_folder)
 
 
 def test_hidden_folders_and_notes_are_ignored(tmp_path: Path) -> None:
@@ -314,11 +327,11 @@ def file(name: str, text: str, folder: Path = MINE, target: str = "") -> ConfigF
 
 
 def test_header_shows_the_origin_of_each_file() -> None:
-    mine, ours = file("haproxy.cfg", ""), file("rabbitmq.conf", "", OURS)
+    user_folder, reference = file("haproxy.cfg", ""), file("rabbitmq.conf", "", OURS)
     split = {
-        "lb1": [mine, file("keepalived.conf", "")],
-        "lb2": [mine, file("keepalived.conf", "", OURS)],
-        "rmq1": [ours],
+        "lb1": [user_folder, file("keepalived.conf", "")],
+        "lb2": [user_folder, file("keepalived.conf", "", OURS)],
+        "rmq1": [reference],
     }
     assert describe_origins(MINE, split) == [
         (
@@ -329,44 +342,44 @@ def test_header_shows_the_origin_of_each_file() -> None:
 
 
 def test_reference_queues_are_imported_only_with_the_reference_definitions(tmp_path: Path) -> None:
-    ours, mine = tmp_path / "ours", tmp_path / "mine"
-    for folder in (ours, mine):
+    reference_folder, user_folder = tmp_path / "ours", tmp_path / "mine"
+    for folder in (reference_folder, user_folder):
         folder.mkdir()
-    (ours / "topology.json").write_text("{}")
-    conf, reference = file("rabbitmq.conf", LOADS, ours), file("definitions.json", "{}", ours)
-    user_file = file("app.json", "{}", mine, target="/etc/rabbitmq/app.json")
-    referring_conf = file("rabbitmq.conf", "load_definitions = /etc/rabbitmq/app.json\n", mine)
-    folders = [ours, mine]
+    (reference_folder / "topology.json").write_text("{}")
+    conf, reference = file("rabbitmq.conf", LOADS, reference_folder), file("definitions.json", "{}", reference_folder)
+    user_file = file("app.json", "{}", user_folder, target="/etc/rabbitmq/app.json")
+    referring_conf = file("rabbitmq.conf", "load_definitions = /etc/rabbitmq/app.json\n", user_folder)
+    folders = [reference_folder, user_folder]
 
     assert loaded_definitions([conf, reference]) == reference
-    assert topology_to_import([ours], None, [[conf, reference]]) == ours / "topology.json"
-    assert topology_to_import(folders, mine, [[conf, reference]]) == ours / "topology.json"
-    assert topology_to_import(folders, mine, [[conf, file("definitions.json", "{}", mine)]]) is None
-    assert topology_to_import(folders, mine, [[conf, reference], [referring_conf, reference, user_file]]) is None
-    assert topology_to_import(folders, mine, [[file("rabbitmq.conf", "", mine), reference]]) is None
-    (mine / "topology.json").write_text("{}")
-    assert topology_to_import(folders, mine, [[conf, user_file]]) == mine / "topology.json"
+    assert topology_to_import([reference_folder], None, [[conf, reference]]) == reference_folder / "topology.json"
+    assert topology_to_import(folders, user_folder, [[conf, reference]]) == reference_folder / "topology.json"
+    assert topology_to_import(folders, user_folder, [[conf, file("definitions.json", "{}", user_folder)]]) is None
+    assert topology_to_import(folders, user_folder, [[conf, reference], [referring_conf, reference, user_file]]) is None
+    assert topology_to_import(folders, user_folder, [[file("rabbitmq.conf", "", user_folder), reference]]) is None
+    (user_folder / "topology.json").write_text("{}")
+    assert topology_to_import(folders, user_folder, [[conf, user_file]]) == user_folder / "topology.json"
 
 
 def test_omitted_reference_files_are_reported(tmp_path: Path) -> None:
-    ours, mine = tmp_path / "ours", tmp_path / "mine"
-    for folder in (ours, mine):
+    reference_folder, user_folder = tmp_path / "ours", tmp_path / "mine"
+    for folder in (reference_folder, user_folder):
         folder.mkdir()
     for name in ("advanced.config", "topology.json"):
-        (ours / name).write_text("{}")
-    conf, reference = file("rabbitmq.conf", LOADS, ours), file("definitions.json", "{}", ours)
-    advanced, user_file = file("advanced.config", "[].", ours), file("definitions.json", "{}", mine)
-    folders, own = [ours, mine], file("rabbitmq.conf", LOADS, mine)
+        (reference_folder / name).write_text("{}")
+    conf, reference = file("rabbitmq.conf", LOADS, reference_folder), file("definitions.json", "{}", reference_folder)
+    advanced, user_file = file("advanced.config", "[].", reference_folder), file("definitions.json", "{}", user_folder)
+    folders, user_conf = [reference_folder, user_folder], file("rabbitmq.conf", LOADS, user_folder)
 
     def message(*files: ConfigFile) -> list[str]:
-        return describe_omitted_files(folders, mine, {"rmq1": files})
+        return describe_omitted_files(folders, user_folder, {"rmq1": files})
 
     assert message(conf, reference, advanced) == []
-    assert message(own, reference) == [
+    assert message(user_conf, reference) == [
         "reference files not used: advanced.config (used only with the reference rabbitmq.conf)"
     ]
     assert message(conf, user_file, advanced) == [
         "reference files not used: topology.json (used only with the reference definitions)"
     ]
-    assert message(own, user_file)[0].count("used only with the reference") == 2
-    assert message(own, reference, file("advanced.config", "[].", mine)) == []
+    assert message(user_conf, user_file)[0].count("used only with the reference") == 2
+    assert message(user_conf, reference, file("advanced.config", "[].", user_folder)) == []

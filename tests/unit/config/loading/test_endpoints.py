@@ -21,7 +21,7 @@ SERVERS = "  server a 192.0.2.1:5672 check\n"
 PAGES = "  server a 192.0.2.1:15672 check\n"
 
 
-def served(*haproxy: str, rabbitmq: str = "") -> Services:
+def read_services(*haproxy: str, rabbitmq: str = "") -> Services:
     brokers = {f"rmq{n}": [make_config_file("rabbitmq.conf", rabbitmq)] for n in (1, 2, 3)}
     balancers: Mapping[str, Sequence[ConfigFile]] = {
         f"lb{n}": [make_config_file("haproxy.cfg", text)] for n, text in enumerate(haproxy, 1)
@@ -71,7 +71,7 @@ def served(*haproxy: str, rabbitmq: str = "") -> Services:
 def test_endpoints_of_the_vip_are_read_from_haproxy(
     haproxy: str, amqp: ServiceEndpoint | None, management: ServiceEndpoint | None
 ) -> None:
-    services = served(haproxy, haproxy)
+    services = read_services(haproxy, haproxy)
     assert (services.amqp_at_vip, services.management_at_vip) == (amqp, management)
 
 
@@ -105,7 +105,7 @@ def test_unused_endpoint_is_reported_with_its_line() -> None:
         "  bind :80\n"
     )
     cfg = "listen mq\n" + SERVERS + "  bind :5672\n  bind 127.0.0.1:5673\n" + more
-    services = served(cfg, cfg)
+    services = read_services(cfg, cfg)
 
     assert services.others == ("port 1883 (/mine/haproxy.cfg:7)",)
     assert format_header_lines(services) == [f"behind the VIP but not tested: {', '.join(services.others)}"]
@@ -120,13 +120,13 @@ def test_management_routed_by_host_name_is_reported_and_not_judged() -> None:
         "  default_backend shop\n"
     )
     ends = "backend ui\n" + PAGES + "backend shop\n  server a 192.0.2.9:80\n"
-    services = served(web + ends + "listen mq\n  bind :5672\n" + SERVERS)
+    services = read_services(web + ends + "listen mq\n  bind :5672\n" + SERVERS)
 
     assert (services.management_at_vip, services.others) == (None, ("port 443 (/mine/haproxy.cfg:3)",))
 
 
 @pytest.mark.parametrize(
-    ("redirect", "is_way"),
+    ("redirect", "is_endpoint"),
     [
         ("redirect scheme https code 301 if !{ ssl_fc }", False),
         ("http-request redirect scheme https unless { ssl_fc }", False),
@@ -136,18 +136,18 @@ def test_management_routed_by_host_name_is_reported_and_not_judged() -> None:
         ("redirect location /cluster/ if { path / }", True),
     ],
 )
-def test_port_that_redirects_to_tls_is_not_an_endpoint(redirect: str, is_way: bool) -> None:
+def test_port_that_redirects_to_tls_is_not_an_endpoint(redirect: str, is_endpoint: bool) -> None:
     ui = "listen ui\n  mode http\n  bind :80\n  bind :443 ssl crt /a.pem\n"
-    assert served(f"{ui}  {redirect}\n{PAGES}").management_at_vip == (
-        ServiceEndpoint(80) if is_way else ServiceEndpoint(443, tls=True)
+    assert read_services(f"{ui}  {redirect}\n{PAGES}").management_at_vip == (
+        ServiceEndpoint(80) if is_endpoint else ServiceEndpoint(443, tls=True)
     )
-    assert served(
+    assert read_services(
         f"frontend f\n{ui[10:]}  default_backend b\nbackend b\n  mode http\n  {redirect}\n{PAGES}"
-    ).management_at_vip == (ServiceEndpoint(80) if is_way else ServiceEndpoint(443, tls=True))
+    ).management_at_vip == (ServiceEndpoint(80) if is_endpoint else ServiceEndpoint(443, tls=True))
 
 
 @pytest.mark.parametrize(
-    ("condition", "is_way"),
+    ("condition", "is_endpoint"),
     [
         ("if { req.ssl_sni -i mq.example.org }", False),
         ("if mine or { path_beg /mq }", False),
@@ -157,11 +157,13 @@ def test_port_that_redirects_to_tls_is_not_an_endpoint(redirect: str, is_way: bo
         ("if mine || TRUE", True),
     ],
 )
-def test_client_that_connects_by_address_takes_the_default_route(condition: str, is_way: bool) -> None:
-    front = f"frontend f\n  bind :443\n  acl mine hdr(host) mq.example.org\n  use_backend ui {condition}\n"
-    services = served(f"{front}  default_backend shop\nbackend ui\n{PAGES}backend shop\n  server a 192.0.2.9:80\n")
+def test_client_that_connects_by_address_takes_the_default_route(condition: str, is_endpoint: bool) -> None:
+    frontend = f"frontend f\n  bind :443\n  acl mine hdr(host) mq.example.org\n  use_backend ui {condition}\n"
+    services = read_services(
+        f"{frontend}  default_backend shop\nbackend ui\n{PAGES}backend shop\n  server a 192.0.2.9:80\n"
+    )
 
-    assert services.management_at_vip == (ServiceEndpoint(443) if is_way else None)
+    assert services.management_at_vip == (ServiceEndpoint(443) if is_endpoint else None)
 
 
 @pytest.mark.parametrize(
@@ -184,8 +186,8 @@ def test_client_that_connects_by_address_takes_the_default_route(condition: str,
 def test_one_frontend_may_choose_the_service_by_the_port(
     choice: str, amqp: ServiceEndpoint, management: ServiceEndpoint | None
 ) -> None:
-    front = f"frontend all\n  bind :5670\n  bind :15670\n  {choice}\n"
-    services = served(f"{front}backend mq\n{SERVERS}backend ui\n{PAGES}")
+    frontend = f"frontend all\n  bind :5670\n  bind :15670\n  {choice}\n"
+    services = read_services(f"{frontend}backend mq\n{SERVERS}backend ui\n{PAGES}")
 
     assert (services.amqp_at_vip, services.management_at_vip) == (amqp, management)
 
@@ -223,16 +225,16 @@ def test_unknown_address_among_brokers_is_judged_as_a_mistake() -> None:
 
 def test_servers_without_a_frontend_are_not_awaited() -> None:
     """An example is the backend of a cluster that the team is about to move to."""
-    front = "frontend mq\n  bind :5672\n  default_backend {}\n"
+    frontend = "frontend mq\n  bind :5672\n  default_backend {}\n"
     ends = "backend old\n  server a 192.0.2.1:5672\nbackend new\n  server-template b 2 mq-new:5672\n"
 
-    def elsewhere(name: str) -> frozenset[str]:
+    def find_unrelated(name: str) -> frozenset[str]:
         return find_unrelated_servers(
-            [make_config_file("haproxy.cfg", front.format(name) + ends)], {}, {"192.0.2.1"}, {5672}
+            [make_config_file("haproxy.cfg", frontend.format(name) + ends)], {}, {"192.0.2.1"}, {5672}
         )
 
-    assert elsewhere("old") == {"new/b1", "new/b2"}
-    assert elsewhere("%[dst_port,map_int(/etc/haproxy/ports.map)]") == frozenset()
+    assert find_unrelated("old") == {"new/b1", "new/b2"}
+    assert find_unrelated("%[dst_port,map_int(/etc/haproxy/ports.map)]") == frozenset()
 
 
 def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
@@ -245,7 +247,7 @@ def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
         "backend web\n"
         "  server a rmq1:5000\n"
     )
-    mine = (
+    config = (
         "listen mq\n"
         "  bind :5672\n"
         "  server a 192.0.2.1:5673\n"
@@ -254,7 +256,7 @@ def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
         "  server a rmq1:15692\n"
         "  server b rmq2:9001\n"
     )
-    files, hosts = [make_config_file("haproxy.cfg", other + mine)], {"rmq1", "rmq2", "192.0.2.1"}
+    files, hosts = [make_config_file("haproxy.cfg", other + config)], {"rmq1", "rmq2", "192.0.2.1"}
 
     assert find_unrelated_servers(files, {}, hosts, {5672}, {15692, 9001}) == {"db/a", "db/b", "web/a"}
 
@@ -267,14 +269,16 @@ def test_expansion_of_a_server_template_is_bounded(count: str, names: int) -> No
 
 
 def test_endpoint_without_a_certificate_is_preferred() -> None:
-    asks = "listen mq\n  bind :5671 ssl crt /a.pem ca-file /ca.pem verify required\n  bind :5673 ssl crt /a.pem\n"
-    assert served(asks + SERVERS).amqp_at_vip == ServiceEndpoint(5673, tls=True)
+    with_client_certificate = (
+        "listen mq\n  bind :5671 ssl crt /a.pem ca-file /ca.pem verify required\n  bind :5673 ssl crt /a.pem\n"
+    )
+    assert read_services(with_client_certificate + SERVERS).amqp_at_vip == ServiceEndpoint(5673, tls=True)
 
 
 def test_bind_with_the_proxy_protocol_is_used_only_if_there_is_no_other() -> None:
-    wants = "listen mq\n" + SERVERS + "  bind :5672 accept-proxy\n"
-    assert served(wants + "  bind :5673\n").amqp_at_vip == ServiceEndpoint(5673)
-    assert served(wants).amqp_at_vip == ServiceEndpoint(5672)
+    with_proxy_protocol = "listen mq\n" + SERVERS + "  bind :5672 accept-proxy\n"
+    assert read_services(with_proxy_protocol + "  bind :5673\n").amqp_at_vip == ServiceEndpoint(5673)
+    assert read_services(with_proxy_protocol).amqp_at_vip == ServiceEndpoint(5672)
 
 
 def test_variables_of_the_balancers_count() -> None:
@@ -289,8 +293,8 @@ def test_variables_of_the_balancers_count() -> None:
 
 
 def test_endpoint_common_to_both_balancers_is_used() -> None:
-    both, one = "listen mq\n  bind *:5680\n" + SERVERS, "listen mq\n  bind *:5672,*:5680\n" + SERVERS
-    assert served(one, both).amqp_at_vip == ServiceEndpoint(5680)
+    one_port, two_ports = "listen mq\n  bind *:5680\n" + SERVERS, "listen mq\n  bind *:5672,*:5680\n" + SERVERS
+    assert read_services(two_ports, one_port).amqp_at_vip == ServiceEndpoint(5680)
 
 
 def test_a_broker_that_speaks_tls_itself_is_passed_through_or_wrapped_by_haproxy() -> None:
@@ -298,14 +302,14 @@ def test_a_broker_that_speaks_tls_itself_is_passed_through_or_wrapped_by_haproxy
     passed = "listen mq\n  bind *:5671\n  server a 192.0.2.1:5671 check\n"
     wrapped = "listen mq\n  bind *:5672\n  default-server ssl verify none\n  server a 192.0.2.1:5671 check\n"
 
-    assert served(passed, rabbitmq=conf).amqp_at_vip == ServiceEndpoint(5671, tls=True)
-    assert served(wrapped, rabbitmq=conf).amqp_at_vip == ServiceEndpoint(5672)
-    assert served(passed, rabbitmq=conf).amqp == ServiceEndpoint(5671, tls=True)
+    assert read_services(passed, rabbitmq=conf).amqp_at_vip == ServiceEndpoint(5671, tls=True)
+    assert read_services(wrapped, rabbitmq=conf).amqp_at_vip == ServiceEndpoint(5672)
+    assert read_services(passed, rabbitmq=conf).amqp == ServiceEndpoint(5671, tls=True)
 
 
 def test_a_server_at_amqps_usual_port_counts_where_the_brokers_listen_elsewhere() -> None:
     wrong = "listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:80\n" + PAGES
-    services = served(wrong, rabbitmq="listeners.tcp.default = 5673\n")
+    services = read_services(wrong, rabbitmq="listeners.tcp.default = 5673\n")
 
     assert (services.amqp, services.amqp_at_vip, services.management_at_vip) == (
         ServiceEndpoint(5673),
@@ -315,7 +319,7 @@ def test_a_server_at_amqps_usual_port_counts_where_the_brokers_listen_elsewhere(
 
 
 def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
-    services = served("listen ui\n  bind *:15672\n" + PAGES, rabbitmq="management.path_prefix = /mq/\n")
+    services = read_services("listen ui\n  bind *:15672\n" + PAGES, rabbitmq="management.path_prefix = /mq/\n")
 
     assert services.management.url("192.0.2.1") == "http://192.0.2.1:15672/mq"
     assert services.management_at_vip == services.management
@@ -363,21 +367,21 @@ def test_a_broker_listens_where_its_settings_say(
 
 def test_port_setting_overrides_the_port_variable() -> None:
     env = ConfigFile("rabbitmq-env.conf", Path("e"), BROKER_TARGETS["rabbitmq-env.conf"], b"NODE_PORT=5673\n", 0o644)
-    stated = make_config_file("rabbitmq.conf", "listeners.tcp.default = 5680\n")
+    conf = make_config_file("rabbitmq.conf", "listeners.tcp.default = 5680\n")
 
     assert read_listeners([env]).amqp == (ServiceEndpoint(5673),)
     assert read_listeners([env], {"RABBITMQ_NODE_PORT": "5674"}).amqp == (ServiceEndpoint(5674),)
-    assert read_listeners([env, stated]).amqp == (ServiceEndpoint(5680),)
+    assert read_listeners([env, conf]).amqp == (ServiceEndpoint(5680),)
 
 
 def test_variable_that_binds_all_brokers_to_loopback_is_refused() -> None:
-    alone = {"RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1"}
+    on_loopback = {"RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1"}
 
     with pytest.raises(
         UserInputError, match=r"AMQP address from RABBITMQ_NODE_IP_ADDRESS in the Compose file: got 127\.0\.0\.1"
     ):
-        find_services({"a": [], "b": []}, {}, None, {"a": alone, "b": alone})
-    assert read_listeners([make_config_file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (
+        find_services({"a": [], "b": []}, {}, None, {"a": on_loopback, "b": on_loopback})
+    assert read_listeners([make_config_file("rabbitmq.conf", "listeners.tcp.1 = 5680")], on_loopback).amqp == (
         ServiceEndpoint(5680),
     )
     assert read_listeners([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (ServiceEndpoint(5672),)
@@ -404,7 +408,7 @@ def test_brokers_that_admit_no_client_are_refused_with_the_line(conf: str, line:
 
 def test_bind_that_requires_a_certificate_is_used_if_there_is_no_other() -> None:
     cfg = "listen mq\n  bind *:5671 ssl crt /a.pem ca-file /ca.pem verify required\n" + SERVERS
-    assert served(cfg).amqp_at_vip == ServiceEndpoint(5671, tls=True)
+    assert read_services(cfg).amqp_at_vip == ServiceEndpoint(5671, tls=True)
 
 
 def with_two_vips(folder: Path, amqp: str, management: str = ":15672") -> Services:
@@ -420,10 +424,10 @@ def test_bind_on_another_vip_is_reported_and_not_judged(tmp_path: Path) -> None:
     assert services.others == (f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",)
 
 
-@pytest.mark.parametrize("besides", ["", ",127.0.0.1:5672"])
-def test_amqp_at_another_vip_alone_is_refused_with_the_label(besides: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("other_lines", ["", ",127.0.0.1:5672"])
+def test_amqp_at_another_vip_alone_is_refused_with_its_address(other_lines: str, tmp_path: Path) -> None:
     with pytest.raises(UserInputError, match=r"haproxy\.cfg:2: .*a different VIP.*'vip: 198\.18\.40\.47' in"):
-        with_two_vips(tmp_path, f"198.18.40.47:5672{besides}")
+        with_two_vips(tmp_path, f"198.18.40.47:5672{other_lines}")
 
 
 def test_amqp_at_a_balancers_own_address_is_left_to_the_run(tmp_path: Path) -> None:
@@ -431,7 +435,7 @@ def test_amqp_at_a_balancers_own_address_is_left_to_the_run(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("server", "bind", "way"),
+    ("server", "bind", "expected"),
     [
         ("abnsz@in", "abnsz@in", ServiceEndpoint(5670)),
         ("abns@in send-proxy-v2", "abns@in accept-proxy", ServiceEndpoint(5670)),
@@ -446,11 +450,13 @@ def test_amqp_at_a_balancers_own_address_is_left_to_the_run(tmp_path: Path) -> N
         ("abns@in", "abns@in\n  disabled", None),
     ],
 )
-def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: ServiceEndpoint | None) -> None:
+def test_a_chain_of_proxies_is_followed(server: str, bind: str, expected: ServiceEndpoint | None) -> None:
     inner = f"frontend inner\n  bind {bind}\n  default_backend mq\nbackend mq\n{SERVERS}"
-    services = served(f"listen outer\n  bind :5670\n  server s {server}\n{inner}listen ui\n  bind :15672\n{PAGES}")
+    services = read_services(
+        f"listen outer\n  bind :5670\n  server s {server}\n{inner}listen ui\n  bind :15672\n{PAGES}"
+    )
 
-    assert services.amqp_at_vip == way
+    assert services.amqp_at_vip == expected
 
 
 def test_intermediate_proxy_needs_no_health_check() -> None:

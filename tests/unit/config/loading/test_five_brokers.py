@@ -29,14 +29,16 @@ NODES = [f"rabbit@{service}.five.example" for service in SERVICES]
 @pytest.fixture(scope="module")
 def files() -> Configuration:
     compose = yaml.safe_load((EXAMPLE / "compose.yaml").read_text(encoding="utf-8"))
-    own = EXAMPLE / "config"
-    return read_configuration(from_compose(compose, "five"), [shipped.compose_folder() / "reference", own], own)
+    config_folder = EXAMPLE / "config"
+    return read_configuration(
+        from_compose(compose, "five"), [shipped.compose_folder() / "reference", config_folder], config_folder
+    )
 
 
 def test_example_is_accepted_without_findings(files: Configuration) -> None:
     validate_files(files)
-    hosts = {b.service: b.hostname for b in files.topology.balancers}
-    addresses = {b.service: b.address for b in files.topology.balancers}
+    hosts = {balancer.service: balancer.hostname for balancer in files.topology.balancers}
+    addresses = {balancer.service: balancer.address for balancer in files.topology.balancers}
 
     assert check_members(files.brokers, files.balancers, addresses, "3.10", hosts, files.topology.vip or "") == []
     assert (files.services.amqp.port, files.services.front.port, files.services.others) == (5673, 5672, ())
@@ -78,12 +80,12 @@ def test_scenarios_of_exactly_three_brokers_are_left_out_with_the_reason(files: 
 
 def test_isolating_one_broker_keeps_the_links_of_the_other_four() -> None:
     world = World(size=5)
-    alone, *others = world.nodes
-    fault = isolated(world.cluster, world.links, alone)
+    victim, *others = world.nodes
+    fault = isolated(world.cluster, world.links, victim)
     fault.inject()
 
     cut = {link for link in world.links.all if not link.is_clear()}
-    assert cut == {link for link in world.links.all if alone in (link.source, link.target)}
+    assert cut == {link for link in world.links.all if victim in (link.source, link.target)}
     assert (len(cut), len(world.links.all)) == (8, 20)
     fault.heal()
     pair_cut(world.cluster, world.links, others[0], others[3]).inject()

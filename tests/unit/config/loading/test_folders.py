@@ -33,7 +33,7 @@ def write(folder: Path, files: Mapping[str, str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("role", "files", "stand"),
+    ("role", "files", "expected"),
     [
         ("broker", {"conf.d/10-a.conf": "heartbeat = 20", "conf.d/x.bak": ""}, "/etc/rabbitmq/conf.d/10-a.conf"),
         (
@@ -157,27 +157,34 @@ def write(folder: Path, files: Mapping[str, str]) -> None:
     ],
 )
 def test_file_is_placed_where_its_program_reads_it(
-    role: str, files: dict[str, str], stand: str, tmp_path: Path
+    role: str, files: dict[str, str], expected: str, tmp_path: Path
 ) -> None:
     write(tmp_path, files)
 
-    assert sorted(file.target for file in load_member_files([tmp_path], "x1", role).values()) == sorted(stand.split())
+    assert sorted(file.target for file in load_member_files([tmp_path], "x1", role).values()) == sorted(
+        expected.split()
+    )
 
 
 def test_program_folder_is_not_confused_with_another_path_of_its_name(tmp_path: Path) -> None:
     write(tmp_path, {"rabbitmq/rabbitmq.conf": "log.dir = /var/log/rabbitmq"})
 
-    assert [f.target for f in load_member_files([tmp_path], "x1", "broker").values()] == ["/etc/rabbitmq/rabbitmq.conf"]
+    assert [file.target for file in load_member_files([tmp_path], "x1", "broker").values()] == [
+        "/etc/rabbitmq/rabbitmq.conf"
+    ]
 
 
 def test_files_of_a_shared_folder_are_assigned_by_their_syntax(tmp_path: Path) -> None:
-    ours = {"conf.d/10-rabbit.conf": "# ours\nheartbeat = 20\n", "conf.d/20-nothing.conf": "# heartbeat = 0\n"}
+    reference_files = {
+        "conf.d/10-rabbit.conf": "# ours\nheartbeat = 20\n",
+        "conf.d/20-nothing.conf": "# heartbeat = 0\n",
+    }
     user_config = {
         "conf.d/a.conf": VRRP,
         "conf.d/auth.conf": "auth_type PASS\n",
         "conf.d/b.conf": f"include auth.conf\n{VRRP}",
     }
-    write(tmp_path, {"lb1/keepalived.conf": "include conf.d/*.conf\n", **ours, **user_config})
+    write(tmp_path, {"lb1/keepalived.conf": "include conf.d/*.conf\n", **reference_files, **user_config})
     check_folder(tmp_path, STACK)
 
     files = load_members(STACK, [tmp_path], None)
@@ -192,11 +199,11 @@ def test_files_of_a_shared_folder_are_assigned_by_their_syntax(tmp_path: Path) -
 
 
 def test_a_mistake_in_a_brokers_file_is_left_to_the_broker(tmp_path: Path) -> None:
-    ours, mine = tmp_path / "ours", tmp_path / "mine"
-    write(ours, {"lb1/keepalived.conf": VRRP, "rabbitmq.conf": "heartbeat = 20\n"})
-    write(mine, {"conf.d/a.conf": "heartbeat 20\n"})
+    reference, user_folder = tmp_path / "ours", tmp_path / "mine"
+    write(reference, {"lb1/keepalived.conf": VRRP, "rabbitmq.conf": "heartbeat = 20\n"})
+    write(user_folder, {"conf.d/a.conf": "heartbeat 20\n"})
 
-    loaded = load_member_files([ours, mine], "rmq2", "broker", own=mine).values()
+    loaded = load_member_files([reference, user_folder], "rmq2", "broker", own=user_folder).values()
     assert [file.target for file in loaded] == ["/etc/rabbitmq/conf.d/a.conf"]
 
 
@@ -217,7 +224,7 @@ def test_members_own_files_extend_and_override_the_shared_ones(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(
-    ("user_config", "stay"),
+    ("user_config", "expected"),
     [
         ("conf.d/a.conf", "a.conf enabled_plugins"),
         ("rabbitmq.config", "enabled_plugins rabbitmq.config"),
@@ -226,14 +233,17 @@ def test_members_own_files_extend_and_override_the_shared_ones(tmp_path: Path) -
         ("conf.d/vrrp.conf", "advanced.config enabled_plugins rabbitmq.conf"),
     ],
 )
-def test_reference_settings_are_not_added_to_the_users(user_config: str, stay: str, tmp_path: Path) -> None:
-    ours, mine = tmp_path / "ours", tmp_path / "mine"
-    write(ours, {"rabbitmq.conf": "", "advanced.config": "[].", "enabled_plugins": "[]."})
-    write(mine, {user_config: VRRP if "vrrp" in user_config else "heartbeat = 20"})
+def test_reference_settings_are_not_added_to_the_users(user_config: str, expected: str, tmp_path: Path) -> None:
+    reference, user_folder = tmp_path / "ours", tmp_path / "mine"
+    write(reference, {"rabbitmq.conf": "", "advanced.config": "[].", "enabled_plugins": "[]."})
+    write(user_folder, {user_config: VRRP if "vrrp" in user_config else "heartbeat = 20"})
 
     assert (
-        sorted(file.name for file in load_member_files([ours, mine], "rmq2", "broker", own=mine).values())
-        == stay.split()
+        sorted(
+            file.name
+            for file in load_member_files([reference, user_folder], "rmq2", "broker", own=user_folder).values()
+        )
+        == expected.split()
     )
 
 
@@ -284,13 +294,13 @@ def test_a_large_folder_is_read_in_time(tmp_path: Path) -> None:
     write(tmp_path, {"haproxy.cfg": "\n".join(f"crt /etc/haproxy/c{n % 50}/{n}.pem" for n in range(1900))})
     write(tmp_path, {f"c{n % 50}/{n}.pem": "" for n in range(1900)})
 
-    begun = time.process_time()
+    started_at = time.process_time()
     assert find_unused_files(tmp_path) == []
-    assert time.process_time() - begun < 20
+    assert time.process_time() - started_at < 20
 
 
 @pytest.mark.parametrize(
-    ("pattern", "stands_for"),
+    ("pattern", "expansions"),
     [
         ("a", ["a"]),
         ("a{b,c}", ["ab", "ac"]),
@@ -298,8 +308,8 @@ def test_a_large_folder_is_read_in_time(tmp_path: Path) -> None:
         ("{a", ["{a"]),
     ],
 )
-def test_braces_in_a_pattern_are_expanded(pattern: str, stands_for: list[str]) -> None:
-    assert expand_braces(pattern) == stands_for
+def test_braces_in_a_pattern_are_expanded(pattern: str, expansions: list[str]) -> None:
+    assert expand_braces(pattern) == expansions
 
 
 def test_wildcard_matches_within_one_path_component() -> None:

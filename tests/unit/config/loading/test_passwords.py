@@ -129,8 +129,8 @@ def test_white_space_comments_order_and_encoding_hide_no_password(
 
 def test_reference_defines_no_password() -> None:
     for member, role in (("rmq1", "broker"), ("lb1", "balancer")):
-        stated = extract_secrets(load_member_files([REFERENCE], member, role).values())
-        assert all(value.startswith("${STATS_PASSWORD") for value in stated)
+        secrets = extract_secrets(load_member_files([REFERENCE], member, role).values())
+        assert all(value.startswith("${STATS_PASSWORD") for value in secrets)
 
 
 def test_a_stated_password_is_masked_as_a_whole_word() -> None:

@@ -25,11 +25,13 @@ def configure_check(command):
     ids=["not named", "named by keepalived", "named by a script", "the user's own", "the reference's keepalived.conf"],
 )
 def test_reference_script_is_collected_only_if_it_is_named(tmp_path, files, scripts):
-    own = tmp_path / "mine"
-    (own / "lb1").mkdir(parents=True)
+    user_folder = tmp_path / "mine"
+    (user_folder / "lb1").mkdir(parents=True)
     for name, text in files.items():
-        (own / name).write_text(text)
+        (user_folder / name).write_text(text)
 
-    collected = load_member_files([shipped.compose_folder() / "reference", own], "lb1", "balancer", own=own)
+    collected = load_member_files(
+        [shipped.compose_folder() / "reference", user_folder], "lb1", "balancer", own=user_folder
+    )
 
     assert sorted(file.short_origin for file in collected.values() if file.is_script) == scripts

@@ -52,7 +52,9 @@ def test_proxy_header_is_sent_only_directly_to_brokers_that_expect_it():
 
 @pytest.mark.parametrize(("host", "expected"), [("", {LB, VIP}), (VIP, {VIP}), ("127.0.0.1", set())])
 def test_header_goes_to_the_addresses_of_a_bind_that_accepts_it(host, expected):
-    assert read(haproxy=make_haproxy_cfg(f"{host}:5672 accept-proxy")).expect_proxy == {(one, 5672) for one in expected}
+    assert read(haproxy=make_haproxy_cfg(f"{host}:5672 accept-proxy")).expect_proxy == {
+        (address, 5672) for address in expected
+    }
 
 
 def test_ca_is_added_to_all_verifiers_only_if_a_certificate_is_required():
@@ -61,9 +63,9 @@ def test_ca_is_added_to_all_verifiers_only_if_a_certificate_is_required():
     )
     assert read(OPTIONAL).trust_files == {}
     assert read(TLS).trust_files.keys() == {"mq1", "mq2"}
-    found = read(OPTIONAL, required + " server b mq2:5671 ssl verify required ca-file brokers.pem\n").trust_files
-    assert [(one.path, one.is_crl) for one in found["lb"]] == [("/ssl/ca.pem", False), ("/ssl/r.pem", True)]
-    assert [one.path for one in found["mq1"]] == ["/ca.pem"]
+    trust_files = read(OPTIONAL, required + " server b mq2:5671 ssl verify required ca-file brokers.pem\n").trust_files
+    assert [(file.path, file.is_crl) for file in trust_files["lb"]] == [("/ssl/ca.pem", False), ("/ssl/r.pem", True)]
+    assert [file.path for file in trust_files["mq1"]] == ["/ca.pem"]
 
 
 @pytest.mark.parametrize(
@@ -95,7 +97,7 @@ def test_misspelt_name_among_known_ones_is_left_to_the_scenarios():
     ],
 )
 def test_obstacle_is_named_once(rabbitmq, haproxy, position):
-    assert [one.position for one in read(rabbitmq, haproxy).obstacles] == [f"mine/{position}"]
+    assert [obstacle.position for obstacle in read(rabbitmq, haproxy).obstacles] == [f"mine/{position}"]
 
 
 def test_revocation_check_on_an_unused_listener_is_no_obstacle():
@@ -105,4 +107,4 @@ def test_revocation_check_on_an_unused_listener_is_no_obstacle():
 @pytest.mark.parametrize(("condition", "expected"), [("", {LB, VIP}), (" if { src 198.18.7.0/24 }", set())])
 def test_header_goes_to_a_frontend_that_always_expects_it(condition, expected):
     rule = f" tcp-request connection expect-proxy layer4{condition}\n"
-    assert read(haproxy=make_haproxy_cfg(more=rule)).expect_proxy == {(one, 5672) for one in expected}
+    assert read(haproxy=make_haproxy_cfg(more=rule)).expect_proxy == {(address, 5672) for address in expected}

@@ -31,8 +31,8 @@ def file(target: str, text: str | bytes) -> ConfigFile:
 
 
 def places(*files: ConfigFile) -> dict[str, tuple[str, str, int]]:
-    found = read_settings(files).values
-    return {key: (one.value, one.file.name, one.line) for key, one in found.items()}
+    values = read_settings(files).values
+    return {key: (setting.value, setting.file.name, setting.line) for key, setting in values.items()}
 
 
 def test_a_later_file_wins_and_the_others_stay() -> None:
@@ -50,10 +50,10 @@ def test_a_later_file_wins_and_the_others_stay() -> None:
 
 def test_an_included_file_counts_where_it_is_included() -> None:
     main = file("rabbitmq.conf", "heartbeat = 1\ncluster_name = a\ninclude more/*.conf # b\nheartbeat = 2\n")
-    more = file("more/x.conf", "heartbeat = 3\ncluster_name = c\ninclude x.conf\n")
+    included = file("more/x.conf", "heartbeat = 3\ncluster_name = c\ninclude x.conf\n")
 
-    assert places(main, more) == {"cluster_name": ("c", "x.conf", 2), "heartbeat": ("2", "rabbitmq.conf", 4)}
-    assert [why for _, _, why in read_settings([main, more]).unparsed] == [
+    assert places(main, included) == {"cluster_name": ("c", "x.conf", 2), "heartbeat": ("2", "rabbitmq.conf", 4)}
+    assert [reason for _, _, reason in read_settings([main, included]).unparsed] == [
         "includes are nested more than 10 levels deep"
     ]
 
@@ -81,13 +81,13 @@ def test_erlangs_arguments_count_where_no_file_says_otherwise(line: str, values:
     assert places(environment) == {key: (value, "rabbitmq-env.conf", 2) for key, value in values.items()}
 
     conf, terms = file("rabbitmq.conf", "heartbeat = 5\n"), file("advanced.config", "[{kernel, [{net_ticktime, 8}]}].")
-    found = places(environment, conf, terms)
-    assert (found["heartbeat"][0], found["net_ticktime"][0]) == ("5", "8")
+    actual = places(environment, conf, terms)
+    assert (actual["heartbeat"][0], actual["net_ticktime"][0]) == ("5", "8")
 
 
 def test_a_tick_time_among_erlangs_arguments_is_not_missed() -> None:
-    stated = file("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99"\n')
-    reported = suspects("partition", [[file("rabbitmq.conf", "heartbeat = 5\n"), stated]])
+    env_file = file("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99"\n')
+    reported = suspects("partition", [[file("rabbitmq.conf", "heartbeat = 5\n"), env_file]])
 
     assert "net_ticktime is not set" not in reported
     assert (
@@ -108,7 +108,7 @@ def test_value_from_a_separate_file_is_read_and_not_shown() -> None:
     files = [conf, file("secrets/pass", "hunter2x\n")]
 
     assert places(*files)["default_pass"] == ("hunter2x", "rabbitmq.conf", 1)
-    assert [(n, why) for _, n, why in read_settings(files).unparsed] == [
+    assert [(n, reason) for _, n, reason in read_settings(files).unparsed] == [
         (2, "the value is read from /run/x, which is not in the folder")
     ]
     assert "hunter2x" not in suspects("open doors", [files])
@@ -122,7 +122,7 @@ def test_a_value_may_be_a_variable_or_another_setting() -> None:
     )
     settings = read_settings(MemberFiles([conf], environment={"BEAT": "20", "STAGE": "prod", "heartbeat": "1"}))
 
-    assert {key: one.value for key, one in settings.values.items()} == {
+    assert {key: setting.value for key, setting in settings.values.items()} == {
         "heartbeat": "20",
         "cluster_name": "prod-20",
         "a": "$(a)",
@@ -199,9 +199,12 @@ def test_setting_lookups_include_the_classic_file() -> None:
     with pytest.raises(UserInputError, match=r"rabbitmq\.config:2: got 9100"):
         require_distribution_port(files, 25672)
 
-    stated = {(Path(f.file).name, f.line): f.text for f in check_members({"rmq1": files}, {}, {}, "3.10")}
-    assert stated["rabbitmq.config", 12] == "heartbeat is 0, so dead connections are not detected"
-    assert stated["rabbitmq.conf", 0] == "RabbitMQ ignores this file because rabbitmq.config exists"
+    messages = {
+        (Path(finding.file).name, finding.line): finding.text
+        for finding in check_members({"rmq1": files}, {}, {}, "3.10")
+    }
+    assert messages["rabbitmq.config", 12] == "heartbeat is 0, so dead connections are not detected"
+    assert messages["rabbitmq.conf", 0] == "RabbitMQ ignores this file because rabbitmq.config exists"
 
 
 def test_each_file_of_a_folder_of_definitions_is_imported() -> None:
@@ -212,7 +215,9 @@ def test_each_file_of_a_folder_of_definitions_is_imported() -> None:
 
     assert find_imported_definitions(files) == [files[1], files[0]]
     assert all(name in suspects("replicas", [files]) for name in ("defs/1:1: ", "defs/2.json:1: "))
-    assert [Path(f.file).name for f in check_members({"rmq1": [*files, queue]}, {}, {}, "3.10")] == ["2.json"]
+    assert [Path(finding.file).name for finding in check_members({"rmq1": [*files, queue]}, {}, {}, "3.10")] == [
+        "2.json"
+    ]
 
 
 def test_advanced_config_replaces_a_whole_variable() -> None:
@@ -227,7 +232,7 @@ def test_advanced_config_replaces_a_whole_variable() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "why"),
+    ("text", "line", "reason"),
     [
         ("[{rabbit,\n [{heartbeat 0}]}].", 2, "could not be parsed: expected a comma or } before a number"),
         (
@@ -239,11 +244,11 @@ def test_advanced_config_replaces_a_whole_variable() -> None:
         ("", 1, "could not be parsed: expected one list of applications"),
     ],
 )
-def test_unparsable_terms_are_reported(text: str, line: int, why: str) -> None:
+def test_unparsable_terms_are_reported(text: str, line: int, reason: str) -> None:
     (reported,) = check_members({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
 
     assert (reported.file, reported.line, reported.severity) == ("/mine/advanced.config", line, UNCHECKED)
-    assert reported.text.startswith(why)
+    assert reported.text.startswith(reason)
 
 
 def test_only_the_setting_is_quoted_from_a_long_line() -> None:
@@ -302,18 +307,20 @@ def test_formatting_of_the_classic_file_changes_nothing(data: st.DataObject, enc
     gaps = itertools.cycle(data.draw(st.lists(separators("%"), min_size=1, max_size=4)))
     text = "".join(gap + token for gap, token in zip(gaps, tokens, strict=False))
 
-    found = places(file("rabbitmq.config", f"{text}\n".encode(encoding)))
-    assert {key: value for key, (value, _, _) in found.items()} == {"heartbeat": "0", "listeners.tcp.1": "5672"}
+    values = places(file("rabbitmq.config", f"{text}\n".encode(encoding)))
+    assert {key: value for key, (value, _, _) in values.items()} == {"heartbeat": "0", "listeners.tcp.1": "5672"}
 
 
 def test_unsupported_byte_order_mark_is_reported_for_each_file() -> None:
-    stated = check_members({"rmq1": [file("conf.d/a.conf", "\ufeffheartbeat = 20\n")]}, {}, {}, "3.10")
+    findings = check_members({"rmq1": [file("conf.d/a.conf", "\ufeffheartbeat = 20\n")]}, {}, {}, "3.10")
 
-    assert [(Path(f.file).name, f.line, f.severity) for f in stated] == [("a.conf", 1, WARNING)]
+    assert [(Path(finding.file).name, finding.line, finding.severity) for finding in findings] == [
+        ("a.conf", 1, WARNING)
+    ]
 
 
 @pytest.mark.parametrize(
-    ("line", "elsewhere"),
+    ("line", "location"),
     [
         ("CONFIG_FILE=/etc/rabbitmq/cluster", "/etc/rabbitmq/cluster"),
         ('export RABBITMQ_CONFIG_FILES="/opt/mq/conf.d"', "/opt/mq/conf.d"),
@@ -324,11 +331,11 @@ def test_unsupported_byte_order_mark_is_reported_for_each_file() -> None:
         ("# CONFIG_FILE=/opt/a.conf", ""),
     ],
 )
-def test_settings_relocated_by_the_environment_are_reported_as_unchecked(line: str, elsewhere: str) -> None:
-    found = check_members({"rmq1": [file("rabbitmq-env.conf", line)]}, {}, {}, "3.10")
+def test_settings_relocated_by_the_environment_are_reported_as_unchecked(line: str, location: str) -> None:
+    findings = check_members({"rmq1": [file("rabbitmq-env.conf", line)]}, {}, {}, "3.10")
 
-    assert [(reported.severity, reported.text.split(" are not checked")[0]) for reported in found] == (
-        [(UNCHECKED, f"the settings in {elsewhere}")] if elsewhere else []
+    assert [(reported.severity, reported.text.split(" are not checked")[0]) for reported in findings] == (
+        [(UNCHECKED, f"the settings in {location}")] if location else []
     )
 
 
@@ -360,8 +367,8 @@ def test_erlang_arguments_from_compose_and_the_env_file_both_count(line: str, ne
 
 
 def test_compose_variables_count_in_comparison_and_diagnosis() -> None:
-    given = {ARGUMENTS: "-kernel net_ticktime 99 -rabbit heartbeat 20", "RABBITMQ_NODE_PORT": "5673"}
-    broker = MemberFiles([file("rabbitmq.conf", "cluster_name = a\n")], environment=given)
+    environment = {ARGUMENTS: "-kernel net_ticktime 99 -rabbit heartbeat 20", "RABBITMQ_NODE_PORT": "5673"}
+    broker = MemberFiles([file("rabbitmq.conf", "cluster_name = a\n")], environment=environment)
     page = "listen page\n    bind :5672\n    mode http\nlisten mq\n    bind :5673\n    timeout client 50s\n"
     balancer = [ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "/etc/haproxy/haproxy.cfg", page.encode(), 0o644)]
 

@@ -40,8 +40,8 @@ def test_definitions_are_parsed_as_each_series_parses_them(
     for versions, severity in ((("3.8", "3.10"), until_3_10), (("3.11", "3.13", "4.0", "4.3", ""), since_3_11)):
         for version in versions:
             findings = check_importable(definitions, version)
-            assert [f.severity for f in findings] == ([severity] if severity else []), version
-            assert all(f.line == line and expected in f.text for f in findings), findings
+            assert [finding.severity for finding in findings] == ([severity] if severity else []), version
+            assert all(finding.line == line and expected in finding.text for finding in findings), findings
 
 
 @pytest.mark.parametrize(
@@ -51,8 +51,10 @@ def test_definitions_are_parsed_as_each_series_parses_them(
 def test_a_byte_order_mark_is_refused_from_3_11_to_4_2_4(line: str, severity: list[str]) -> None:
     findings = check_importable(file("definitions.json", TEXT.encode("utf-8-sig")), line)
 
-    assert [f.severity for f in findings] == severity
-    assert all(f.line == 1 and "(BOM), which RabbitMQ 3.11 to 4.2.4 reject" in f.text for f in findings)
+    assert [finding.severity for finding in findings] == severity
+    assert all(
+        finding.line == 1 and "(BOM), which RabbitMQ 3.11 to 4.2.4 reject" in finding.text for finding in findings
+    )
 
 
 def test_a_backslash_before_any_letter_stays() -> None:
@@ -61,13 +63,13 @@ def test_a_backslash_before_any_letter_stays() -> None:
 
 
 def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> None:
-    hand = random.Random(1)
+    generator = random.Random(1)
     for _ in range(VARIANT_COUNT):
-        sections = dict(hand.sample(sorted(BODY.items()), len(BODY)))
-        text = json.dumps(sections, indent=hand.choice((None, 1, "\t")), ensure_ascii=hand.random() < 0.5)
-        text = hand.choice(("", "// old: {\n", "/* , ] */")) + text.replace("\n", hand.choice(("\n", "\r\n")))
-        text = text[:-1] + hand.choice(("", ",", " ,\n")) + "}"
-        content = text.encode(hand.choice(("utf-8", "utf-8-sig", "utf-16")))
+        sections = dict(generator.sample(sorted(BODY.items()), len(BODY)))
+        text = json.dumps(sections, indent=generator.choice((None, 1, "\t")), ensure_ascii=generator.random() < 0.5)
+        text = generator.choice(("", "// old: {\n", "/* , ] */")) + text.replace("\n", generator.choice(("\n", "\r\n")))
+        text = text[:-1] + generator.choice(("", ",", " ,\n")) + "}"
+        content = text.encode(generator.choice(("utf-8", "utf-8-sig", "utf-16")))
         assert read_definitions(file("definitions.json", content)) == SECTIONS
 
 
@@ -83,7 +85,7 @@ def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> No
 def test_newer_series_apply_the_default_queue_type(line: str, expected: list[str]) -> None:
     body = {"queues": [{"name": "q", "vhost": "/"}], "exchanges": [{"name": "x", "vhost": "/", "type": "topic"}]}
 
-    assert [f.text for f in check_importable(file("definitions.json", json.dumps(body)), line)] == expected
+    assert [finding.text for finding in check_importable(file("definitions.json", json.dumps(body)), line)] == expected
 
 
 def test_json_that_is_not_an_object_has_no_sections() -> None:

@@ -11,7 +11,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from tests.support.file_variants import ENCODINGS, QUICK, separators
 
 
-def saved(text, encoding="utf-8"):
+def make_definitions_file(text, encoding="utf-8"):
     return ConfigFile("definitions.json", Path("definitions.json"), "", text.encode(encoding), 0o644)
 
 
@@ -22,13 +22,13 @@ def test_key_is_found_in_any_layout(data, name, encoding):
     body = {"users": [{"name": name}], "queues": [{"name": name, "vhost": "/"}, 7, entry]}
     text = "".join(line + data.draw(separators(["//"])) for line in json.dumps(body, indent=1).splitlines())
 
-    line_number = find_entry_line(saved(text, encoding), "queues", entry, "vhost")
+    line_number = find_entry_line(make_definitions_file(text, encoding), "queues", entry, "vhost")
 
     assert line_number == text.partition('"vhost": "here"')[0].count("\n") + 1
 
 
 def test_missing_key_points_at_its_entry_and_a_missing_entry_has_no_line():
-    file = saved('{"queues": [\n{\n"vhost": "/"}]}')
+    file = make_definitions_file('{"queues": [\n{\n"vhost": "/"}]}')
 
     assert find_entry_line(file, "queues", {"vhost": "/"}) == 2
     assert find_entry_line(file, "users", {"vhost": "/"}) == 0

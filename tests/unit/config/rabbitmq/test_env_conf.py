@@ -58,10 +58,10 @@ def test_plain_assignments_are_read(text: str) -> None:
     ],
 )
 def test_value_that_needs_a_shell_is_reported_once_with_its_line(text: str, message: str) -> None:
-    (found,) = check_settings(broker(text))
+    (finding,) = check_settings(broker(text))
 
-    assert (found.place, found.severity) == ("/mine/rabbitmq-env.conf:2", UNCHECKED)
-    assert message in found.text
+    assert (finding.place, finding.severity) == ("/mine/rabbitmq-env.conf:2", UNCHECKED)
+    assert message in finding.text
     assert amqp_ports([broker(text)]) == (5672,)
 
 
@@ -72,9 +72,9 @@ def test_a_port_under_a_condition_may_still_be_set() -> None:
 
 def test_erlangs_arguments_are_read_by_the_same_rules() -> None:
     text = 'T=10\nSERVER_START_ARGS="-kernel net_ticktime $T"\nx && SERVER_START_ARGS="-kernel net_ticktime 99"'
-    found = read_settings(broker(text)).values["net_ticktime"]
+    setting = read_settings(broker(text)).values["net_ticktime"]
 
-    assert (found.value, found.line) == ("10", 2)
+    assert (setting.value, setting.line) == ("10", 2)
 
 
 def test_a_sourced_file_of_the_folder_names_the_node(tmp_path: Path) -> None:

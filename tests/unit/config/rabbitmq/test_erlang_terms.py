@@ -50,13 +50,13 @@ def test_term_is_parsed(text: str, kind: str, expected: str) -> None:
 def test_lists_tuples_and_maps_know_their_lines() -> None:
     terms = parse_terms("%% ours\n{a, [1,\n 2 | b]}.\n#{a => {}}.")
 
-    one = Term(LIST, 2, "", (Term(NUMBER, 2, "1"), Term(NUMBER, 3, "2"), Term(ATOM, 3, "b")))
+    expected_list = Term(LIST, 2, "", (Term(NUMBER, 2, "1"), Term(NUMBER, 3, "2"), Term(ATOM, 3, "b")))
     pair = Term(TUPLE, 4, "", (Term(ATOM, 4, "a"), Term(TUPLE, 4)))
-    assert terms == [Term(TUPLE, 2, "", (Term(ATOM, 2, "a"), one)), Term(MAP, 4, "", (pair,))]
+    assert terms == [Term(TUPLE, 2, "", (Term(ATOM, 2, "a"), expected_list)), Term(MAP, 4, "", (pair,))]
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "why"),
+    ("text", "line", "reason"),
     [
         ("[a,\n b", 2, "expected a comma or ] before the end of the file"),
         ("[a,\n].", 2, "expected a term before ]"),
@@ -72,19 +72,19 @@ def test_lists_tuples_and_maps_know_their_lines() -> None:
         (" " * 1_000_001, 0, "more than 1 MB of Erlang terms"),
     ],
 )
-def test_syntax_error_names_its_line_and_shows_no_password(text: str, line: int, why: str) -> None:
-    with pytest.raises(ErlangSyntaxError) as caught:
+def test_syntax_error_names_its_line_and_shows_no_password(text: str, line: int, reason: str) -> None:
+    with pytest.raises(ErlangSyntaxError) as raised:
         parse_terms(text)
-    assert (caught.value.line, caught.value.why) == (line, why)
+    assert (raised.value.line, raised.value.why) == (line, reason)
 
 
 def test_parsing_takes_linear_time() -> None:
-    def took(times: int) -> float:
-        begun = time.process_time()
+    def time_parsing(times: int) -> float:
+        started_at = time.process_time()
         parse_terms(f"[{','.join(['{rabbit, [{heartbeat, 20}]}'] * times)}].")
-        return time.process_time() - begun
+        return time.process_time() - started_at
 
-    assert took(4000) < 40 * max(took(500), 0.005)
+    assert time_parsing(4000) < 40 * max(time_parsing(500), 0.005)
 
 
 LEAVES = st.one_of(
@@ -95,7 +95,11 @@ LEAVES = st.one_of(
 TOKENS = st.recursive(
     LEAVES,
     lambda inner: st.tuples(st.sampled_from(("[]", "{}")), st.lists(inner, max_size=3)).map(
-        lambda made: [made[0][0], *[t for n, part in enumerate(made[1]) for t in ([","] * bool(n) + part)], made[0][1]]
+        lambda parts: [
+            parts[0][0],
+            *[token for n, part in enumerate(parts[1]) for token in ([","] * bool(n) + part)],
+            parts[0][1],
+        ]
     ),
     max_leaves=12,
 )

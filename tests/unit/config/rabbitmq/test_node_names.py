@@ -54,15 +54,15 @@ def test_node_name_comes_from_the_environment(conf: str, environment: dict[str, 
 
 
 def test_quotes_prefixes_and_comments_change_no_name() -> None:
-    hand = random.Random(1)
+    generator = random.Random(1)
     for _ in range(VARIANT_COUNT):
         parts = [
-            hand.choice((part, f'"{part}"', *(() if "$" in part else (f"'{part}'", f"\\{part}"))))
-            for part in ("bunny", "@", hand.choice(("mq1", "$HOSTNAME", "${HOSTNAME}", "$(hostname -s)")))
+            generator.choice((part, f'"{part}"', *(() if "$" in part else (f"'{part}'", f"\\{part}"))))
+            for part in ("bunny", "@", generator.choice(("mq1", "$HOSTNAME", "${HOSTNAME}", "$(hostname -s)")))
         ]
-        before = hand.choice(("", "  ", "export ", "set -a; ", "X='NODENAME=no' "))
-        behind = hand.choice(("", " ", ";", " ; Y=2", " # was=3"))
-        parts.insert(hand.randrange(4), hand.choice(("", "\\\n")))
+        before = generator.choice(("", "  ", "export ", "set -a; ", "X='NODENAME=no' "))
+        behind = generator.choice(("", " ", ";", " ; Y=2", " # was=3"))
+        parts.insert(generator.randrange(4), generator.choice(("", "\\\n")))
         text = f"# NODENAME=old\n{before}NODENAME={''.join(parts)}{behind}\n"
         assert resolve_node_name(env(text), "mq1", {"HOSTNAME": "mq1"}) == "bunny@mq1", text
 

@@ -22,8 +22,8 @@ def draw_steps(**options):
     item = MagicMock(config=SimpleNamespace(stash={SETTINGS: make_settings(campaign="5", **options), RUN: Mock()}))
     return [
         step
-        for one in draw(1, 100, Episodes(item, Mock(topology=FULL_TOPOLOGY), Mock()).repertoire)
-        for step in one.steps
+        for schedule in draw(1, 100, Episodes(item, Mock(topology=FULL_TOPOLOGY), Mock()).repertoire)
+        for step in schedule.steps
     ]
 
 
@@ -43,7 +43,9 @@ def test_shared_host_gets_no_power_cut():
     assert {*DISK_FAULTS} - {*Repertoire.of(shared, with_disks=True).faults} == {"power-cut"}
 
 
-@pytest.mark.parametrize(("options", "got"), [({}, "no --rmq-campaign"), ({"campaign": "5", "disks": "off"}, "=off")])
-def test_request_needs_a_campaign_and_disks(options, got):
-    with pytest.raises(UserInputError, match=got):
+@pytest.mark.parametrize(
+    ("options", "expected"), [({}, "no --rmq-campaign"), ({"campaign": "5", "disks": "off"}, "=off")]
+)
+def test_request_needs_a_campaign_and_disks(options, expected):
+    with pytest.raises(UserInputError, match=expected):
         make_settings(campaign_disks="1", **options)

@@ -22,17 +22,21 @@ def test_the_seed_decides_the_schedules():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_five_episodes_include_flapping_a_round_of_all_brokers_and_a_long_fault(seed):
-    steps = [one.steps for one in draw(seed, 5)]
+    steps = [episode.steps for episode in draw(seed, 5)]
 
-    assert any(step.repeat > 1 for one in steps for step in one)
-    assert any(step.seconds > 20 for one in steps for step in one)
-    assert any({s.targets for s in one if s.fault == name} >= {*zip(THREE.brokers)} for one in steps for name in FAULTS)
+    assert any(step.repeat > 1 for sequence in steps for step in sequence)
+    assert any(step.seconds > 20 for sequence in steps for step in sequence)
+    assert any(
+        {step.targets for step in sequence if step.fault == name} >= {*zip(THREE.brokers)}
+        for sequence in steps
+        for name in FAULTS
+    )
 
 
 @pytest.mark.parametrize("metric", METRICS)
 def test_the_long_fault_outlasts_the_limits_of_the_reference(metric):
     budgets = Budgets(objectives=Objectives(is_reference=True))
-    lasting = [one.steps for one in draw(1, 300) if one.steps[0].seconds > 20]
+    lasting = [episode.steps for episode in draw(1, 300) if episode.steps[0].seconds > 20]
 
     assert len(lasting) == 60
     assert all(leaves_service(steps, THREE) for steps in lasting)
@@ -40,7 +44,7 @@ def test_the_long_fault_outlasts_the_limits_of_the_reference(metric):
 
 
 def test_a_long_campaign_combines_every_pair_of_faults():
-    episodes = ([Injection(step, step.at, step.end) for step in one.steps] for one in draw(1, 500))
+    episodes = ([Injection(step, step.at, step.end) for step in episode.steps] for episode in draw(1, 500))
 
     assert len(set().union(*map(list_pairs, episodes))) == 91
 
@@ -64,13 +68,13 @@ def test_only_faults_and_roles_of_the_stack_are_drawn(topology, missing, balance
     schedules = draw(3, 200, repertoire)
 
     assert repertoire.balancers == balancers
-    assert {step.fault for one in schedules for step in one.steps} == FAULTS.keys() - missing - {*DISK_FAULTS}
-    assert not any(a.conflicts_with(b) for one in schedules for a, b in itertools.combinations(one.steps, 2))
+    assert {step.fault for episode in schedules for step in episode.steps} == FAULTS.keys() - missing - {*DISK_FAULTS}
+    assert not any(a.conflicts_with(b) for episode in schedules for a, b in itertools.combinations(episode.steps, 2))
 
 
 def test_a_repeated_step_alternates_and_a_heal_precedes_an_injection_at_the_same_time():
     actions = schedule(step("kill", seconds=1.5, repeat=2), step("freeze", at=4.5, seconds=1)).list_actions()
 
-    assert [(one.at, one.is_injection, one.number) for one in actions] == [
+    assert [(action.at, action.is_injection, action.number) for action in actions] == [
         (0, True, 0), (1.5, False, 0), (3, True, 0), (4.5, False, 0), (4.5, True, 1), (5.5, False, 1),
     ]  # fmt: skip

@@ -130,10 +130,10 @@ def test_a_misspelt_check_is_refused_if_the_checks_are_known(tmp_path):
 def test_the_known_checks_are_those_that_an_episode_makes():
     package = Path(__file__).parents[4] / "pytest_rmqha"
     application = "".join(file.read_text() for file in package.glob("stack/applications/*.py"))
-    made = {
+    checks_made = {
         *re.findall(r'"(application_\w+)"', application),
         *(delivery.LOSS, delivery.PHANTOM, delivery.REPEAT, delivery.APPLICATION_LOSS, ordering.ORDER, vip.ONE_HOLDER),
         *(analysis.SERVED, episodes.RECOVERS, episodes.LOGS),
     }
 
-    assert {*CHECKS} == made
+    assert {*CHECKS} == checks_made

@@ -21,7 +21,7 @@ def run(fails, minutes):
 
 
 def has_both(candidate):
-    return {"kill", "isolate"} <= {one.fault for one in candidate.steps}
+    return {"kill", "isolate"} <= {candidate_step.fault for candidate_step in candidate.steps}
 
 
 def test_only_the_steps_and_repetitions_that_matter_remain():

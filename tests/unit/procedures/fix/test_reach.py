@@ -245,5 +245,5 @@ def test_change_that_other_sections_of_haproxy_inherit_is_noticed(setting, doubt
 
     workspace.apply([replace_words(haproxy, number, r"\d+", "9")])
 
-    found = measure_reach(before, workspace.files).doubts
-    assert all(expected in doubt for expected, doubt in zip(doubts, found, strict=True))
+    actual_doubts = measure_reach(before, workspace.files).doubts
+    assert all(expected in doubt for expected, doubt in zip(doubts, actual_doubts, strict=True))

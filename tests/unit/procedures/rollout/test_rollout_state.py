@@ -24,9 +24,9 @@ def queue(**arguments):
     return {"vhost": "shop", "name": "orders", "arguments": arguments}
 
 
-def compare(before, wanted, found):
+def compare(before, wanted, actual):
     return list(
-        map(str, compare_states(*(dict(list_definitions(export)) for export in (before, wanted, found))).differences)
+        map(str, compare_states(*(dict(list_definitions(export)) for export in (before, wanted, actual))).differences)
     )
 
 
@@ -63,7 +63,7 @@ BINDING = {"vhost": "shop", "source": "in", "destination": "orders", "destinatio
 
 
 @pytest.mark.parametrize(
-    ("export", "deleted", "may_go"),
+    ("export", "deleted", "may_be_missing"),
     [
         ({"queues": [queue()]}, (), False),
         ({"queues": [queue()]}, {("shop", "orders")}, True),
@@ -76,20 +76,20 @@ BINDING = {"vhost": "shop", "source": "in", "destination": "orders", "destinatio
         ({"queues": [queue()], "parameters": [OPERATOR_POLICY]}, (), True),
     ],
 )
-def test_only_a_temporary_queue_and_its_binding_may_be_missing(export, deleted, may_go):
+def test_only_a_temporary_queue_and_its_binding_may_be_missing(export, deleted, may_be_missing):
     state = dict(list_definitions({**export, "bindings": [{**BINDING, "arguments": {}}]}))
-    left = {name: one for name, one in state.items() if one["section"] not in ("queues", "bindings")}
+    remaining = {name: entry for name, entry in state.items() if entry["section"] not in ("queues", "bindings")}
 
-    found = compare_states(state, state, left, temporary=find_temporary([state], 300, deleted))
+    differences = compare_states(state, state, remaining, temporary=find_temporary([state], 300, deleted))
 
-    assert len(found.differences) == (0 if may_go else 2)
+    assert len(differences.differences) == (0 if may_be_missing else 2)
 
 
-@pytest.mark.parametrize(("delete_after", "may_go"), [("never", False), ("queue-length", True)])
-def test_a_shovel_that_deletes_itself_is_temporary(delete_after, may_go):
+@pytest.mark.parametrize(("delete_after", "may_be_missing"), [("never", False), ("queue-length", True)])
+def test_a_shovel_that_deletes_itself_is_temporary(delete_after, may_be_missing):
     shovel = {"component": "shovel", "vhost": "shop", "name": "move", "value": {"src-delete-after": delete_after}}
 
-    assert bool(find_temporary([dict(list_definitions({"parameters": [shovel]}))], 300)) == may_go
+    assert bool(find_temporary([dict(list_definitions({"parameters": [shovel]}))], 300)) == may_be_missing
 
 
 class Broker(SimpleNamespace):
@@ -103,9 +103,9 @@ def settings(heartbeat=20, password=1, service="mq1"):
 
 
 def test_a_setting_that_did_not_apply_is_reported_without_its_secret():
-    found = compare_states(settings(), settings(30, 2), settings(), restarted=["mq1"], restored=settings())
+    differences = compare_states(settings(), settings(30, 2), settings(), restarted=["mq1"], restored=settings())
 
-    assert list(map(str, found.differences)) == [
+    assert list(map(str, differences.differences)) == [
         "setting rabbit.default_pass of mq1 has another value",
         "setting rabbit.heartbeat of mq1 has running value 20 instead of 30",
     ]
@@ -114,18 +114,23 @@ def test_a_setting_that_did_not_apply_is_reported_without_its_secret():
 def test_each_broker_is_compared_with_itself():
     old, new = settings(20) | settings(25, service="mq2"), settings(30) | settings(35, service="mq2")
 
-    found = compare_states(old, new, new, restarted=["mq1", "mq2"])
+    differences = compare_states(old, new, new, restarted=["mq1", "mq2"])
 
-    assert (len(found.changed), len(found.same_settings), found.differences, found.unread) == (2, 2, (), ())
+    assert (len(differences.changed), len(differences.same_settings), differences.differences, differences.unread) == (
+        2,
+        2,
+        (),
+        (),
+    )
 
 
 @pytest.mark.parametrize(("restored", "is_varying"), [(1, False), (4, True)])
 def test_a_third_value_is_excused_only_if_the_setting_differs_on_every_boot(restored, is_varying):
-    *states, back = (settings(password=number) for number in (1, 2, 3, restored))
+    *states, rolled_back = (settings(password=number) for number in (1, 2, 3, restored))
 
-    found = compare_states(*states, restarted=["mq1"], restored=back)
+    differences = compare_states(*states, restarted=["mq1"], restored=rolled_back)
 
-    assert (bool(found.varying), bool(found.differences)) == (is_varying, not is_varying)
+    assert (bool(differences.varying), bool(differences.differences)) == (is_varying, not is_varying)
 
 
 def test_a_broker_that_does_not_report_its_settings_is_unread():
@@ -135,9 +140,9 @@ def test_a_broker_that_does_not_report_its_settings_is_unread():
     answering = SimpleNamespace(api=SimpleNamespace(definitions=dict), evaluate=lambda _expression: "refused")
     cluster = SimpleNamespace(any_answering=lambda: answering, nodes=[Broker(service="mq1", evaluate=refuse)])
 
-    found = compare_states(settings(), settings(30), read_state(cluster, ()), restarted=["mq1"])
+    differences = compare_states(settings(), settings(30), read_state(cluster, ()), restarted=["mq1"])
 
-    assert (found.unread, found.differences) == (("mq1",), ())
+    assert (differences.unread, differences.differences) == (("mq1",), ())
 
 
 def test_a_default_password_that_did_not_apply_is_reported():

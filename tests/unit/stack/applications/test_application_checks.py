@@ -73,7 +73,7 @@ class Simulation:
             Counter(consumer, "c", ACK, ORDERS, self.moved[ACK]),
         )
         consumers = (ObservedConsumer(consumer, ORDERS, True),) if self.is_subscribed else ()
-        return Activity(tuple(self.connections), tuple(one for one in counters if one.count), consumers)
+        return Activity(tuple(self.connections), tuple(counter for counter in counters if counter.count), consumers)
 
     def any_answering(self, excluded=()):
         listed = [{"messages": len(self.waiting)}, {"messages": self.dead_letters}]
@@ -117,7 +117,7 @@ def running(fresh):
 
 
 def list_failures(verdicts):
-    return [one.reason for one in verdicts if one.outcome is not Outcome.HELD]
+    return [verdict.reason for verdict in verdicts if verdict.outcome is not Outcome.HELD]
 
 
 def test_a_sound_application_passes_every_check_without_a_long_wait(running):
@@ -148,7 +148,7 @@ def test_an_application_that_does_nothing_is_undecided(fresh):
 
 
 def test_services_with_their_own_credentials_are_recognised_and_judged(fresh):
-    fresh.connections = [replace(one, service="user shop") for one in fresh.connections]
+    fresh.connections = [replace(connection, service="user shop") for connection in fresh.connections]
     fresh.application.learn()
     fresh.is_subscribed = False
     assert "user shop did not subscribe to queue orders again within 20 s after the kill" in list_failures(
@@ -214,10 +214,10 @@ def test_a_service_that_is_not_judged_does_not_fail_the_application(fresh):
     fresh.judged = ("consumer",)
     fresh.application.learn()
     fresh.publishes_from = math.inf
-    (verdict,) = (one for one in fresh.recover() if one.outcome is not Outcome.HELD)
+    (verdict,) = (verdict for verdict in fresh.recover() if verdict.outcome is not Outcome.HELD)
     assert verdict.outcome is Outcome.UNDECIDED
     assert "producer, which supplies the messages" in verdict.reason
-    assert [one.service for one in fresh.application.read().connections] == ["consumer"]
+    assert [connection.service for connection in fresh.application.read().connections] == ["consumer"]
 
 
 def test_work_on_a_severed_connection_does_not_count(running):
@@ -258,7 +258,7 @@ def test_lost_messages_fail_with_their_ids(running):
 
 def test_a_backlog_is_awaited(running):
     running.consumes_from = running.time + 30
-    assert [one.outcome for one in running.application.check_messages()] == [Outcome.HELD]
+    assert [verdict.outcome for verdict in running.application.check_messages()] == [Outcome.HELD]
 
 
 def test_a_message_that_may_be_a_dead_letter_is_undecided(running):

@@ -64,7 +64,7 @@ def list_problems(before, after):
     recovery, samples = recover(before, after)
     verdicts = [verdict for _, verdict in recovery.check(samples, "after the kill")]
     assert verdicts
-    return [(one.outcome, one.reason) for one in verdicts if one.outcome is not Outcome.HELD]
+    return [(verdict.outcome, verdict.reason) for verdict in verdicts if verdict.outcome is not Outcome.HELD]
 
 
 def make_three_channels(**options):

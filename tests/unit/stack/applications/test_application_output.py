@@ -24,8 +24,8 @@ def record(sent="", ledger=None, **received):
     labels = {("producer", "sent"): re.compile(r"^sent (\S+)")}
     ledger = ledger or OutputLedger(labels | {(name, "received"): re.compile(r"^got (\S+)") for name in received})
     for service, ids in {"producer": sent, **received}.items():
-        for one in ids:
-            ledger.add(service, f"{'sent' if service == 'producer' else 'got'} {one}", 0)
+        for message_id in ids:
+            ledger.add(service, f"{'sent' if service == 'producer' else 'got'} {message_id}", 0)
     return ledger
 
 
@@ -80,7 +80,7 @@ def test_competing_consumers_are_not_a_fan_out():
 @pytest.mark.parametrize(("queued", "late", "unknown"), [(0, [], []), (1, [], [0, 2, 3]), (2, [2, 3], [0])])
 def test_no_more_messages_are_called_queued_than_the_queues_hold(queued, late, unknown):
     explanation = explain_missing(Missing((0,), (2, 3)), queued, is_working=False)
-    assert [list(one.ones()) for one in explanation] == [late, unknown]
+    assert [list(bitmap.ones()) for bitmap in explanation] == [late, unknown]
 
 
 def test_messages_sent_after_the_count_are_not_missing():

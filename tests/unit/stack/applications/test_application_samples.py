@@ -36,14 +36,18 @@ from pytest_rmqha.stack.applications.profile import (
 from pytest_rmqha.stack.applications.recovery import Recovery
 
 ORDERS = ("vhost", "orders")
-ONE, TWO = (Connection(name, name, "rabbit@rmq1", "198.18.0.2", 5) for name in ("one", "two"))
+CONNECTION, TWO = (Connection(name, name, "rabbit@rmq1", "198.18.0.2", 5) for name in ("one", "two"))
 PUBLISHING = Duty("one", PUBLISH)
 
 
 def sample_work(moments, until, kind=PUBLISH, consumers=()):
     """Sample once a second a service that moves a message at each of these moments."""
-    counters = (Counter(ONE, "channel", kind, ORDERS, sum(at <= time for at in moments)) for time in range(until + 1))
-    return [ActivitySample(time, Activity((ONE,), (one,), consumers)) for time, one in enumerate(counters)]
+    counters = (
+        Counter(CONNECTION, "channel", kind, ORDERS, sum(at <= time for at in moments)) for time in range(until + 1)
+    )
+    return [
+        ActivitySample(time, Activity((CONNECTION,), (counter,), consumers)) for time, counter in enumerate(counters)
+    ]
 
 
 def measure(duties, samples):
@@ -55,7 +59,7 @@ def test_steady_work_settles_after_three_seconds():
 
 
 def test_startup_burst_is_reported_and_not_expected_again():
-    samples = sample_work([1, 2], 12, consumers=(ObservedConsumer(ONE, ORDERS, True),))
+    samples = sample_work([1, 2], 12, consumers=(ObservedConsumer(CONNECTION, ORDERS, True),))
     profile = build_profile(samples, {ORDERS: 3}, ["one"])
     assert not has_settled(samples)
     assert list(profile.duties) == [Duty("one", SUBSCRIBE, ORDERS)]
@@ -82,16 +86,19 @@ def test_a_broker_that_misses_a_sample_does_not_look_like_progress():
 
 
 def test_a_subscription_that_is_lost_again_does_not_count():
-    duty, samples = Duty("one", SUBSCRIBE, ORDERS), sample_work([], 3, consumers=(ObservedConsumer(ONE, ORDERS, True),))
+    duty, samples = (
+        Duty("one", SUBSCRIBE, ORDERS),
+        sample_work([], 3, consumers=(ObservedConsumer(CONNECTION, ORDERS, True),)),
+    )
     assert measure({duty: 0}, samples) == {duty: 1}
     assert measure({duty: 0}, [*samples, ActivitySample(4, Activity())]) == {duty: math.inf}
 
 
-@pytest.mark.parametrize(("acknowledged", "took"), [(range(5), 1), ([], math.inf)])
-def test_a_standby_is_excused_only_while_the_active_consumer_works(acknowledged, took):
-    consumers = (ObservedConsumer(ONE, ORDERS, True), ObservedConsumer(TWO, ORDERS, True, is_active=False))
+@pytest.mark.parametrize(("acknowledged", "duration"), [(range(5), 1), ([], math.inf)])
+def test_a_standby_is_excused_only_while_the_active_consumer_works(acknowledged, duration):
+    consumers = (ObservedConsumer(CONNECTION, ORDERS, True), ObservedConsumer(TWO, ORDERS, True, is_active=False))
     duty = Duty("two", ACK, ORDERS)
-    assert measure({duty: 0}, sample_work(acknowledged, 4, ACK, consumers)) == {duty: took}
+    assert measure({duty: 0}, sample_work(acknowledged, 4, ACK, consumers)) == {duty: duration}
 
 
 def test_a_failure_on_an_unreplicated_queue_names_the_cause():
@@ -102,7 +109,7 @@ def test_a_failure_on_an_unreplicated_queue_names_the_cause():
 
 
 def test_the_risks_that_the_brokers_see_and_an_idle_service_are_noted():
-    careless = replace(ONE, heartbeat=0)
+    careless = replace(CONNECTION, heartbeat=0)
     activity = Activity(
         (careless,), (Counter(careless, "c", PUBLISH, ORDERS, 1),), (ObservedConsumer(careless, ORDERS, False),)
     )
@@ -131,8 +138,8 @@ def list_rows(user):
 def test_rows_are_attributed_to_a_service_and_a_transaction_counts_as_a_confirm(user, service):
     activity = parse_activity(list_rows(user))
     assert activity.connections == (Connection("p/7", service, "rabbit@rmq1", "198.18.0.2", 5, is_blocked=True),)
-    assert [one.kind for one in activity.counters] == [CONFIRM]
-    assert [one.queue for one in activity.consumers] == [ORDERS]
+    assert [counter.kind for counter in activity.counters] == [CONFIRM]
+    assert [consumer.queue for consumer in activity.consumers] == [ORDERS]
 
 
 def test_an_answer_that_cannot_be_read_is_not_taken_for_an_idle_application():

@@ -29,12 +29,12 @@ class Stream:
     """Yields its output, then either ends or blocks until it is closed."""
 
     def __init__(self, *chunks: tuple[bytes | None, bytes | None], ends: bool, can_be_cut: bool = True) -> None:
-        self._said, self._ends, self._can_be_cut = iter(chunks), ends, can_be_cut
+        self._chunks, self._ends, self._can_be_cut = iter(chunks), ends, can_be_cut
         self.closed = threading.Event()
         self.was_cut = False
 
     def __iter__(self) -> Iterator[tuple[bytes | None, bytes | None]]:
-        yield from self._said
+        yield from self._chunks
         if not self._ends:
             self.was_cut = self.closed.wait(WAIT_TIMEOUT)
 
@@ -49,8 +49,8 @@ class Api:
         self.stream, self.code = stream, code
         self.asked: list[tuple[list[str], dict[str, Any]]] = []
 
-    def exec_create(self, container: str, command: list[str], **more: Any) -> dict[str, str]:
-        self.asked.append((command, more))
+    def exec_create(self, container: str, command: list[str], **options: Any) -> dict[str, str]:
+        self.asked.append((command, options))
         return {"Id": str(len(self.asked))}
 
     def exec_start(self, number: str, **_: Any) -> Stream:
@@ -66,9 +66,9 @@ class Api:
 def test_command_runs_unchanged_and_returns_its_result() -> None:
     api = Api(Stream((b"so", None), (None, b"but"), (b"me", None), ends=True), 3)
     assert run_in_container(api, "c", ("pkill", "-f", "it"), user="rabbitmq", within=5) == ExecResult(3, "some", "but")
-    [(command, more)] = api.asked
+    [(command, options)] = api.asked
     assert command == ["pkill", "-f", "it"]
-    assert more["user"] == "rabbitmq"
+    assert options["user"] == "rabbitmq"
 
 
 @pytest.mark.parametrize("can_be_cut", [True, False])
@@ -134,10 +134,10 @@ def _engine(listening: socket.socket, cut: int | None) -> None:
 
 
 def _answer(connection: socket.socket, cut: int | None) -> None:
-    asked = connection.makefile("rb")
-    while request := asked.readline():
-        heads = dict(line.decode().lower().split(":", 1) for line in iter(asked.readline, b"\r\n"))
-        asked.read(int(heads.get("content-length", 0)))
+    request_file = connection.makefile("rb")
+    while request := request_file.readline():
+        heads = dict(line.decode().lower().split(":", 1) for line in iter(request_file.readline, b"\r\n"))
+        request_file.read(int(heads.get("content-length", 0)))
         if b"/start" in request:
             head = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
             first = len(FRAMES) if cut is None else cut
@@ -167,22 +167,22 @@ GOES_ON = {
 def test_the_killing_script_ends_the_marked_command_and_its_children_alone(body: str) -> None:
     """A shell outlives its child unless it is stopped first. The output closes when the last process exits."""
     token = os.urandom(8).hex()
-    ours, other = (
+    marked, other = (
         subprocess.Popen(
             ["sh", "-c", body], env={**os.environ, MARKER_VARIABLE: mark}, stdout=subprocess.PIPE, process_group=0
         )
         for mark in (token, token[::-1] + "0")
     )
     try:
-        assert [process.stdout and process.stdout.readline() for process in (ours, other)] == [b"begun\n"] * 2
+        assert [process.stdout and process.stdout.readline() for process in (marked, other)] == [b"begun\n"] * 2
         subprocess.run(["sh", "-c", KILL_SCRIPT.replace("TOKEN", token)], check=False, timeout=30)
-        assert ours.communicate(timeout=30)[0] == b"", "it went on"
-        assert ours.returncode == -signal.SIGKILL
+        assert marked.communicate(timeout=30)[0] == b"", "it went on"
+        assert marked.returncode == -signal.SIGKILL
         assert other.stdout
         assert not select.select([other.stdout], [], [], 0)[0], "another command was ended as well"
         assert other.poll() is None
     finally:
-        for process in (ours, other):
+        for process in (marked, other):
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.communicate()

@@ -101,8 +101,8 @@ def test_interrupt_during_process_creation_is_deferred_until_it_can_be_killed(
     class Slow(subprocess.Popen[str]):
         """The signal arrives after the process has started, but before its pid is known."""
 
-        def __init__(self, *arguments: Any, **more: Any) -> None:
-            super().__init__(*arguments, **more)
+        def __init__(self, *arguments: Any, **options: Any) -> None:
+            super().__init__(*arguments, **options)
             wait_until(lambda: child.exists() and child.read_text().strip(), "the plug-in's child")
             signal.raise_signal(signal.SIGINT)
 

@@ -16,39 +16,39 @@ BUSY = "Cannot pause container 1: OCI runtime pause failed: unable to freeze: un
 
 def engine(monkeypatch: pytest.MonkeyPatch, *answers: str) -> tuple[Engine, list[float]]:
     """Its container answers in that order; an empty answer is a success."""
-    left, asked = list(answers), []
+    remaining, attempts = list(answers), []
 
     def pause() -> None:
-        asked.append(now())
-        if message := left.pop(0):
+        attempts.append(now())
+        if message := remaining.pop(0):
             raise docker.errors.APIError(message)
 
-    made = object.__new__(Engine)
-    monkeypatch.setattr(made, "container", lambda _service: SimpleNamespace(pause=pause), raising=False)
-    return made, asked
+    fake_engine = object.__new__(Engine)
+    monkeypatch.setattr(fake_engine, "container", lambda _service: SimpleNamespace(pause=pause), raising=False)
+    return fake_engine, attempts
 
 
 @pytest.mark.parametrize("failures", range(PAUSE_ATTEMPTS))
 def test_pause_of_a_busy_container_is_retried(monkeypatch: pytest.MonkeyPatch, failures: int) -> None:
-    it, asked = engine(monkeypatch, *[BUSY] * failures, "")
+    fake_engine, attempts = engine(monkeypatch, *[BUSY] * failures, "")
 
-    at = it.pause("rmq1")
+    at = fake_engine.pause("rmq1")
 
-    assert len(asked) == failures + 1
-    assert (asked[-2] if failures else 0) <= at <= asked[-1]
+    assert len(attempts) == failures + 1
+    assert (attempts[-2] if failures else 0) <= at <= attempts[-1]
 
 
 def test_container_that_never_pauses_is_a_tool_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    it, asked = engine(monkeypatch, *[BUSY] * (PAUSE_ATTEMPTS + 1))
+    fake_engine, attempts = engine(monkeypatch, *[BUSY] * (PAUSE_ATTEMPTS + 1))
 
     with pytest.raises(ToolFailed, match=r"pause rmq1: .*unable to freeze"):
-        it.pause("rmq1")
-    assert len(asked) == PAUSE_ATTEMPTS
+        fake_engine.pause("rmq1")
+    assert len(attempts) == PAUSE_ATTEMPTS
 
 
 def test_other_pause_errors_are_not_retried(monkeypatch: pytest.MonkeyPatch) -> None:
-    it, asked = engine(monkeypatch, "Container 1 is not running", "")
+    fake_engine, attempts = engine(monkeypatch, "Container 1 is not running", "")
 
     with pytest.raises(ToolFailed, match="is not running"):
-        it.pause("rmq1")
-    assert len(asked) == 1
+        fake_engine.pause("rmq1")
+    assert len(attempts) == 1

@@ -79,23 +79,23 @@ def test_only_short_lived_helpers_get_sys_admin_and_only_the_holder_gets_devices
     disks.resume("rmq1")
 
     holder, *helpers = engine.helpers
-    assert {one.command[0] for one in engine.helpers} == {"hold", "sync", "cut", "fill", "probe", "stall", "thaw"}
-    assert {one.command[0] for one in engine.helpers if "SYS_ADMIN" in one.options["cap_add"]} == {
+    assert {helper.command[0] for helper in engine.helpers} == {"hold", "sync", "cut", "fill", "probe", "stall", "thaw"}
+    assert {helper.command[0] for helper in engine.helpers if "SYS_ADMIN" in helper.options["cap_add"]} == {
         "cut",
         "stall",
         "thaw",
     }
-    assert [one for one in engine.helpers if not one.remove.called] == [holder]
-    for one in engine.helpers:
-        assert (one.options["cap_drop"], one.options["network_mode"], one.labels[run_owner.RUN_LABEL]) == (
+    assert [helper for helper in engine.helpers if not helper.remove.called] == [holder]
+    for helper in engine.helpers:
+        assert (helper.options["cap_drop"], helper.options["network_mode"], helper.labels[run_owner.RUN_LABEL]) == (
             ["ALL"],
             "none",
             "r",
         )
-    for one in helpers:
-        assert not one.options.keys() & {"privileged", "devices", "device_cgroup_rules", "volumes"}
-        mounts = [(mount["Type"], mount["Source"], mount["Target"]) for mount in one.options["mounts"]]
-        assert mounts == [("volume", name, str(helper_program.FOLDER / name)) for name in one.command[2:]]
+    for helper in helpers:
+        assert not helper.options.keys() & {"privileged", "devices", "device_cgroup_rules", "volumes"}
+        mounts = [(mount["Type"], mount["Source"], mount["Target"]) for mount in helper.options["mounts"]]
+        assert mounts == [("volume", name, str(helper_program.FOLDER / name)) for name in helper.command[2:]]
 
 
 def test_too_little_free_space_creates_no_volume(engine, disks):

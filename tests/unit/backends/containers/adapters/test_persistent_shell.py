@@ -15,10 +15,10 @@ from pytest_rmqha.errors import ToolFailed
 
 
 class Engine:
-    """An engine that runs commands locally. ``begun`` lists the processes that it started."""
+    """An engine that runs commands locally. ``processes`` lists the processes that it started."""
 
     def __init__(self):
-        self.begun = []
+        self.processes = []
 
     def exec_create(self, container, command, stdin):
         assert stdin, "nobody could ask it anything"
@@ -29,18 +29,20 @@ class Engine:
         return self._wired(command)
 
     def _wired(self, command):
-        ours, peer_socket = socket.socketpair()
+        local_socket, peer_socket = socket.socketpair()
         process = subprocess.Popen(
             command, stdin=peer_socket.fileno(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0
         )
-        self.begun.append(process)
+        self.processes.append(process)
 
         def forward(stream, kind):
             with contextlib.suppress(OSError):  # nobody reads any more
                 while piece := stream.read(7):
                     peer_socket.sendall(FRAME_HEADER.pack(kind, len(piece)) + piece)
 
-        threads = [threading.Thread(target=forward, args=a) for a in ((process.stdout, 1), (process.stderr, 2))]
+        threads = [
+            threading.Thread(target=forward, args=arguments) for arguments in ((process.stdout, 1), (process.stderr, 2))
+        ]
 
         def close():
             for thread in threads:
@@ -51,14 +53,14 @@ class Engine:
 
         for thread in (*threads, threading.Thread(target=close)):
             thread.start()
-        return socket.SocketIO(ours, "rwb")
+        return socket.SocketIO(local_socket, "rwb")
 
 
 @pytest.fixture
 def engine():
     engine = Engine()
     yield engine
-    for process in engine.begun:
+    for process in engine.processes:
         process.kill()
         process.wait()
 
@@ -70,7 +72,7 @@ def test_one_shell_process_runs_every_command(engine, tmp_path):
         file.write_text(output)
         answer = shell.ask()
         assert (answer.code, answer.out) == (0, output)
-    assert len(engine.begun) == 1
+    assert len(engine.processes) == 1
 
 
 def test_failed_command_returns_its_exit_code(engine):
@@ -81,7 +83,7 @@ def test_failed_command_returns_its_exit_code(engine):
 def test_process_search_does_not_match_its_own_command(engine):
     shell = PersistentShell(engine, "lb1", ("printf", "%s|", "haproxy", "it's two words"))
     assert shell.ask().out == "haproxy|it's two words|"
-    command_line = Path(f"/proc/{engine.begun[0].pid}/cmdline").read_text()
+    command_line = Path(f"/proc/{engine.processes[0].pid}/cmdline").read_text()
     assert command_line.startswith("sh\0")
     assert "haproxy" not in command_line
 
@@ -94,12 +96,12 @@ def test_command_that_reads_stdin_does_not_consume_the_next_command(engine):
 def test_shell_is_restarted_after_it_exits(engine):
     shell = PersistentShell(engine, "lb1", ("echo", "here"))
     shell.ask()
-    engine.begun[0].kill()
-    engine.begun[0].wait()
+    engine.processes[0].kill()
+    engine.processes[0].wait()
     with pytest.raises(ToolFailed, match="no response to echo here"):
         shell.ask()
     assert shell.ask().out == "here\n"
-    assert len(engine.begun) == 2
+    assert len(engine.processes) == 2
 
 
 def test_late_output_is_not_returned_for_the_next_command(engine, tmp_path, monkeypatch):
@@ -123,7 +125,7 @@ def test_silent_shell_is_abandoned_and_exits_when_its_input_closes(engine, monke
     shell = PersistentShell(engine, "lb1", ("sleep", "1"))
     with pytest.raises(ToolFailed, match="no response to sleep 1"):
         shell.ask()
-    assert engine.begun[0].wait(timeout=10) is not None
+    assert engine.processes[0].wait(timeout=10) is not None
 
 
 def test_unwritable_stream_is_tried_only_once(engine):
@@ -131,10 +133,10 @@ def test_unwritable_stream_is_tried_only_once(engine):
         def close(self):
             pass
 
-    asked = []
+    attempts = []
 
     def exec_start(command, socket):
-        asked.append(command)
+        attempts.append(command)
         return OneWay()
 
     engine.exec_start = exec_start
@@ -142,4 +144,4 @@ def test_unwritable_stream_is_tried_only_once(engine):
     for _ in range(3):
         with pytest.raises(ToolFailed, match="is read-only"):
             shell.ask()
-    assert len(asked) == 1
+    assert len(attempts) == 1

@@ -32,7 +32,7 @@ from pytest_rmqha.settings.image_spec import PACKAGED, ROLES, image_specs
 NO_HOST = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io: no such host'
 
 
-def silent(_text: str) -> None:
+def discard_progress(_text: str) -> None:
     """Discard a progress message."""
 
 
@@ -40,8 +40,8 @@ class ScriptedPuller(Puller):
     """A puller without a network. Registries respond as in ``answers``; any other pull succeeds."""
 
     def __init__(self, registry: str | None, answers: dict[str, str]) -> None:
-        self.said: list[str] = []
-        super().__init__(registry, self.said.append, failed_registries={})
+        self.messages: list[str] = []
+        super().__init__(registry, self.messages.append, failed_registries={})
         self.answers, self.asked = answers, list[str]()
 
     def _pull(self, name: str) -> None:
@@ -53,26 +53,34 @@ class ScriptedPuller(Puller):
 @pytest.mark.parametrize("series", PACKAGED)
 def test_series_needs_an_image_for_each_role(series: str) -> None:
     specs = image_specs(series, {})
-    assert tuple(each.role for each in specs) == ROLES
-    for each in specs:
-        name, _, tag = each.tag.partition(":")
-        assert name == f"rmqha/{each.role}"
+    assert tuple(image.role for image in specs) == ROLES
+    for image in specs:
+        name, _, tag = image.tag.partition(":")
+        assert name == f"rmqha/{image.role}"
         assert len(tag.rpartition("-")[2]) == 12
 
 
 def test_series_share_only_the_client_and_link_proxy_images() -> None:
-    tags = {series: {each.role: each.tag for each in image_specs(series, {})} for series in PACKAGED}
-    assert len({of["client"] for of in tags.values()}) == len({of["toxiproxy"] for of in tags.values()}) == 1
-    assert len({of["broker"] for of in tags.values()}) == len({of["balancer"] for of in tags.values()}) == len(PACKAGED)
+    tags = {series: {image.role: image.tag for image in image_specs(series, {})} for series in PACKAGED}
+    assert (
+        len({by_role["client"] for by_role in tags.values()})
+        == len({by_role["toxiproxy"] for by_role in tags.values()})
+        == 1
+    )
+    assert (
+        len({by_role["broker"] for by_role in tags.values()})
+        == len({by_role["balancer"] for by_role in tags.values()})
+        == len(PACKAGED)
+    )
 
 
 def test_broker_and_balancer_use_the_same_debian_suite() -> None:
-    assert {each.suite for each in image_specs("4.0", {}) if each.role in ("broker", "balancer")} == {"trixie"}
-    assert {each.base for each in image_specs("4.0", {})} == {"debian:trixie-slim", "debian:bookworm-slim", None}
+    assert {image.suite for image in image_specs("4.0", {}) if image.role in ("broker", "balancer")} == {"trixie"}
+    assert {image.base for image in image_specs("4.0", {})} == {"debian:trixie-slim", "debian:bookworm-slim", None}
 
 
 def test_only_the_expired_suite_skips_the_date_check() -> None:
-    excused = {series for series in PACKAGED if any(each.apt_options for each in image_specs(series, {}))}
+    excused = {series for series in PACKAGED if any(image.apt_options for image in image_specs(series, {}))}
     assert excused == {"4.3"}
 
 
@@ -90,7 +98,7 @@ def test_the_digest_changes_with_content_names_and_arguments() -> None:
 
 
 def test_the_client_image_holds_the_program_and_the_installed_library() -> None:
-    context = next(each.context for each in image_specs("3.10", {}) if each.role == "client")
+    context = next(image.context for image in image_specs("3.10", {}) if image.role == "client")
     assert {"Dockerfile", "client/__main__.py", "client/ledger.py", "site/pika/__init__.py"} <= set(context)
 
 
@@ -106,14 +114,14 @@ def test_an_override_is_exactly_that_image() -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "near"),
+    ("line", "nearest_series"),
     [("3.9", "3.8"), ("3.11", "3.10"), ("3.12", "3.10"), ("3.13", "3.10"), ("4.1", "4.0"), ("4.2", "4.0")],
 )
-def test_series_without_packages_uses_the_official_image_and_an_older_balancer(line: str, near: str) -> None:
+def test_series_without_packages_uses_the_official_image_and_an_older_balancer(line: str, nearest_series: str) -> None:
     broker, balancer, *others = image_specs(line, {})
 
     assert (broker.tag, broker.is_official, broker.version) == (f"rabbitmq:{line}-management", True, f"{line}.")
-    assert [each.tag for each in (balancer, *others)] == [each.tag for each in image_specs(near, {})[1:]]
+    assert [image.tag for image in (balancer, *others)] == [image.tag for image in image_specs(nearest_series, {})[1:]]
 
 
 def test_official_image_is_pulled_and_keeps_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -121,18 +129,18 @@ def test_official_image_is_pulled_and_keeps_its_name(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
     registry = ScriptedPuller(None, {})
 
-    made = image_store.ensure(image_specs("3.13", {})[:1], registry=None, say=silent, puller=registry)
+    provided = image_store.ensure(image_specs("3.13", {})[:1], registry=None, say=discard_progress, puller=registry)
 
-    assert (made, registry.asked) == ({"broker": "rabbitmq:3.13-management"}, ["rabbitmq:3.13-management"])
+    assert (provided, registry.asked) == ({"broker": "rabbitmq:3.13-management"}, ["rabbitmq:3.13-management"])
 
 
 def test_unavailable_official_image_is_reported_with_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_store, "_engine", lambda _timeout: None)
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
-    nobody = ScriptedPuller(None, {"rabbitmq:4.1-management": NO_HOST})
+    empty_registry = ScriptedPuller(None, {"rabbitmq:4.1-management": NO_HOST})
 
     with pytest.raises(UserInputError) as caught:
-        image_store.ensure(image_specs("4.1", {}), registry=None, say=silent, puller=nobody)
+        image_store.ensure(image_specs("4.1", {}), registry=None, say=discard_progress, puller=empty_registry)
 
     assert str(caught.value) == (
         "image of RabbitMQ 4.1: got rabbitmq:4.1-management, which could not be pulled; "
@@ -178,11 +186,11 @@ def test_images_beside_a_custom_broker_match_its_series(
     environment: str,
     line: str,
 ) -> None:
-    def nobody(_timeout: int) -> None:
+    def empty_registry(_timeout: int) -> None:
         raise ToolFailed("no engine")
 
     monkeypatch.setenv("RMQ_VERSION", environment)
-    monkeypatch.setattr(image_store, "_engine", nobody)
+    monkeypatch.setattr(image_store, "_engine", empty_registry)
     monkeypatch.setattr(images, "find_missing", lambda _specs: ())
 
     assert cli.main(["images", "list", *arguments]) == 0
@@ -205,7 +213,7 @@ def test_an_unknown_role_is_named() -> None:
     ],
 )
 def test_a_prefix_takes_the_place_of_the_registry(prefix: str | None, image: str, name: str) -> None:
-    assert Puller(prefix, silent).name(image) == name
+    assert Puller(prefix, discard_progress).name(image) == name
 
 
 @pytest.mark.parametrize(
@@ -238,10 +246,10 @@ def test_one_tag_is_pulled_never_all(image: str, halves: tuple[str, str], monkey
     monkeypatch.setattr(docker.APIClient, "post", post, raising=False)
     monkeypatch.setattr(Puller, "_find_credentials", lambda *_: {})
 
-    Puller(None, silent, failed_registries={}).pull(image)
+    Puller(None, discard_progress, failed_registries={}).pull(image)
 
-    asked = post.call_args.kwargs["params"]
-    assert (asked["fromImage"], asked["tag"]) == halves
+    parameters = post.call_args.kwargs["params"]
+    assert (parameters["fromImage"], parameters["tag"]) == halves
 
 
 def test_prefix_does_not_apply_to_a_name_with_a_registry_or_digest() -> None:
@@ -277,39 +285,41 @@ def test_a_registry_without_one_image_is_asked_for_the_next() -> None:
     puller = ScriptedPuller("mirror.example", {"mirror.example/debian:forky-slim": "manifest unknown"})
     assert puller.pull("debian:forky-slim") is None
     assert puller.pull("debian:trixie-slim") == "mirror.example/debian:trixie-slim"
-    assert "manifest unknown" in puller.said[0]
+    assert "manifest unknown" in puller.messages[0]
 
 
 def test_failed_registries_are_remembered_by_the_process() -> None:
-    assert Puller(None, silent).failed_registries is Puller("mirror.example", silent).failed_registries
+    assert (
+        Puller(None, discard_progress).failed_registries is Puller("mirror.example", discard_progress).failed_registries
+    )
 
 
-def ticking(monkeypatch: pytest.MonkeyPatch, step: float) -> None:
+def advance_clock_per_reading(monkeypatch: pytest.MonkeyPatch, step: float) -> None:
     now = iter(step * n for n in range(10_000))
     monkeypatch.setattr(time, "monotonic", lambda: next(now))
 
 
-def events(*each: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    return iter(each)
+def events(*entries: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    return iter(entries)
 
 
 def test_slow_pull_continues_while_it_makes_progress(monkeypatch: pytest.MonkeyPatch) -> None:
-    ticking(monkeypatch, 15.0)
-    moving = [{"id": "l", "status": "Downloading", "progressDetail": {"current": n}} for n in range(50)]
-    assert len(list(Puller(None, silent)._watch_progress(events(*moving)))) == 50
+    advance_clock_per_reading(monkeypatch, 15.0)
+    progressing = [{"id": "l", "status": "Downloading", "progressDetail": {"current": n}} for n in range(50)]
+    assert len(list(Puller(None, discard_progress)._watch_progress(events(*progressing)))) == 50
 
 
 @pytest.mark.parametrize("status", ["Retrying in 5 seconds", "Waiting", "Downloading"])
 def test_stalled_pull_is_abandoned(monkeypatch: pytest.MonkeyPatch, status: str) -> None:
-    ticking(monkeypatch, 1.0)
-    still = [{"id": "l", "status": status, "progressDetail": {"current": 7}} for _ in range(100)]
+    advance_clock_per_reading(monkeypatch, 1.0)
+    stalled = [{"id": "l", "status": status, "progressDetail": {"current": 7}} for _ in range(100)]
     with pytest.raises(PullFailed, match="no progress for 20 s"):
-        list(Puller(None, silent)._watch_progress(events(*still)))
+        list(Puller(None, discard_progress)._watch_progress(events(*stalled)))
 
 
 def test_an_error_in_the_stream_is_a_refusal() -> None:
     with pytest.raises(PullFailed, match="no space left"):
-        list(Puller(None, silent)._watch_progress(events({"error": "no space left"})))
+        list(Puller(None, discard_progress)._watch_progress(events({"error": "no space left"})))
 
 
 def test_missing_images_are_named_with_the_command_that_makes_them(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -358,7 +368,7 @@ def test_build_context_keeps_executable_bits() -> None:
 
 def test_a_tool_that_fails_is_quoted() -> None:
     with pytest.raises(ToolFailed, match="exited with code 3: no such suite"):
-        building.run_tool(["sh", "-c", "echo no such suite; exit 3"], silent)
+        building.run_tool(["sh", "-c", "echo no such suite; exit 3"], discard_progress)
 
 
 def test_hanging_tool_is_reported_as_running_and_then_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -395,7 +405,7 @@ def test_the_official_image_is_used_if_debian_lacks_the_series(
     monkeypatch: pytest.MonkeyPatch, version: str | None
 ) -> None:
     debian, broker = Debian(monkeypatch, version), image_specs("4.3", {})[0]
-    image_store.ensure([broker], registry=None, say=silent, puller=ScriptedPuller("mirror.example", {}))
+    image_store.ensure([broker], registry=None, say=discard_progress, puller=ScriptedPuller("mirror.example", {}))
     origin = b"packages" if version == "4.3.6" else b"FROM mirror.example/rabbitmq:4.3-management\n"
     assert debian.images == {broker.tag: origin}
 
@@ -403,11 +413,13 @@ def test_the_official_image_is_used_if_debian_lacks_the_series(
 def test_without_a_registry_no_image_of_another_series_remains(monkeypatch: pytest.MonkeyPatch) -> None:
     debian, puller = Debian(monkeypatch, "4.4.0"), ScriptedPuller(None, {"rabbitmq:4.3-management": NO_HOST})
     with pytest.raises(ToolFailed, match=r"(?s)forky.*--registry.*4\.4\.0"):
-        image_store.ensure(image_specs("4.3", {})[:1], registry=None, say=silent, puller=puller)
+        image_store.ensure(image_specs("4.3", {})[:1], registry=None, say=discard_progress, puller=puller)
     assert debian.images == {}
 
 
 def test_a_balancer_that_cannot_be_built_names_the_option(monkeypatch: pytest.MonkeyPatch) -> None:
     Debian(monkeypatch, None)
     with pytest.raises(ToolFailed, match=r"(?s)no Release file.*bullseye.*--rmq-balancer-image"):
-        image_store.ensure(image_specs("3.8", {})[:2], registry=None, say=silent, puller=ScriptedPuller(None, {}))
+        image_store.ensure(
+            image_specs("3.8", {})[:2], registry=None, say=discard_progress, puller=ScriptedPuller(None, {})
+        )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import permutations
@@ -14,6 +15,7 @@ from pytest_rmqha.base import waiting
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.protocols import ClientWire
@@ -23,9 +25,11 @@ from pytest_rmqha.stack.links import Detour, Link, Links
 from pytest_rmqha.stack.member import ClientHost
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
+from tests.support.configurations import make_configuration
 from tests.support.fake_broker import FakeApi, Objects
 from tests.support.fake_client import FakeClient
 from tests.support.fake_containers import Answer, FakeContainers
+from tests.support.topologies import make_topology
 
 __all__ = [
     "Answer",
@@ -63,6 +67,11 @@ class FakeClock:
         waits = functools.partial(waiting.await_match, clock=self.now, sleep=self.sleep)
         patch.setattr(f"pytest_rmqha.{module}.await_match", waits)
         patch.setattr(f"pytest_rmqha.{module}.now", self.now, raising=False)
+
+    def install(self, patch: pytest.MonkeyPatch) -> None:
+        """Make this the monotonic clock of the process, and make every wait sleep on it."""
+        patch.setattr(time, "monotonic", self.now)
+        patch.setitem(waiting.await_match.__kwdefaults__, "sleep", self.sleep)
 
 
 class FakeProxies:
@@ -327,6 +336,12 @@ class FakeStack:
         self.upgraded: list[str] = []
         self.files: dict[str, Location] = {}
         """The configuration line that governs each measure."""
+
+    @functools.cached_property
+    def configuration(self) -> Configuration:
+        """Return a configuration in which no member has a file."""
+        topology = make_topology(len(self.cluster.nodes), balancers=len(self.balancers))
+        return make_configuration(topology, {member.service: [] for member in topology.members})
 
     def api_at(self, address: str) -> FakeApi:
         return self.api

@@ -2,73 +2,102 @@
 
 from __future__ import annotations
 
-import functools
+import contextlib
 import importlib
 import math
-from types import SimpleNamespace
-from typing import Any
+import socket
+from collections.abc import Iterator
+from types import ModuleType
 
 import pytest
 
-from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.base import dialling
+from pytest_rmqha.base.waiting import Budget, seconds
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock, World
 
 
-class Cut:
-    """A fake cut. ``refuses`` maps a broker to the interval, in seconds after the cut, in which it is paused."""
+class Partition:
+    """A partitioned cluster. ``pauses`` maps a broker to the interval, in seconds after the cut, of its pause."""
 
-    def __init__(self, patch: pytest.MonkeyPatch) -> None:
-        patch.syspath_prepend(str(SUITES))
-        self.hands = FakeClock()
-        self.refuses: dict[str, tuple[float, float]] = {}
-        self.partitions: Any = importlib.import_module("experiments.partitions.cuts")
-        self.watch = importlib.import_module("test_3_partitions").WATCH_AFTER_FIRST_PAUSE
-        waits = functools.partial(await_match, clock=self.hands.now, sleep=self.hands.sleep)
-        patch.setattr(self.partitions, "await_match", waits)
-        patch.setattr("pytest_rmqha.base.waiting.await_match", waits)
-        patch.setattr(self.partitions, "clock", SimpleNamespace(now=self.hands.now))
+    def __init__(self, listener: socket.socket) -> None:
         self.cluster = World().cluster
-        nodes = {node.address: node for node in self.cluster.nodes}
-        patch.setattr(
-            "pytest_rmqha.base.dialling.probe", lambda at, _: "open" if self.takes_clients(nodes[at]) else "refused"
-        )
+        self.clock = FakeClock()
+        self.cut_at = self.clock.now()
+        self.pauses: dict[str, tuple[float, float]] = {}
+        self._listener = listener
 
-    def watch_paused(self) -> frozenset[str]:
-        found: frozenset[str] = self.partitions.watch_paused(self.cluster, self.watch)
-        return found
+    @property
+    def elapsed(self) -> float:
+        return self.clock.now() - self.cut_at
 
-    def takes_clients(self, node: object) -> bool:
-        begin, end = self.refuses.get(str(node), (math.inf, math.inf))
-        return not begin <= self.hands.at - 100 < end
+    def locate(self, host: str, _port: int, _timeout: float) -> dialling.Address:
+        """Act as the stack's tunnel, in which a paused broker refuses connections."""
+        [broker] = [node for node in self.cluster.nodes if node.address == host]
+        start, end = self.pauses.get(broker.service, (math.inf, math.inf))
+        if start <= self.elapsed < end:
+            raise ConnectionRefusedError
+
+        with contextlib.suppress(BlockingIOError):  # earlier connections must not fill the backlog
+            connection, _ = self._listener.accept()
+            connection.close()
+        return self._listener.getsockname()
 
 
 @pytest.fixture
-def cut(monkeypatch: pytest.MonkeyPatch) -> Cut:
-    return Cut(monkeypatch)
+def partition(monkeypatch: pytest.MonkeyPatch) -> Iterator[Partition]:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        partition = Partition(listener)
+        partition.clock.install(monkeypatch)
+        dialling.use_tunnel(partition.locate)
+        yield partition
 
 
-def test_unnoticed_cut_has_no_detection_time(cut: Cut) -> None:
-    assert cut.partitions.await_any_pause(cut.cluster, 100.0, seconds(30)) == math.inf
+@pytest.fixture
+def cuts(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module("experiments.partitions.cuts")
 
 
-def test_cut_is_noticed_when_the_first_broker_pauses(cut: Cut) -> None:
-    cut.refuses = {"rmq1": (8, 99), "rmq2": (10, 99)}
-    assert cut.partitions.await_any_pause(cut.cluster, 100.0, seconds(30)) == pytest.approx(8, abs=0.3)
+@pytest.fixture
+def watch_time(cuts: ModuleType) -> Budget:
+    """Return for how long the scenario watches the brokers after the first pause."""
+    return importlib.import_module("test_3_partitions").WATCH_AFTER_FIRST_PAUSE
 
 
-def test_the_default_tick_time_is_waited_for(cut: Cut) -> None:
-    cut.refuses = {"rmq1": (74, 999)}
-    within = cut.partitions.detection_budget(60)
-    assert cut.partitions.await_any_pause(cut.cluster, 100.0, within) == pytest.approx(74, abs=0.3)
+def test_unnoticed_cut_has_no_detection_time(cuts: ModuleType, partition: Partition) -> None:
+    assert cuts.await_any_pause(partition.cluster, partition.cut_at, seconds(30)) == math.inf
 
 
-def test_brief_pause_of_the_third_broker_is_recorded(cut: Cut) -> None:
-    cut.refuses = {"rmq1": (0, 99), "rmq2": (1, 99), "rmq3": (4, 4.5)}
-    assert cut.watch_paused() == {"rmq1", "rmq2", "rmq3"}
+def test_cut_is_noticed_when_the_first_broker_pauses(cuts: ModuleType, partition: Partition) -> None:
+    partition.pauses = {"rmq1": (8, 99), "rmq2": (10, 99)}
+
+    detection_time = cuts.await_any_pause(partition.cluster, partition.cut_at, seconds(30))
+
+    assert detection_time == pytest.approx(8, abs=0.3)
 
 
-def test_observation_continues_if_only_the_pair_pauses(cut: Cut) -> None:
-    cut.refuses = {"rmq1": (0, 99), "rmq2": (5, 99)}
-    assert cut.watch_paused() == {"rmq1", "rmq2"}
-    assert cut.hands.at - 100 == pytest.approx(cut.watch.seconds, abs=0.3)
+def test_wait_for_a_pause_outlasts_the_default_tick_time(cuts: ModuleType, partition: Partition) -> None:
+    partition.pauses = {"rmq1": (74, 999)}
+
+    detection_time = cuts.await_any_pause(partition.cluster, partition.cut_at, cuts.detection_budget(60))
+
+    assert detection_time == pytest.approx(74, abs=0.3)
+
+
+def test_brief_pause_of_the_third_broker_is_recorded(
+    cuts: ModuleType, partition: Partition, watch_time: Budget
+) -> None:
+    partition.pauses = {"rmq1": (0, 99), "rmq2": (1, 99), "rmq3": (4, 4.5)}
+
+    assert cuts.watch_paused(partition.cluster, watch_time) == {"rmq1", "rmq2", "rmq3"}
+
+
+def test_observation_continues_if_only_the_pair_pauses(
+    cuts: ModuleType, partition: Partition, watch_time: Budget
+) -> None:
+    partition.pauses = {"rmq1": (0, 99), "rmq2": (5, 99)}
+
+    assert cuts.watch_paused(partition.cluster, watch_time) == {"rmq1", "rmq2"}
+    assert partition.elapsed == pytest.approx(watch_time.seconds, abs=0.3)

@@ -7,27 +7,28 @@ import contextlib
 import importlib
 from dataclasses import replace
 from datetime import date
-from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base import clock
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.checkers.verdict import HOOKS, Outcome, install_hook, judge, recording
-from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution.safety import check_safety
-from pytest_rmqha.model.expectations.problems import Problem
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import RecoveryPoint
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.stack.cluster import Cluster
 from tests.mutation.scenarios import SUITES
 from tests.support.definitions import inventory, queue
+from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
 
-TARGETS = {one.queue.name: one for one in make_plan(inventory(queue("log", "stream"), queue("orders"))).targets}
+PLAN = make_plan(inventory(queue("log", "stream"), queue("orders")))
+TARGETS = {target.queue.name: target for target in PLAN.targets}
+MESSAGE_COUNT = 120  # in each queue, of which 100 were published before the cut
 LAST_3_S = range(70, 100)
 
 
@@ -36,58 +37,107 @@ def suites(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
 
 
-def module(name="power_cut"):
+@pytest.fixture(autouse=True)
+def fake_clock(monkeypatch):
+    fake_clock = FakeClock()
+    fake_clock.install(monkeypatch)
+    return fake_clock
+
+
+class FakeDisks:
+    """The brokers' disks, which record when they were synced."""
+
+    def __init__(self):
+        self.obstacle = ""
+        self.synced_at = []
+
+    def sync(self):
+        self.synced_at.append(clock.now())
+
+
+def import_experiment(name):
     return importlib.import_module(f"experiments.restart.{name}")
 
 
-def observe(**lost):
-    sent = Bitmap.first(120)
-    streams = (Stream(name, name, 120, sent, delivered=sent - Bitmap.of(*lost.get(name, ()))) for name in TARGETS)
-    return module().PowerCut(
-        history=History(tuple(streams)),
+def make_point(seconds, pattern="^log$", vhost=""):
+    return RecoveryPoint(pattern, "replayed", vhost, seconds)
+
+
+def make_stage(*points, world=None):
+    """Return a stage on a fake stack, whose agreement has these recovery points."""
+    world = world or World()
+    stack = FakeStack(world, FakeClient())
+    disks = FakeDisks()
+    nodes = tuple(replace(node, disks=disks) for node in world.nodes)
+    cluster = Cluster(nodes, world.timeline, "rmqha.test")
+    return Stage("test", stack, cluster, Chaos(world.timeline), clock.now(), recovery_points=points)
+
+
+def run_workload(stage, lost_by_queue):
+    """Publish to each queue, and return the history. The brokers confirm every message, and lose the given ones."""
+    workload = stage.workload(holds=lambda _queues: False)
+    for name, target in TARGETS.items():
+        workload.publish(name, stream=name, vhost=target.queue.vhost)
+        ledger = stage.wire.ledger.streams[name]
+        for _ in range(MESSAGE_COUNT):
+            number = ledger.attempt()
+            ledger.confirm(number)
+            if number not in lost_by_queue.get(name, ()):
+                ledger.deliver(number, redelivered=False)
+    return workload.collect()
+
+
+def observe(stage, **lost_by_queue):
+    """Return the observation of a power cut that lost the messages with these numbers."""
+    power_cut = import_experiment("power_cut")
+    progress = [power_cut.PublishedSoFar(10.0 - second, dict.fromkeys(TARGETS, 10 * second)) for second in range(10)]
+    return power_cut.PowerCut(
+        history=run_workload(stage, lost_by_queue),
         targets=TARGETS,
-        progress=[module().PublishedSoFar(10.0 - second, dict.fromkeys(TARGETS, 10 * second)) for second in range(10)],
+        progress=progress,
         published_at_cut=dict.fromkeys(TARGETS, 100),
         healthy_after=1,
         is_served=True,
     )
 
 
-def decide(observation, *points):
-    """Return the scenario's verdicts, and the outcomes of the lease's own checks."""
-    stack = Mock(timeline=Timeline(), configuration=Mock(definitions=()), suspects=lambda _: [])
-    stack.cluster.vhost = "rmqha.test"
-    stage = Stage("test", stack, stack.cluster, Mock(), 0.0, recovery_points=points)
-    batch = SimpleNamespace(history=observation.history, vhosts=dict.fromkeys(TARGETS, "shop"), swept={*TARGETS})
-    stage.workloads.append(SimpleNamespace(batches=[batch], check_loss=None))
-    agreement = AgreementTerms(recovery_points=points)
+def judge_loss(stage, observation):
+    """Return the scenario's verdicts, after the agreement has seen them."""
+    agreement = AgreementTerms(recovery_points=stage.recovery_points)
     with (
         install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, ["G20"], verdict, date.min)),
         recording() as verdicts,
         contextlib.suppress(InvariantNotUpheld, NoVerdict),
     ):
-        judge(*module("power_cut_loss").check_loss(stage, observation))
-    return verdicts, [one.outcome for one in check_safety(stage) if one.checker == LOSS]
-
-
-def point(seconds, pattern="^log$", vhost=""):
-    return RecoveryPoint(pattern, "replayed", vhost, seconds)
+        judge(*import_experiment("power_cut_loss").check_loss(stage, observation))
+    return verdicts
 
 
 def list_outcomes(verdicts):
-    return [(one.word, one.checker) for one in verdicts]
+    return [(verdict.word, verdict.checker) for verdict in verdicts]
+
+
+def list_lease_outcomes(stage):
+    """Return the outcomes of the lease's own checks for loss that did not pass."""
+    return [verdict.outcome for verdict in check_safety(stage) if verdict.checker == LOSS]
 
 
 def test_no_loss_passes_without_a_condition():
-    verdicts, lease = decide(observe(), point(3))
+    stage = make_stage(make_point(3))
 
-    assert (list_outcomes(verdicts), lease) == ([("HELD", LOSS)], [])
+    verdicts = judge_loss(stage, observe(stage))
+
+    assert list_outcomes(verdicts) == [("HELD", LOSS)]
+    assert list_lease_outcomes(stage) == []
 
 
 def test_loss_within_the_recovery_point_is_accepted_for_that_queue_only():
-    verdicts, lease = decide(observe(log=LAST_3_S), point(3))
+    stage = make_stage(make_point(3))
 
-    assert (list_outcomes(verdicts), lease) == ([("ACCEPTED", RECOVERY_POINT), ("HELD", LOSS)], [])
+    verdicts = judge_loss(stage, observe(stage, log=LAST_3_S))
+
+    assert list_outcomes(verdicts) == [("ACCEPTED", RECOVERY_POINT), ("HELD", LOSS)]
+    assert list_lease_outcomes(stage) == []
     assert "lost 30 of 120 messages, published up to 3.0 s before the cut; accepted up to 3 s" in verdicts[0].reason
     assert (verdicts[0].measured, verdicts[1].total) == (3, 120)
 
@@ -96,63 +146,90 @@ def test_loss_within_the_recovery_point_is_accepted_for_that_queue_only():
     ("lost", "points", "message"),
     [
         (LAST_3_S, [], "published up to 3.0 s before the cut"),
-        (LAST_3_S, [point(2.9)], "(agreed: 2.9 s)"),
-        (range(69, 100), [point(3)], "published up to 4.0 s before the cut"),
-        (LAST_3_S, [point(60), point(1, "lo")], "(agreed: 1 s)"),
-        (LAST_3_S, [point(60, vhost="other"), point(60, "^orders$")], "lost 30 of 120"),
-        (range(100), [point(999)], "back to the first"),
-        (range(70, 101), [point(999)], "published after the cut"),
+        (LAST_3_S, [make_point(2.9)], "(agreed: 2.9 s)"),
+        (range(69, 100), [make_point(3)], "published up to 4.0 s before the cut"),
+        (LAST_3_S, [make_point(60), make_point(1, "lo")], "(agreed: 1 s)"),
+        (LAST_3_S, [make_point(60, vhost="other"), make_point(60, "^orders$")], "lost 30 of 120"),
+        (range(100), [make_point(999)], "back to the first"),
+        (range(70, 101), [make_point(999)], "published after the cut"),
     ],
 )
 def test_any_other_loss_fails_the_scenario_and_the_lease(lost, points, message):
-    verdicts, lease = decide(observe(log=lost), *points)
+    stage = make_stage(*points)
 
-    assert (list_outcomes(verdicts), lease) == ([("BROKEN", LOSS)], [Outcome.BROKEN])
-    assert message in verdicts[0].reason and verdicts[0].fix == module("power_cut_loss").REMEDY
+    verdicts = judge_loss(stage, observe(stage, log=lost))
+
+    assert list_outcomes(verdicts) == [("BROKEN", LOSS)]
+    assert list_lease_outcomes(stage) == [Outcome.BROKEN]
+    assert message in verdicts[0].reason
+    assert verdicts[0].fix == import_experiment("power_cut_loss").REMEDY
 
 
 def test_accepted_loss_does_not_excuse_another_queue():
-    verdicts, lease = decide(observe(log=LAST_3_S, orders=[99]), point(3))
+    stage = make_stage(make_point(3))
 
-    assert (list_outcomes(verdicts), lease) == ([("ACCEPTED", RECOVERY_POINT), ("BROKEN", LOSS)], [Outcome.BROKEN])
+    verdicts = judge_loss(stage, observe(stage, log=LAST_3_S, orders=[99]))
+
+    assert list_outcomes(verdicts) == [("ACCEPTED", RECOVERY_POINT), ("BROKEN", LOSS)]
+    assert list_lease_outcomes(stage) == [Outcome.BROKEN]
     assert verdicts[1].measured == 1 and "A quorum queue syncs" in verdicts[1].fix
 
 
 def test_queue_that_was_not_read_to_its_end_is_undecided():
-    observation = observe(log=LAST_3_S)
+    stage = make_stage(make_point(3))
+    observation = observe(stage, log=LAST_3_S)
+    observation = replace(observation, history=observation.history.with_more_in(["log"]))
 
-    verdicts, _ = decide(replace(observation, history=observation.history.with_more_in(["log"])), point(3))
+    verdicts = judge_loss(stage, observation)
 
     assert list_outcomes(verdicts) == [("UNDECIDED", LOSS)]
+    assert "queue log in vhost shop could not be read to the end" in verdicts[0].reason
 
 
 @pytest.mark.parametrize(
-    ("agreed", "expected"), [(None, [2]), (10, [2, 10]), (35, [2, "sync", 35]), (600, [2, "sync", 35])]
+    ("agreed", "load_time", "sync_times"), [(None, 2, []), (10, 12, []), (35, 37, [2]), (600, 37, [2])]
 )
-def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(monkeypatch, agreed, expected):
-    steps, node = [], Mock()
-    stage = Mock(recovery_points=[point(agreed)] if agreed else [], cluster=Mock(nodes=[node]), timeline=Timeline())
-    node.get_disks().sync = lambda: steps.append("sync")
-    monkeypatch.setattr(module("recovery_points"), "watch_for", lambda duration, _: steps.append(duration))
+def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(agreed, load_time, sync_times):
+    stage = make_stage(make_point(agreed)) if agreed else make_stage()
+    disks = stage.cluster.nodes[0].get_disks()
 
-    module("recovery_points").await_exposure(stage, list(TARGETS.values()))
+    import_experiment("recovery_points").await_exposure(stage, PLAN.targets)
 
-    assert steps == expected
+    assert clock.now() - stage.started == pytest.approx(load_time, abs=0.5)
+    assert [moment - stage.started for moment in disks.synced_at] == pytest.approx(sync_times, abs=0.3)
 
 
-def test_queue_with_a_recovery_point_does_not_stand_for_one_without():
+def test_queue_with_a_recovery_point_does_not_represent_one_without():
     (kind,) = make_plan(inventory(queue("log", "stream"), queue("ledger", "stream"), queue("trail", "stream"))).kinds
 
-    parts = module("recovery_points").split_by_recovery_point(Mock(recovery_points=[point(60)]), kind)
+    groups = import_experiment("recovery_points").split_by_recovery_point(make_stage(make_point(60)), kind)
 
-    assert sorted(sorted(one.queue.name for one in part) for part in parts) == [["ledger", "trail"], ["log"]]
+    names = [sorted(target.queue.name for target in group) for group in groups]
+    assert sorted(names) == [["ledger", "trail"], ["log"]]
 
 
-def test_unhealthy_queue_is_not_read_back_whatever_the_wording():
-    log, orders = TARGETS["log"].queue, TARGETS["orders"].queue
-    load = Mock(readable=[log, orders], collect=lambda: (None, None))
-    problem = Problem(f"unlike {orders} it is down", queue=(log.vhost, log.name))
+def make_broker_kill(node):
+    return Fault(
+        f"kill {node}",
+        inject=node.kill,
+        heal=node.start,
+        in_effect=lambda: node.service_control.state(node.service) == "exited",
+        is_gone=lambda: node.service_control.state(node.service) == "running",
+        targets=(node.service,),
+    )
 
-    module()._read_back(load, [problem.as_reported_by("rmq1")])
 
-    assert load.readable == [orders]
+def test_only_healthy_queues_are_read_back(fake_clock):
+    fake_clock.stride = 5
+    # The description of the problem then names both queues, so it must not decide which one is unhealthy.
+    leaderless = f"unlike {TARGETS['orders'].queue}"
+    world = World()
+    world.has_queue("orders", vhost="shop", node=world.names[0], state="running")
+    world.has_queue(leaderless, vhost="shop", state="down")
+    stage = make_stage(world=world)
+    targets = make_plan(inventory(queue("orders", "classic"), queue(leaderless, "classic"))).targets
+
+    observation = import_experiment("power_cut").cut_power_under_load(stage, make_broker_kill(world.nodes[1]), targets)
+
+    assert {problem.queue for problem in observation.problems} == {("shop", leaderless)}
+    assert [request["queue"] for request in stage.wire.arguments("consume")] == ["orders"]

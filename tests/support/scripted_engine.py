@@ -30,7 +30,7 @@ class _Handler(BaseHTTPRequestHandler):
     server: ScriptedEngine
 
     def do_GET(self) -> None:
-        self._send_json(200, {"ApiVersion": "1.41", "ExitCode": 0})
+        self._send_json(200, {"ApiVersion": "1.41", "ExitCode": 0, "Config": {}})
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))

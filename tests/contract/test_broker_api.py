@@ -103,7 +103,7 @@ def await_queues(api: BrokerApi, vhost: str | None, *names: str) -> None:
     )
 
 
-def test_a_node_sees_itself_running(api: BrokerApi) -> None:
+def test_node_reports_itself_as_running(api: BrokerApi) -> None:
     assert [(node["name"], node["running"]) for node in api.nodes()] == [(NAME, True)]
 
 
@@ -266,7 +266,7 @@ def test_messages_are_counted_when_they_were_just_published(broker: Implementati
     api.delete_vhost("v")
 
 
-def test_a_client_in_the_middle_of_its_handshake_has_no_name_yet(broker: Implementation, small_run: SmallRun) -> None:
+def test_client_has_no_name_during_its_handshake(broker: Implementation, small_run: SmallRun) -> None:
     def evaluate(expression: str) -> str:
         return small_run.engine.must(SERVICE, "rabbitmqctl", "eval", expression)
 

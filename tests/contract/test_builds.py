@@ -91,7 +91,7 @@ def test_containers_keep_their_files_when_another_run_moves_the_tag(engine, buil
     assert engine.holds("first", "/copied")
 
 
-def test_a_default_platform_for_other_work_has_no_effect(engine, build, tmp_path, monkeypatch):
+def test_default_platform_of_the_environment_is_ignored(engine, build, tmp_path, monkeypatch):
     monkeypatch.setenv("DOCKER_DEFAULT_PLATFORM", "linux/s390x")
     (tmp_path / ".env").write_text("DOCKER_DEFAULT_PLATFORM=linux/s390x\n")
     project = make_project(engine, tmp_path, build())

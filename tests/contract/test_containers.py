@@ -139,11 +139,11 @@ def test_exit_code_of_a_command_is_returned(containers: Containers) -> None:
     assert (answer.code, answer.out, answer.err) == (3, "said\n", "complained\n")
 
 
-def test_must_returns_the_output_of_the_command(containers: Containers) -> None:
+def test_checked_command_returns_its_output(containers: Containers) -> None:
     assert containers.must(SERVICE, *HOLDS) == "held\n"
 
 
-def test_must_raises_a_tool_failure_with_the_output_of_a_failed_command(containers: Containers) -> None:
+def test_checked_command_that_fails_is_a_tool_failure_with_its_output(containers: Containers) -> None:
     with pytest.raises(ToolFailed, match=r"3.*complained"):
         containers.must(SERVICE, *FAILING_COMMAND)
 

@@ -85,7 +85,7 @@ def proxies(request: pytest.FixtureRequest) -> LinkProxies:
     return request.getfixturevalue("server")  # type: ignore[no-any-return]
 
 
-def test_a_disabled_proxy_reads_disabled_until_it_is_enabled_again(proxies: LinkProxies) -> None:
+def test_proxy_is_reported_as_disabled_until_it_is_enabled(proxies: LinkProxies) -> None:
     proxies.enable("a>b:dist", False)
     assert proxies.read("a>b:dist")["enabled"] is False
     proxies.enable("a>b:dist", True)

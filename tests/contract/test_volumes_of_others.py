@@ -87,7 +87,7 @@ def clean(run: str) -> None:
 
 
 @pytest.mark.parametrize("end", [leftovers.take_down, clean])
-def test_cleanup_removes_the_volumes_of_the_run_and_keeps_the_users(
+def test_cleanup_removes_only_the_volumes_of_the_run(
     small_run: SmallRun, project: tuple[str, ComposeProject], user_volume: str, end: Any
 ) -> None:
     client, (run, stack) = small_run.engine.client, project

@@ -61,7 +61,7 @@ def expect_refusal_while_it_holds_messages(stage, victim, keeper):
     victim.evaluate("holder ! stop.")
 
 
-def test_commands_bring_the_broker_back_but_never_reset_messages(rmq_stage):
+def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
     cluster = rmq_stage.cluster
     keeper, third, victim = cluster.nodes
     workload = rmq_stage.workload(rmq_stage.quorum(BACKLOG, home=victim))

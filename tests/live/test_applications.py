@@ -83,7 +83,7 @@ def test_a_restart_policy_is_honoured_and_the_restart_is_reported(rmq_app: Start
     assert restarted == [(KNOWN_RISK, ("consumer",))]
 
 
-def test_a_companion_runs_and_a_development_broker_does_not(rmq_app: Start, rmq_stack: Any) -> None:
+def test_companion_service_runs_but_development_broker_is_omitted(rmq_app: Start, rmq_stack: Any) -> None:
     """The consumer connects only after it has reached ``store``, and then to the host name ``rabbitmq``."""
     application = rmq_app("apps/development.yaml")
 
@@ -96,7 +96,7 @@ def test_a_companion_runs_and_a_development_broker_does_not(rmq_app: Start, rmq_
     application.assert_nothing_lost()
 
 
-def test_the_url_serves_a_client_in_this_process_through_a_failover(rmq_amqp_url: str, rmq_stage: Stage) -> None:
+def test_amqp_url_serves_a_local_client_during_a_failover(rmq_amqp_url: str, rmq_stage: Stage) -> None:
     parameters, leader = pika.URLParameters(rmq_amqp_url), rmq_stage.cluster.nodes[2]
     parameters.stack_timeout = 5
     queue = rmq_stage.quorum("orders", home=leader)

@@ -74,7 +74,7 @@ def test_broker_that_cannot_rejoin_gets_clients(tmp_path, series, is_joined_by_h
 
 
 @pytest.mark.parametrize(("series", "is_joined_by_hand"), CANNOT_REJOIN)
-def test_check_of_the_manual_keeps_the_broker_out(tmp_path, series, is_joined_by_hand):
+def test_documented_health_check_keeps_clients_off_the_broker(tmp_path, series, is_joined_by_hand):
     stack = write_stack(tmp_path, series, is_joined_by_hand=is_joined_by_hand)
     steps = re.search(r" *tcp-check connect port 15672\n.*\n.*\n", MANUAL.read_text())[0]
     login = base64.b64encode(b"cluster-member:only-for-this-test").decode()
@@ -89,7 +89,7 @@ def test_check_of_the_manual_keeps_the_broker_out(tmp_path, series, is_joined_by
 
 
 @pytest.mark.parametrize(("series", "is_joined_by_hand"), CANNOT_REJOIN)
-def test_commands_of_the_manual_bring_the_broker_back(tmp_path, series, is_joined_by_hand):
+def test_documented_commands_rejoin_the_broker(tmp_path, series, is_joined_by_hand):
     stack = write_stack(tmp_path, series, is_joined_by_hand=is_joined_by_hand)
     declare_queues_at_boot(tmp_path / "stack/definitions.json")
     scenario = "tests/live/planted_empty_disk.py"

@@ -98,7 +98,9 @@ def run_with(tmp_path: Path) -> Callable[..., Run]:
 
 
 @pytest.mark.parametrize(("image", "more"), [(PLAIN, METRICS_OFF), (MANAGEMENT, "")], ids=["plain", "management"])
-def test_the_imitation_keeps_the_conventions(client: docker.DockerClient, image: str, more: str) -> None:
+def test_imitation_follows_the_conventions_of_the_official_image(
+    client: docker.DockerClient, image: str, more: str
+) -> None:
     config = client.images.get(image).attrs["Config"]
 
     assert config["Entrypoint"] == ["docker-entrypoint.sh"]

@@ -66,7 +66,7 @@ def find_second_worker(folder: Path) -> int:
     return 0
 
 
-def test_two_workers_make_one_run(tmp_path: Path, workers: list[str]) -> None:
+def test_results_of_two_workers_are_merged_into_one_run(tmp_path: Path, workers: list[str]) -> None:
     with verify(tmp_path, workers) as run:
         output, _ = run.communicate(timeout=600)
 

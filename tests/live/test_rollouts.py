@@ -132,7 +132,7 @@ def test_an_outage_during_the_rollback_fails_the_rollback_alone(tmp_path):
     assert records["R7"]["outcome"] == records["R10"]["outcome"] == "passed"
 
 
-def test_a_rollout_carries_the_stated_load(tmp_path):
+def test_stated_load_runs_during_a_rollout(tmp_path):
     (tmp_path / "agreement.yaml").write_text("load: {rate: 300, message_size: 512, backlog: 3000, connections: 50}")
 
     records = roll_out(tmp_path, HARMLESS["client_timeout"][0], f"--rmq-agreement={tmp_path}/agreement.yaml")

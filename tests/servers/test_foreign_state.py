@@ -78,7 +78,7 @@ def test_run_is_refused_before_any_change(request, servers, collect, accept, hos
     assert count_commands(servers) == before
 
 
-def test_second_haproxy_is_neither_struck_nor_taken_for_the_stacks(servers, accept):
+def test_second_haproxy_gets_no_fault_and_is_not_mistaken_for_the_first(servers, accept):
     configuration = "global\n stats socket /run/a.sock\nfrontend other\n bind 127.0.0.1:7000\n timeout client 1s\n"
     start = f"printf '{configuration}' >/run/other.cfg; haproxy -D -f /run/other.cfg -p /run/other.pid"
 

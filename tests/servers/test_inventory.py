@@ -199,7 +199,7 @@ def test_haproxy_that_requires_keepalived_runs_again_after_the_heal(servers, col
     assert "1 passed" in run.stdout and "UNEXPECTED" not in run.stdout
 
 
-def test_dry_run_names_five_things_that_have_no_process(servers, folder, rmqha):
+def test_dry_run_names_host_state_that_has_no_process(servers, folder, rmqha):
     with planted(servers, ["mq2"], PLANT_WITHOUT_PROCESSES, REMOVE_WITHOUT_PROCESSES):
         names = CONSENT.search(dry_run(rmqha, folder))[1]
 
@@ -222,7 +222,7 @@ systemd-run --unit=drain -p Requires=rabbitmq-server.service sleep 900"""
     assert re.search(r"service:drain on mq3 .*CANNOT BE STARTED AGAIN", output)
 
 
-def test_dry_run_names_five_things_that_only_a_restart_would_reveal(servers, collect, rmqha):
+def test_dry_run_names_changes_that_only_a_restart_would_reveal(servers, collect, rmqha):
     with (
         planted(servers, ["mq1"], SET_LIMIT, RESTORE_LIMIT),
         planted(servers, ["mq2"], PUBLISH_TRANSIENT_MESSAGE, "rabbitmqctl delete_queue -p orders invoices"),

@@ -50,7 +50,7 @@ def test_database_is_spared_while_everything_else_is_tested(servers, accept):
     assert run.returncode == 3 and "\nINCOMPLETE: nothing failed" in run.stdout
 
 
-def test_database_is_struck_once_the_operator_names_it(servers, accept):
+def test_faults_affect_the_database_once_the_operator_consents(servers, accept):
     """This also shows that the database's client and script would have noticed a fault above."""
     run = accept("--scenario=H3", "--also-affect=vrrp:database")
 

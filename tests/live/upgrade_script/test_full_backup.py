@@ -46,7 +46,7 @@ back_up_cluster
 """
 
 
-def test_restore_returns_every_type_of_queue_to_the_backup(tmp_path):
+def test_restore_recovers_every_queue_type_from_the_backup(tmp_path):
     with start_project(tmp_path) as project:
         cluster = Replacement(project, tmp_path, [CASE])
 

@@ -237,7 +237,7 @@ def test_broken_unrelated_repository_is_no_obstacle(host):
     assert host.read_versions() == expect_versions("4.2.5-1", "1:27.3.4-1")
 
 
-def test_tried_steps_are_installed_after_the_repository_has_dropped_them(host):
+def test_trial_run_keeps_packages_that_the_repository_later_drops(host):
     host.set_up_broker()
     assert host.try_installation("4.2.5", "27.3.4").returncode == 0
     assert host.try_installation("4.3.6", "27.3.4.3").returncode == 0
@@ -249,7 +249,7 @@ def test_tried_steps_are_installed_after_the_repository_has_dropped_them(host):
     assert host.read_versions() == expect_versions("4.3.6-1", "1:27.3.4.3-1") | {"logrotate": "2-1"}
 
 
-def test_installation_reads_a_repository_that_was_corrected_after_the_try(host):
+def test_installation_reads_a_repository_corrected_after_the_trial_run(host):
     host.set_up_broker()
     host.check('rm -r "$ROOT/var/lib/apt/lists"')
 

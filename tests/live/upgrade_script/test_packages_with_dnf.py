@@ -142,7 +142,7 @@ def test_installed_version_is_found_only_while_a_repository_has_it(host):
     assert host.run("find_with_dnf mq1 3.13.7 26.2.5.16").returncode != 0
 
 
-def test_split_erlang_follows_its_runtime_up_and_down(host):
+def test_split_erlang_packages_are_upgraded_and_downgraded_together(host):
     host.set_up("rabbitmq-server-3.12.10", "erlang-ssl-26.1")
     parts = ["erlang-erts", "erlang-ssl", "erlang-eldap"]
     append(host.locks, "erlang*-26.1*")
@@ -234,7 +234,7 @@ def test_failed_download_is_refused(host):
     assert "Error downloading packages" in host.read_refusal("4.2.5", "27.3.4")
 
 
-def test_tried_steps_are_installed_after_the_repository_has_gone(host):
+def test_trial_run_keeps_packages_of_a_repository_that_later_disappears(host):
     host.set_up_broker()
     assert host.try_installation("4.2.5", "27.3.4").returncode == 0
     assert host.try_installation("4.3.6", "27.3.4.3").returncode == 0
@@ -249,7 +249,7 @@ def test_tried_steps_are_installed_after_the_repository_has_gone(host):
     }
 
 
-def test_host_without_the_versionlock_plugin_needs_no_earlier_try(host):
+def test_host_without_the_versionlock_plugin_needs_no_trial_run(host):
     host.set_up_broker()
     write(host.settings, f"[main]\ngpgcheck=0\npluginpath={host.folder}/no-plugins\n")
     shutil.rmtree(host.locks.parent)

@@ -128,7 +128,7 @@ def test_queue_that_vanishes_during_the_pause_stops_the_script(prepare):
     assert "would go on without these messages" in operator.output
 
 
-def test_shortfall_is_put_to_the_operator_with_its_numbers(prepare):
+def test_operator_is_asked_about_a_shortfall_and_shown_its_counts(prepare):
     case = matrix.make_case("shortfall")
     replacement = prepare(case)
     replacement.publish(case)

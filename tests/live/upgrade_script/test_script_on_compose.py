@@ -111,7 +111,7 @@ def test_script_upgrades_under_load_although_it_is_killed(project, operator):
     assert project.read_state() == upgraded
 
 
-def test_restore_returns_from_the_finished_upgrade(project, operator):
+def test_restore_reverts_a_finished_upgrade(project, operator):
     backlogs = [project.clients.start("publish", "events", key) for key in ("orders", "audit")]
     wait_until(lambda: all(len(read_messages(publisher)) > 200 for publisher in backlogs))
     for publisher in backlogs:

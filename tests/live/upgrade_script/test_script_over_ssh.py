@@ -78,7 +78,7 @@ def test_script_upgrades_servers_under_load_although_it_is_killed(servers, opera
     clients.require_no_loss(backlog, clients.start("consume", "work.b"))
 
 
-def test_restore_returns_from_mixed_versions(servers, operator):
+def test_restore_reverts_a_cluster_with_mixed_versions(servers, operator):
     clients = Clients(
         servers.engine, servers.engine.run, servers.labels, (servers.vip, "orders-app", PASSWORD, "orders")
     )

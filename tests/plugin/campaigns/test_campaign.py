@@ -118,7 +118,7 @@ def test_one_bad_episode_decides_the_campaign_and_is_saved(run, behaviour, optio
     ],
     ids=["interrupted later", "interrupted in the episode", "harness error"],
 )
-def test_a_loss_counts_however_the_campaign_ends(run, behaviour):
+def test_loss_is_reported_regardless_of_how_the_campaign_ends(run, behaviour):
     _, manifest, saved = run(behaviour, "--rmq-campaign=9")
 
     assert (get_exit_code(manifest), list(saved)) == (1, ["episode-1.yaml"])
@@ -143,7 +143,7 @@ def test_a_loss_in_a_trial_is_reported_while_another_failure_is_shrunk(run):
     assert "check: nothing_confirmed_is_lost" in saved["trial-1.yaml"]
 
 
-def test_each_worker_runs_a_campaign_of_its_own(run):
+def test_each_worker_runs_a_separate_campaign(run):
     result, _, saved = run("episode.verdicts.append(LOSS)", "--rmq-campaign=1", "-n", "2")
 
     assert sorted(saved) == ["episode-1.1.yaml", "episode-2.1.yaml"]

@@ -63,7 +63,7 @@ def run(session: Session, folder: Path, *options: str) -> tuple[Manifest, Path]:
 
 
 @pytest.mark.parametrize(("lang", "heading"), [("en", "<h3>Substituted</h3>"), ("zh", "<h3>替换</h3>")])
-def test_the_document_shows_what_was_understood(session: Session, shop: Path, lang: str, heading: str) -> None:
+def test_document_describes_the_imported_deployment(session: Session, shop: Path, lang: str, heading: str) -> None:
     manifest, folder = run(session, shop, f"--rmq-lang={lang}")
 
     page, data = (folder / "verdict.html").read_text(), (folder / "manifest.json").read_text()
@@ -77,7 +77,7 @@ def test_the_document_shows_what_was_understood(session: Session, shop: Path, la
     assert Checkout(manifest.own_folder, shop.parent).find(Location("shop/haproxy.cfg").file) == "shop/haproxy.cfg"
 
 
-def test_what_the_header_calls_untested_is_in_the_manifest_and_on_the_first_page(session: Session, shop: Path) -> None:
+def test_untested_parts_are_in_the_header_manifest_and_first_page(session: Session, shop: Path) -> None:
     mqtt = "listen mqtt\n  bind :1883\n  server mq1 mq1:1883 check\n"
     write_files(shop, {"haproxy.cfg": HAPROXY + mqtt, "old/rabbitmq.conf": "heartbeat = 5\n"})
 
@@ -123,7 +123,7 @@ def test_an_image_built_on_each_machine_does_not_prevent_a_merge() -> None:
         ({"balancer_image": "team/lb:1"}, "3.13", "team/lb:1 replaces haproxy:2.8", "Debian"),
     ],
 )
-def test_options_are_substitutions(
+def test_options_that_override_a_deployment_are_listed_as_substitutions(
     shop: Path, options: dict[str, str], version: str, expected: str, unexpected: str
 ) -> None:
     all_options = {"version": "3.13", **options}

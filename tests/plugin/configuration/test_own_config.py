@@ -9,7 +9,7 @@ from tests.plugin.conftest import Session
 SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_it(): holds()'
 
 
-def test_files_that_are_named_by_absolute_path_are_taken(session: Session, pytester: pytest.Pytester) -> None:
+def test_files_referenced_by_absolute_path_are_loaded(session: Session, pytester: pytest.Pytester) -> None:
     folder = pytester.mkdir("theirs")
     (folder / "rabbitmq.conf").write_text("ssl_options.cacertfile = /etc/rabbitmq/ca.pem\n")
     (folder / "ca.pem").write_text("x")
@@ -27,7 +27,7 @@ def test_files_that_are_named_by_absolute_path_are_taken(session: Session, pytes
         ("lb1/keepalive.conf", "x", "no program reads lb1/keepalive.conf*write keepalived.conf*"),
     ],
 )
-def test_a_file_that_would_go_untested_ends_the_session(
+def test_unused_file_ends_the_session(
     session: Session, pytester: pytest.Pytester, name: str, text: str, message: str
 ) -> None:
     folder = pytester.mkdir("theirs")

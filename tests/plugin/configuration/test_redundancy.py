@@ -123,7 +123,7 @@ def test_the_plan_of_a_sound_deployment_predicts_no_failure(tmp_path):
     assert "NOT SAFE" not in result.out
 
 
-def test_servers_without_an_export_are_asked_for_one(tmp_path):
+def test_servers_without_exported_definitions_get_advice_to_export_them(tmp_path):
     folder = write_deployment(tmp_path, 2, AUTOHEAL)
     (folder / "export.json").unlink()
 

@@ -143,7 +143,7 @@ def place(tmp_path: Path) -> Place:
     ],
     ids=["green", "red", "not up", "refused", "interrupted", "killed"],
 )
-def test_a_run_leaves_no_secret(place: Place, ends: str, up: str, code: int, files: set[str]) -> None:
+def test_files_of_a_run_contain_no_secret(place: Place, ends: str, up: str, code: int, files: set[str]) -> None:
     result = place.run(ends, up)
 
     assert result.code == code, result.text[-3000:]
@@ -151,7 +151,7 @@ def test_a_run_leaves_no_secret(place: Place, ends: str, up: str, code: int, fil
     assert place.leaks() == []
 
 
-def test_a_parallel_run_leaves_no_secret(place: Place) -> None:
+def test_files_of_a_parallel_run_contain_no_secret(place: Place) -> None:
     place.options.append("-n2")
 
     result = place.run("raise AssertionError(everything)")

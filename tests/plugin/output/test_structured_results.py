@@ -53,7 +53,7 @@ def test_the_value_does_not_depend_on_the_message(session, pytester, message):
     assert "21.5 s" in (folder / "verdict.html").read_text()
 
 
-def test_what_the_manifest_hook_adds_is_stored(session, pytester):
+def test_additions_of_the_manifest_hook_are_stored(session, pytester):
     pytester.makepyfile(
         extra="""
         def pytest_rmqha_manifest(manifest):

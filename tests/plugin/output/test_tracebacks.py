@@ -22,7 +22,7 @@ def test_a_failed_promise_has_no_traceback_except_in_junit(session: Session, pyt
 
 
 @pytest.mark.parametrize("option", ["-v", "--tb=auto", "--full-trace"])
-def test_an_option_brings_the_traceback_back(session: Session, option: str) -> None:
+def test_option_restores_the_traceback(session: Session, option: str) -> None:
     session(FAILS, option).stdout.fnmatch_lines(["*= FAILURES =*", "*verdict.py:*", "NOT SAFE: *"])
 
 

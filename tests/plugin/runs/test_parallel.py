@@ -98,7 +98,7 @@ def check_complete_run() -> None:
     assert len({entry["historyId"] for entry in results if "test_plain" not in entry["fullName"]}) == 4
 
 
-def test_workers_make_one_run_and_a_spare_one_stays_idle(session: Session) -> None:
+def test_results_of_workers_are_merged_and_a_spare_worker_stays_idle(session: Session) -> None:
     plain = "\n\ndef test_plain():\n    Path('plain').touch(exist_ok=False)\n"
     result = session(write(more=plain), "-n3", "--alluredir=allure", "--clean-alluredir", "--junitxml=junit.xml")
 
@@ -235,7 +235,7 @@ def run_with_remote(ssh: str, local: str, remote: str, *options: str) -> pytest.
     return in_session("own", f"--rootdir={Path.cwd()}", "--rmq-profile=gate", "--tx=popen", f"--tx={ssh}", *options)
 
 
-def test_the_evidence_of_a_remote_worker_returns(ssh: str, tmp_path: Path) -> None:
+def test_evidence_of_a_remote_worker_is_copied_back(ssh: str, tmp_path: Path) -> None:
     result = run_with_remote(ssh, write(), write(), "--alluredir=allure")
 
     assert result.ret == 0
@@ -244,7 +244,7 @@ def test_the_evidence_of_a_remote_worker_returns(ssh: str, tmp_path: Path) -> No
     assert {path.name for path in (tmp_path / "there").iterdir()} <= {"own", "conftest.py", "__pycache__"}
 
 
-def test_a_dead_remote_worker_is_cleaned_up_after(ssh: str, tmp_path: Path) -> None:
+def test_leftovers_of_a_dead_remote_worker_are_removed(ssh: str, tmp_path: Path) -> None:
     result = run_with_remote(ssh, write(second=KILL), write(second=KILL), *VERIFY)
 
     assert result.ret == 3

@@ -11,7 +11,7 @@ VERIFY = ("-p", "pytest_rmqha.commands.verification")
 
 
 @pytest.mark.parametrize("narrowed", [("-k", "test_d"), ("test_scenarios.py::test_d",)])
-def test_a_resumed_run_that_omits_a_failed_test_still_hands_on_its_failure(session, pytester, monkeypatch, narrowed):
+def test_resumed_run_keeps_the_failure_of_a_test_that_it_omits(session, pytester, monkeypatch, narrowed):
     monkeypatch.setenv("ENDS", "test_b=broken test_d=harness_fails")
     session(SCENARIOS_WITH_ENDINGS)
     first = read_newest_manifest(pytester)["run"]

@@ -36,7 +36,7 @@ def test_lead(rmq_stage):
         ("--rmq-scenario=N2,N5", ["other", "lead"]),
     ],
 )
-def test_running_order(session, option, order):
+def test_companions_run_in_the_expected_order(session, option, order):
     result = session(BODY, "--collect-only", "-q", option)
 
     prefix = "test_scenarios.py::test_"

@@ -51,7 +51,7 @@ def plan(entry: str) -> tuple[frozenset[str], str]:
     return frozenset(name for names in PLANNED.findall(result.out) for name in names.split()), result.out
 
 
-def test_a_vip_pair_runs_everything_but_the_single_point_of_failure() -> None:
+def test_vip_pair_runs_all_promises_except_single_point_of_failure() -> None:
     ids, output = plan("VIP pair")
 
     assert ids >= {"G1", "G6", "G9", "N1", "P7", "B1", "C14", "K9", *OF_HAPROXY, *OF_KEEPALIVED}
@@ -68,7 +68,7 @@ def test_a_vip_pair_runs_everything_but_the_single_point_of_failure() -> None:
         ("brokers", {"G6", "V17", *OF_HAPROXY}, set(), "requires a proxy (3node has none)"),
     ],
 )
-def test_an_entry_point_loses_only_the_promises_about_what_it_lacks(
+def test_only_promises_about_missing_entry_point_features_are_deselected(
     entry: str, lost: set[str], gained: set[str], reason: str
 ) -> None:
     ids, output = plan(entry)

@@ -118,7 +118,7 @@ def test_run_continues_after_a_scenario_that_passed_without_the_stack(session, f
     assert not any(path.stat().st_mode & 0o077 for path in Path("reports").rglob("*"))
 
 
-def test_declined_reboots_leave_only_their_promise_out():
+def test_declining_reboots_deselects_only_the_reboot_promise():
     suite = str(shipped.suites_folder() / "test_6_servers.py")
 
     plan = in_session(suite, SERVERS, "--rmq-no-reboot", "--rmq-plan", "-v")

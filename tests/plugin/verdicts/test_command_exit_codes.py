@@ -102,7 +102,7 @@ def test_passed_run_exits_with_0(rmqha, tmp_path, command):
         ("verify shop", {"PLANTED": "shutil.rmtree('reports'); pathlib.Path('reports').touch()"}, NO_VERDICT),
     ],
 )
-def test_exit_code(rmqha, command, variables, code):
+def test_exit_code_reflects_the_result(rmqha, command, variables, code):
     result = rmqha(command.split(), **variables)
 
     assert result.code == code, result.text

@@ -52,11 +52,11 @@ def test_unusual_substitution_is_shown_without_being_asked_for(tmp_path):
     assert "substituted: RabbitMQ 4.2 replaces the deployment's version" in plan(tmp_path, "--version=4.2").out
 
 
-def test_second_v_gives_the_output_of_pytest(tmp_path):
+def test_double_verbosity_shows_the_output_of_pytest(tmp_path):
     assert "test session starts" in plan(tmp_path, "-vv").out
 
 
-def test_plan_as_json(tmp_path):
+def test_plan_is_printed_as_json(tmp_path):
     result = plan(tmp_path, "--json")
 
     document = json.loads(result.out)
@@ -88,7 +88,7 @@ def test_unsuccessful_run_ends_with_its_verdict(rmqha, planted, verdict):
 
 
 @pytest.mark.parametrize(("words", "has_traceback"), [([], False), (["-v"], True)])
-def test_traceback_of_a_diagnosed_error_needs_v(rmqha, words, has_traceback):
+def test_traceback_of_a_diagnosed_error_is_shown_only_when_verbose(rmqha, words, has_traceback):
     planted = "from pytest_rmqha.errors import NotHealed; raise NotHealed('the link is still cut')"
 
     result = rmqha(["verify", "shop", *words], PLANTED=planted)
@@ -138,7 +138,7 @@ def test_unexpected_error_keeps_its_traceback(rmqha):
     ("planted", "code", "verdict"),
     [("", SAFE, "SAFE"), ("broken()", UNSAFE, "NOT SAFE"), ("raise OSError", NO_VERDICT, "UNDECIDED")],
 )
-def test_verdict_as_json(rmqha, planted, code, verdict):
+def test_verdict_is_printed_as_json(rmqha, planted, code, verdict):
     result = rmqha(["verify", "--json", "shop"], PLANTED=planted)
 
     document = json.loads(result.out)

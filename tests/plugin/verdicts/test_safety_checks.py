@@ -75,7 +75,7 @@ def run(session, pytester, monkeypatch):
 
 
 @pytest.mark.parametrize("case", ["passes", "requires", "aborts", "asserts", "silent", "interrupted", "withheld"])
-def test_a_loss_fails_the_test_whatever_it_does(run, case):
+def test_loss_fails_the_test_regardless_of_its_outcome(run, case):
     manifest = run(case)
 
     [record] = manifest.scenarios
@@ -111,7 +111,7 @@ def test_a_scenario_without_the_marker_keeps_its_result(run, case, outcome):
     assert [record.outcome for record in run(case, marker="").scenarios] == [outcome]
 
 
-def test_a_loss_behind_a_precondition_survives_resume_and_merge(run, monkeypatch):
+def test_loss_before_a_failed_precondition_survives_resume_and_merge(run, monkeypatch):
     first = run("requires")
     monkeypatch.setenv("CASE", "sound")
     resumed = in_session("--rmq-seed=1", f"--rmq-resume={first.run}")

@@ -106,7 +106,7 @@ def test_stack_failures_are_distinguished_from_harness_errors(session: Session) 
     )
 
 
-def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytest.Pytester) -> None:
+def test_summary_totals_the_measurements(session: Session, pytester: pytest.Pytester) -> None:
     result = session(
         f"""
         {REQUIRE_NO_PROMISES}

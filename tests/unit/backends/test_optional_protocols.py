@@ -37,7 +37,7 @@ def test_healthy_servers_need_no_preparation():
 
 
 @pytest.mark.parametrize(("needs_rebuild", "variant"), [(True, None), (False, "autoheal")])
-def test_servers_are_neither_rebuilt_nor_varied(needs_rebuild, variant):
+def test_servers_support_neither_rebuilds_nor_variants(needs_rebuild, variant):
     with pytest.raises(HarnessError, match="no further scenario can run"):
         prepare_stack(Mock(disposable=ServerStack.disposable, needs_rebuild=needs_rebuild), variant)
 

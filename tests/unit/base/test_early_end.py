@@ -48,7 +48,7 @@ def test_reason_that_does_not_last_is_no_evidence(third):
     assert not early_end.reason
 
 
-def test_match_outweighs_a_reason():
+def test_match_takes_precedence_over_an_early_end():
     assert wait(EarlyEnd(lambda _answer: "it is stuck"), matches_after=6) == 6
 
 

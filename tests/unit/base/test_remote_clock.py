@@ -40,7 +40,7 @@ def test_drift_is_followed_and_earlier_times_keep_their_offset(rate):
 
 
 @pytest.mark.parametrize(("step", "wall", "text"), [(600, 0, "+600.0 s"), (-40, 0, "-40.0 s"), (0, -9, "wall clock")])
-def test_step_puts_only_its_own_period_in_doubt(step, wall, text):
+def test_clock_step_makes_only_its_own_period_unreliable(step, wall, text):
     remote = RemoteClock()
     add_reading(remote, 100, 5000)
     add_reading(remote, 110, 5000 + step, wall=EPOCH + wall)
@@ -61,7 +61,7 @@ def test_step_during_a_long_request_is_found_by_the_next_readings():
     assert "stepped by +5.0 s" in remote.describe_doubt(101)
 
 
-def test_slow_link_leaves_the_offset_in_doubt():
+def test_slow_link_makes_the_offset_unreliable():
     remote = RemoteClock()
     add_reading(remote, 100, 5000, delay=0.6)
 

@@ -17,7 +17,7 @@ SET = timedelta(seconds=1)
 """The wall clock may have been set a little since the process began."""
 
 
-def test_events_come_in_the_order_of_their_time() -> None:
+def test_events_are_sorted_by_time() -> None:
     timeline = Timeline()
     timeline.add("note", "second", at=2.0)
     timeline.add("note", "first", at=1.0)
@@ -33,7 +33,7 @@ def test_event_time_defaults_to_now() -> None:
     assert (event.kind, event.subject, event.text, dict(event.data)) == ("boot", "rmq1", "up", {"line": "3.10"})
 
 
-def test_between_includes_both_ends_and_last_looks_back() -> None:
+def test_between_is_inclusive_and_last_returns_the_latest_match() -> None:
     timeline = Timeline()
     for at in (1.0, 2.0, 3.0, 4.0):
         timeline.add("leader", f"q{at % 2:.0f}", str(at), at=at)
@@ -65,7 +65,7 @@ def test_waits_of_one_label_may_be_nested_and_end_when_their_block_fails() -> No
     ]
 
 
-def test_many_threads_lose_no_event() -> None:
+def test_concurrent_writers_lose_no_event() -> None:
     timeline = Timeline()
     threads = [threading.Thread(target=lambda: [timeline.add("note", "x") for _ in range(200)]) for _ in range(8)]
     for thread in threads:

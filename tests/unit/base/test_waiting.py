@@ -26,7 +26,7 @@ class ManualClock:
         self.at += length
 
 
-def test_a_match_at_once_returns_without_sleeping() -> None:
+def test_immediate_match_returns_without_sleeping() -> None:
     fake_clock = ManualClock()
 
     result = await_match(

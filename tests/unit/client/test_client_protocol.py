@@ -53,7 +53,7 @@ def test_message_carries_its_identity(stream: str) -> None:
     assert message.parse(message.body(header, 42, 1.5, 64, b"0af3")) == (stream, 42, "0af3", 1_500_000)
 
 
-def test_a_message_has_the_wanted_size() -> None:
+def test_message_has_the_requested_size() -> None:
     assert len(message.body(message.build_header("p"), 1, 1.0, 64)) == 64
     assert message.body(message.build_header("p"), 1, 1.0, 0) == b"p:1:1000000::"
 
@@ -150,7 +150,7 @@ def test_error_without_a_message_shows_its_cause() -> None:
     assert format_error(TimeoutError()) == "TimeoutError"
 
 
-def test_another_host_keeps_the_rest_of_the_target() -> None:
+def test_changing_the_host_keeps_the_other_connection_settings() -> None:
     assert TARGET.at("192.0.2.9").peer == "192.0.2.9:5672"
     assert TARGET.at(None) == TARGET
 

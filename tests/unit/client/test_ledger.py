@@ -125,7 +125,7 @@ def test_message_of_an_earlier_load_is_ignored_and_a_foreign_one_is_a_phantom() 
     assert ledger.arrive("p", 0, False, b"p:0:1:now:", "c", "now")
 
 
-def test_a_repeat_without_the_flag_is_counted_and_one_with_it_is_not() -> None:
+def test_duplicate_is_counted_only_without_the_redelivered_flag() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     for _ in range(2):
@@ -138,7 +138,7 @@ def test_a_repeat_without_the_flag_is_counted_and_one_with_it_is_not() -> None:
     assert (recorded.unflagged.count, recorded.unflagged.examples) == (1, (1,))
 
 
-def test_a_republished_message_may_arrive_twice_without_blame() -> None:
+def test_duplicate_of_a_republished_message_is_not_counted() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     stream.attempt()
@@ -151,7 +151,7 @@ def test_a_republished_message_may_arrive_twice_without_blame() -> None:
     assert list((recorded.republished & recorded.repeated).ones()) == [0]
 
 
-def test_a_first_arrival_behind_a_later_one_is_out_of_order() -> None:
+def test_first_delivery_after_a_later_message_is_out_of_order() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     for _ in range(3):
@@ -188,7 +188,7 @@ def make_stream(count: int) -> StreamLedger:
     return stream
 
 
-def test_a_bitmap_agrees_with_a_set() -> None:
+def test_bitmap_behaves_like_a_set() -> None:
     generator = random.Random(7)
     first_numbers, second_numbers = ({generator.randrange(5000) for _ in range(800)} for _ in range(2))
     first_bitmap, second_bitmap = Bitmap.of(*first_numbers), Bitmap.of(*second_numbers)
@@ -268,7 +268,7 @@ def test_stream_is_created_only_once() -> None:
     assert ledger.stream("p", "q") is ledger.stream("p", "another")
 
 
-def test_a_dump_is_json() -> None:
+def test_dump_can_be_serialised_as_json() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     stream.confirm(stream.attempt())
@@ -300,7 +300,7 @@ def test_messages_of_a_new_channel_may_overtake_those_of_the_old_one() -> None:
     assert to_history(ledger).streams[0].out_of_order.count == 0
 
 
-def test_within_a_channel_nothing_may_overtake() -> None:
+def test_reordering_within_a_channel_is_counted() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     stream.new_channel()

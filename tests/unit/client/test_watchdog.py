@@ -178,7 +178,7 @@ def test_a_starved_consumer_does_not_wait_for_a_frozen_peer_to_answer_its_close(
     assert time.monotonic() - began < 5
 
 
-def test_a_handshake_that_times_out_is_the_probers_own_wait(server, session):
+def test_handshake_timeout_is_attributed_to_the_probers_timer(server, session):
     session.do("probe", {"role": "prober", "timeout": 1})
     gate = threading.Event()
     server._loop.call_soon_threadsafe(gate.wait)
@@ -202,7 +202,7 @@ def test_watchdogs_end_with_their_connections(server, session):
 
 
 @pytest.mark.parametrize("is_reference", [False, True])
-def test_no_default_limit_is_within_reach_of_the_timers(is_reference):
+def test_client_timers_alone_cannot_exceed_a_default_limit(is_reference):
     dead_path = watchdog.DEAD_PATH + watchdog.POLL_INTERVAL + BACK_OFF[0]
     close = watchdog.LAST_ANSWER + watchdog.POLL_INTERVAL + BACK_OFF[0]
     returning = max(dead_path + CONNECT + BACK_OFF[1], publisher.CONFIRM_TIMEOUT + close, HANDSHAKE + BACK_OFF[-1])
@@ -220,7 +220,7 @@ def test_no_default_limit_is_within_reach_of_the_timers(is_reference):
     assert [row for row in limits if row["seconds"] < timers.get(row["measure"], 0) + 1] == []
 
 
-def test_the_wait_for_a_silent_address_of_a_list_is_the_clients_own(server, session):
+def test_wait_for_a_silent_listed_address_is_attributed_to_the_client(server, session):
     with socket.create_server(("127.0.0.2", server.port)):
         session.do("probe", {"role": "prober", "host": "127.0.0.2,127.0.0.1", "timeout": 1})
         wait_for(lambda: any(attempt["seconds"] >= 1 for attempt in session.meter.connects))

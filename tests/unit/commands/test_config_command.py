@@ -122,7 +122,7 @@ def test_exit_code_of_a_check_follows_its_findings(
         (["own"], "got rmq9; expected a host of topology 3node"),
     ],
 )
-def test_check_words_its_refusals_for_the_command(
+def test_refusals_of_config_check_are_worded_for_that_command(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     engine: list[Finding],
@@ -260,7 +260,7 @@ def test_output_is_split_into_sections() -> None:
     assert sections("noise\n" + format_sections(("a", 3, "said"))) == {"a": (3, "said\n")}
 
 
-def test_the_script_asks_for_every_named_path_and_quotes_it() -> None:
+def test_check_script_tests_and_quotes_every_referenced_path() -> None:
     text = script("balancer", [conf("keepalived.conf", "/etc/keepalived", 'script "/usr/local/bin/a@b.sh"')])
     assert "for file in /usr/local/bin/a@b.sh; do" in text
     assert "escript" in script("broker", [])

@@ -191,9 +191,7 @@ def test_write_does_not_apply_a_patch_with_a_new_failure_that_no_edit_explains(s
     assert "git apply" not in capsys.readouterr().out
 
 
-def test_hunks_say_what_was_predicted_what_else_moves_and_what_the_decision_repairs(
-    tmp_path, monkeypatch, script_runs, capsys
-):
+def test_hunks_describe_predictions_side_effects_and_decisions(tmp_path, monkeypatch, script_runs, capsys):
     monkeypatch.chdir(tmp_path)
     copy_example(TYPICAL_PAIR, tmp_path)
     tested_folders = script_runs(lambda text: {} if "balancer-check" in text else {"V12": "haproxy.read-only-check"})
@@ -261,7 +259,7 @@ def test_decisions_are_drafted_apart_and_no_secret_is_shown(tmp_path, monkeypatc
         assert secret not in output + summary.read_text()
 
 
-def test_from_starts_with_the_failures_of_a_run_of_the_same_files(stack, script_runs, capsys):
+def test_from_option_reuses_the_failures_of_a_run_of_the_same_files(stack, script_runs, capsys):
     request = fix_request.read_request(fix_request.build_parser().parse_args(["stack"]))
     imported = {file.name: file.sha256 for file in [request.files.imported] if file}
     digests = {"config_sha256": fix_request.list_digests(request.files), "imported_sha256": imported}

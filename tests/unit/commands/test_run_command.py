@@ -33,7 +33,7 @@ def test_former_option_says_that_it_has_no_effect(monkeypatch, capsys, option):
     assert f"{option} has no effect" in capsys.readouterr().err
 
 
-def test_images_accepts_runner(monkeypatch, capsys):
+def test_images_command_accepts_the_runner_option(monkeypatch, capsys):
     monkeypatch.setattr("pytest_rmqha.commands.images.find_missing", list)
 
     assert cli.main(["images", "list", "--runner"]) == 0

@@ -29,7 +29,7 @@ def folder(tmp_path, monkeypatch):
     assert os.umask(previous_umask) == 0o022
 
 
-def test_accept_passes_its_options_and_adds_up_the_names(monkeypatch):
+def test_accept_passes_its_options_and_combines_repeated_names(monkeypatch):
     arguments = []
     monkeypatch.setattr(verify, "_become_pytest", lambda pytest_arguments: arguments.extend(pytest_arguments) or 0)
 

@@ -34,7 +34,7 @@ def either_parser(request, monkeypatch):
         pytest.param("&a [*a]", id="endless"),
     ],
 )
-def test_values_are_counted_with_what_aliases_stand_for(monkeypatch, text):
+def test_values_are_counted_with_aliases_expanded(monkeypatch, text):
     monkeypatch.setattr(yaml_loader, "MAX_VALUES", 100)
     assert len(compose_document("- x\n" * 99).value) == 99
 

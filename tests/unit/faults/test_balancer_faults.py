@@ -41,7 +41,7 @@ def test_a_healthy_balancer_has_no_fault_and_a_heal_restarts_nothing(
     assert fault.targets == ("lb1",)
 
 
-def test_a_killed_balancer_is_dead_and_silent_and_started_once(world: World) -> None:
+def test_balancer_kill_needs_a_silent_page_and_is_healed_once(world: World) -> None:
     fault = vip.killed(world.balancers[0], world.vip)
 
     fault.inject()

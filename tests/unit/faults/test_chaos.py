@@ -149,7 +149,7 @@ def test_probe_error_counts_as_not_yet_confirmed(world: World) -> None:
 
 
 @pytest.mark.parametrize("error", [InvariantNotUpheld("lost"), KeyboardInterrupt(), SystemExit(3)])
-def test_whatever_ends_the_block_the_fault_is_healed(world: World, error: BaseException) -> None:
+def test_fault_is_healed_after_any_exception_in_its_block(world: World, error: BaseException) -> None:
     with pytest.raises(type(error)) as caught, world.chaos.inject(world.fault("cut")):
         raise error
 
@@ -158,7 +158,7 @@ def test_whatever_ends_the_block_the_fault_is_healed(world: World, error: BaseEx
     assert world.kinds()[-1] == "fault.gone"
 
 
-def test_a_fault_that_stays_after_its_heal_is_not_healed(world: World) -> None:
+def test_fault_that_persists_after_its_heal_raises_not_healed(world: World) -> None:
     cut = world.fault("cut", is_gone=lambda: False)
 
     with (
@@ -263,7 +263,7 @@ def test_each_action_is_a_step_of_the_report(world: World) -> None:
     assert steps == ["inject cut", "done", "body", "heal cut", "done"]
 
 
-def test_together_is_in_effect_when_each_is_and_heals_newest_first(world: World) -> None:
+def test_combined_fault_needs_all_parts_and_heals_the_newest_first(world: World) -> None:
     combined = together(world.fault("a"), world.fault("b"))
 
     with world.chaos.inject(combined):
@@ -278,7 +278,7 @@ def test_together_is_in_effect_when_each_is_and_heals_newest_first(world: World)
     )
 
 
-def test_together_is_unconfirmed_while_one_part_is(world: World) -> None:
+def test_combined_fault_is_not_confirmed_if_one_part_has_no_effect(world: World) -> None:
     partly_injected = together(world.fault("a"), world.fault("b", inject=lambda: None))
 
     with pytest.raises(FaultNotInjected), world.chaos.inject(partly_injected):
@@ -287,7 +287,7 @@ def test_together_is_unconfirmed_while_one_part_is(world: World) -> None:
     assert world.broken == set()
 
 
-def test_a_compound_heals_the_rest_when_one_heal_fails(world: World) -> None:
+def test_combined_fault_heals_the_other_parts_if_one_heal_fails(world: World) -> None:
     combined = together(world.fault("a"), world.fault("b", heal=fail(ToolFailed("no b"))))
 
     with pytest.raises(NotHealed, match="no b"), world.chaos.inject(combined):
@@ -296,7 +296,7 @@ def test_a_compound_heals_the_rest_when_one_heal_fails(world: World) -> None:
     assert world.broken == {"b"}
 
 
-def test_in_turn_confirms_each_before_the_next_and_heals_oldest_first(world: World) -> None:
+def test_sequential_faults_are_confirmed_in_order_and_healed_oldest_first(world: World) -> None:
     def inject_second() -> None:
         assert world.broken == {"a"}
         world.broken.add("b")

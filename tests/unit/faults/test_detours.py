@@ -80,7 +80,7 @@ def test_latency_must_be_measured_to_be_in_effect(broker: str) -> None:
 
 
 @pytest.mark.parametrize(("check", "message"), [("L4OK", "L4OK"), ("", "no check")])
-def test_a_balancer_whose_check_does_not_speak_to_the_broker_gets_no_detour(check: str, message: str) -> None:
+def test_balancer_without_a_layer_7_check_gets_no_detour(check: str, message: str) -> None:
     world = World()
     stage = _stage(world)
     world.balancers[0].page.check = check  # type: ignore[attr-defined]

@@ -38,7 +38,7 @@ def test_a_healthy_broker_has_no_fault(world: World, victim: Node, make_fault: C
 
 
 @pytest.mark.parametrize("make_fault", [node.stopped, node.restarted])
-def test_a_broker_that_had_to_be_killed_was_not_stopped(
+def test_stop_is_not_confirmed_if_the_broker_had_to_be_killed(
     world: World, victim: Node, make_fault: Callable[..., Fault]
 ) -> None:
     world.containers.deaf.add("rmq1")
@@ -169,7 +169,7 @@ def test_broker_kill_requires_its_host_to_refuse_connections(
     assert (victim.dialled(), fault.in_effect()) == ("silent", False)
 
 
-def test_a_broker_whose_container_runs_is_not_dead(world: World, victim: Node) -> None:
+def test_kill_is_not_confirmed_while_the_container_runs(world: World, victim: Node) -> None:
     world.loses(victim)
 
     assert not node.killed(world.cluster, victim).in_effect()
@@ -206,7 +206,7 @@ def test_broker_has_recovered_when_all_nodes_see_each_other(world: World, victim
     assert fault.is_gone()
 
 
-def test_a_broker_that_does_not_answer_yet_is_not_back(world: World, victim: Node) -> None:
+def test_broker_has_not_recovered_until_it_responds(world: World, victim: Node) -> None:
     world.apis[0].mute = True
 
     assert not node.killed(world.cluster, victim).is_gone()
@@ -240,7 +240,7 @@ def test_the_next_broker_is_not_stopped_before_the_last_is_down(world: World, mo
     assert world.containers.done == ["stop rmq1"]
 
 
-def test_the_whole_cluster_is_killed_and_only_the_dead_are_started(world: World) -> None:
+def test_heal_of_a_cluster_kill_starts_only_the_stopped_brokers(world: World) -> None:
     fault = cluster.killed_whole(world.cluster)
     fault.heal()
     assert world.containers.done == []

@@ -208,7 +208,7 @@ def test_incomplete_cut_is_not_in_effect(world: World) -> None:
     assert not fault.in_effect()
 
 
-def test_a_cut_is_not_gone_while_a_broker_still_sees_it(world: World) -> None:
+def test_cut_is_not_healed_until_every_broker_reports_a_whole_cluster(world: World) -> None:
     fault = network.isolated(world.cluster, world.links, world.nodes[0])
 
     world.apis[2].seen[world.names[1]]["partitions"] = [world.names[0]]
@@ -298,7 +298,7 @@ def test_drop_lasts_from_the_first_dropped_packet_until_recovery(
     assert (fault.in_effect(), fault.is_gone()) == (in_effect, is_gone)
 
 
-def test_unplugged_spares_loopback_and_can_be_healed_twice(world: World) -> None:
+def test_unplugging_spares_loopback_and_can_be_healed_twice(world: World) -> None:
     drops = world.filters["lb1"]
     fault = network.unplugged("lb1", drops, gone=lambda: True)
     fault.heal()
@@ -310,7 +310,7 @@ def test_unplugged_spares_loopback_and_can_be_healed_twice(world: World) -> None
     assert fault.is_gone()
 
 
-def test_drops_of_a_member_that_is_gone_are_not_in_effect_and_not_healed(world: World) -> None:
+def test_packet_drop_probes_raise_if_the_member_is_not_running(world: World) -> None:
     drops = world.filters["lb1"]
     fault = network.unplugged("lb1", drops, gone=lambda: True)
     fault.inject()

@@ -63,7 +63,7 @@ def test_failed_recovery_fails_the_stack_and_leaves_nothing_to_heal() -> None:
 
 
 @pytest.mark.parametrize("undone", [False, None])
-def test_a_fault_that_is_not_seen_undone_is_not_healed(undone: bool | None) -> None:
+def test_fault_whose_undo_is_not_confirmed_raises_not_healed(undone: bool | None) -> None:
     broken, chaos = Broken(), Chaos(Timeline())
     broken.undone = undone
 
@@ -73,7 +73,7 @@ def test_a_fault_that_is_not_seen_undone_is_not_healed(undone: bool | None) -> N
     assert chaos.active
 
 
-def test_the_scenarios_own_error_comes_first() -> None:
+def test_error_of_the_scenario_takes_precedence() -> None:
     chaos = Chaos(Timeline())
 
     with pytest.raises(ValueError, match="own") as caught, chaos.inject(Broken().fault()):
@@ -130,7 +130,7 @@ def test_fault_is_undone_once_the_harness_has_reverted_its_action() -> None:
     assert not vip.vrrp_dropped(balancer, world.vip).undone()
 
 
-def test_a_broker_that_fails_to_boot_for_good_fails_the_scenario_without_a_wait(monkeypatch) -> None:
+def test_permanent_boot_failure_fails_the_scenario_at_once(monkeypatch) -> None:
     world = World()
     fault = killed_whole(world.cluster)
     world.containers.kill(world.nodes[1].service)

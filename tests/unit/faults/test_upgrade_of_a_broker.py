@@ -118,9 +118,7 @@ def test_log_of_a_replaced_container_is_kept_for_its_period() -> None:
         ({"tmpfs": [DATA]}, [], False),
     ],
 )
-def test_a_broker_without_a_volume_of_its_own_for_its_data_gets_one(
-    service: dict[str, Any], sources: list[str], declared: bool
-) -> None:
+def test_broker_without_a_data_volume_gets_one(service: dict[str, Any], sources: list[str], declared: bool) -> None:
     document = {"services": {"rmq1": service}}
     add_data_volume(document, "rmq1")
 

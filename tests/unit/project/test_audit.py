@@ -41,7 +41,7 @@ def record(outcome, *checks, error=""):
         (replace(record("undecided"), exception=Error("UnsupportedSetting", "in a fixture")), False, UNPROVEN),
     ],
 )
-def test_a_dropped_message_must_be_the_reason(scenario_record, has_workload, state):
+def test_promise_must_fail_because_of_the_dropped_message(scenario_record, has_workload, state):
     assert judge_drop(scenario_record, has_workload, ()).state == state
 
 
@@ -55,7 +55,7 @@ def test_a_dropped_message_must_be_the_reason(scenario_record, has_workload, sta
         (record("passed"), [], NOT_APPLICABLE),
     ],
 )
-def test_a_skipped_fault_must_be_the_reason(scenario_record, faults, state):
+def test_promise_must_stop_because_of_the_skipped_fault(scenario_record, faults, state):
     assert judge_skip(scenario_record, faults).state == state
 
 

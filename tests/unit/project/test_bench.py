@@ -78,7 +78,7 @@ def test_sampled_rate_excludes_the_edges() -> None:
 
 
 @pytest.mark.parametrize("counted", [[], [(0.0, 1)], [(0.0, 5), (1.0, 5)]])
-def test_too_short_a_load_gives_no_rate(counted: list[tuple[float, int]]) -> None:
+def test_short_load_gives_no_rate(counted: list[tuple[float, int]]) -> None:
     with pytest.raises(ValueError, match=r"counted|too short"):
         rates.rate_of(counted)
     with pytest.raises(ValueError, match=r"counted|too short"):

@@ -77,7 +77,7 @@ def test_first_contradicted_line_is_named(commands, output, contradicted):
         "1 passed, 38 deselected in 20.12s",
     ],
 )
-def test_output_of_pytest_is_told_from_ours(line):
+def test_output_of_pytest_is_distinguished_from_that_of_rmqha(line):
     own_output = "haproxy.cfg:3: warning: the timeout is short\nV4 passed: the VIP fails over\n"
 
     assert find_foreign_lines(own_output + line) == [line]

@@ -13,7 +13,7 @@ BLOCK = re.compile(r"^```\n# (\S+), on every \w+\n(.*?)^```$", re.MULTILINE | re
 
 
 @pytest.mark.parametrize("name", ["haproxy.cfg", "rabbitmq.conf"])
-def test_each_line_to_copy_stands_in_the_reference(name: str) -> None:
+def test_each_documented_line_is_in_the_reference(name: str) -> None:
     to_copy = dict(BLOCK.findall(PAGE))[name]
     reference = {line.strip() for line in (ROOT / "compose/lines/4.3" / name).read_text(encoding="utf-8").splitlines()}
 

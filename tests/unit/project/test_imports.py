@@ -137,7 +137,7 @@ def test_only_the_choice_and_the_commands_import_a_back_end(back_end: str) -> No
     assert forbidden == set()
 
 
-def test_the_suites_do_not_know_the_back_end() -> None:
+def test_suites_do_not_depend_on_a_back_end() -> None:
     forbidden = (*BACK_ENDS, "backends/common", "backends/choice", "backends/adapters")
     assert SUITE_FILES
     for path in SUITE_FILES:
@@ -181,5 +181,5 @@ def test_imports_have_no_cycle() -> None:
 
 
 @pytest.mark.parametrize("module", [module for module in MODULES if module.split("/")[1:] == ["__init__"]])
-def test_every_layer_says_what_it_is_for(module: str) -> None:
+def test_every_layer_documents_its_purpose(module: str) -> None:
     assert ast.get_docstring(ast.parse(MODULES[module].read_text(encoding="utf-8")))

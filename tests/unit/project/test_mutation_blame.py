@@ -94,7 +94,7 @@ def test_experiments_of_a_test_count_as_its_inputs(tmp_path: Path) -> None:
     [("LONG = 5", "LONG = 6", True), ("return 1", "return 2", True), ("return 7", "return 8", False)],
     ids=["what a play uses", "what a fixture uses", "another play of the same file"],
 )
-def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path, before, after, expires):
+def test_result_expires_only_when_code_that_its_tests_use_changes(tmp_path, before, after, expires):
     (tmp_path / "plays").mkdir()
     (tmp_path / "plays" / "one.py").write_text("from plays.two import wait\ndef act(): wait()\n")
     second_file = tmp_path / "plays" / "two.py"

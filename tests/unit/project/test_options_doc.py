@@ -21,7 +21,7 @@ def test_the_page_is_up_to_date() -> None:
 @pytest.mark.parametrize(
     "option", [option for option in OPTIONS if option.name not in CONSENT], ids=lambda option: option.name
 )
-def test_every_setting_is_there_under_its_three_names(option: Option) -> None:
+def test_every_setting_is_listed_with_its_option_variable_and_ini_key(option: Option) -> None:
     line = next(line for line in options.format_page().splitlines() if f"`{option.ini}`" in line)
     assert f"`{option.environment}`" in line
     assert option.option in line
@@ -45,7 +45,7 @@ def test_a_flag_takes_no_value() -> None:
     assert options.format_option_row(replace(OPTION, read=values.flag)).startswith("| `--rmq-how-much` |")
 
 
-def test_every_row_has_as_many_cells_as_its_head() -> None:
+def test_every_row_has_as_many_cells_as_the_header() -> None:
     for block in options.format_page().split("\n\n"):
         rows = [line.replace("\\|", "").count("|") for line in block.splitlines() if line.startswith("|")]
         assert len(set(rows)) <= 1, block

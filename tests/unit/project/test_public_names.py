@@ -100,7 +100,7 @@ def check_signature(line: str) -> None:
 
 
 @pytest.mark.parametrize("module", sorted({line.partition(":")[0] for line in SIGNATURES}))
-def test_names_and_parameters_stay(module: str) -> None:
+def test_public_names_and_parameters_are_kept(module: str) -> None:
     for line in SIGNATURES:
         if line.startswith(f"{module}:"):
             check_signature(line)
@@ -113,7 +113,7 @@ def test_testing_module_exports_exactly_the_frozen_names() -> None:
     assert [name for name in frozen if not hasattr(testing, name)] == []
 
 
-def test_node_ids_and_their_scenario_ids_stay() -> None:
+def test_node_ids_and_their_scenario_ids_are_kept() -> None:
     """Resumed and merged runs, and users' selections, match tests by node id."""
     expected = set()
     for line in (HERE / "public_node_ids.txt").read_text().splitlines():
@@ -125,19 +125,19 @@ def test_node_ids_and_their_scenario_ids_stay() -> None:
     assert expected - set(collected) == set()
 
 
-def test_exit_codes_stay() -> None:
+def test_exit_codes_are_kept() -> None:
     names = ("SAFE", "UNSAFE", "INTERRUPTED", "NO_VERDICT", "WRONG_USE", "NOTHING_RAN")
 
     assert [getattr(exit_code, name) for name in names] == [0, 1, 2, 3, 4, 5]
 
 
-def test_the_fakes_that_the_manual_imported_stay() -> None:
+def test_formerly_documented_fakes_are_kept() -> None:
     from tests.support.fakes import Answer, World
 
     assert len(World().nodes) == 3 and Answer().code == 0
 
 
-def test_attributes_of_the_stack_stay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_attributes_of_the_stack_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(parts, "Engine", lambda run: Mock(run=run, image_config=lambda _tag: {}))
     monkeypatch.setattr("pytest_rmqha.base.dialling.seal", Mock())  # a seal would outlast this test
     configuration = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, brokers=3)))
@@ -155,7 +155,7 @@ def test_attributes_of_the_stack_stay(tmp_path: Path, monkeypatch: pytest.Monkey
     assert [name for name in STACK_ATTRIBUTES.split() if not hasattr(stack, name)] == []
 
 
-def test_attributes_of_the_workload_stay() -> None:
+def test_attributes_of_the_workload_are_kept() -> None:
     workload = Workload(Mock(), Timeline(), Access("host", "user", "password"), ("orders",))
 
     # hasattr would read ``history``, which raises until the workload has ended.
@@ -169,13 +169,13 @@ def test_fixtures_stay_available_in_an_empty_project(tmp_path: Path) -> None:
     assert set(FIXTURES.split()) - available == set()
 
 
-def test_markers_and_their_parameters_stay() -> None:
+def test_markers_and_their_parameters_are_kept() -> None:
     for name, parameters in MARKER_PARAMETERS.items():
         assert list(inspect.signature(MARKERS[name]).parameters)[: len(parameters.split())] == parameters.split()
     assert set(CAPABILITY_NAMES.split()) - set(CAPABILITIES) == set()
 
 
-def test_hooks_stay() -> None:
+def test_hooks_are_kept() -> None:
     assert [name for name in HOOKS.split() if not hasattr(hookspecs, f"pytest_rmqha_{name}")] == []
 
 
@@ -206,7 +206,7 @@ def list_arguments(parser: argparse.ArgumentParser) -> set[str]:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_commands_and_their_options_stay(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_and_their_options_are_kept(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """``--help`` only serves to find the parser that handles the command."""
     print_help = create_autospec(argparse.ArgumentParser.print_help)
     monkeypatch.setattr(argparse.ArgumentParser, "print_help", print_help)

@@ -47,7 +47,7 @@ def test_unset_settings_have_their_defaults() -> None:
         ({"environment": {"RMQ_VERSION": ""}, "ini": {"version": "4.3"}}, "4.3", "ini"),
     ],
 )
-def test_the_nearest_source_wins_and_is_remembered(
+def test_source_with_the_highest_precedence_is_used_and_recorded(
     sources: dict[str, dict[str, str]], version: str, source: str
 ) -> None:
     settings = resolve_settings(**sources)  # type: ignore[arg-type]
@@ -108,7 +108,7 @@ def test_each_setting_has_an_option_a_variable_and_an_ini_key() -> None:
     assert all(setting.help for setting in OPTIONS)
 
 
-def test_relative_paths_count_from_where_they_are_written() -> None:
+def test_relative_paths_are_resolved_against_their_source() -> None:
     assert resolve_settings(option={"reports": "out"}).reports == Path("/here/out")
     assert resolve_settings(ini={"reports": "out"}).reports == Path("/ini/out")
 
@@ -163,7 +163,7 @@ def test_a_file_that_nothing_reads_is_refused(tmp_path: Path, files: list[str], 
         resolve_settings(option={"config": str(tmp_path)})
 
 
-def test_the_header_shows_what_is_not_default() -> None:
+def test_header_shows_non_default_settings() -> None:
     line = resolve_settings(option={"version": "4.0"}, environment={"RMQ_SEED": "7"}).header()[0]
     assert line == "rmqha: topology 3node (default), version 4.0 (option), seed 7 (environment RMQ_SEED)"
 

@@ -101,7 +101,7 @@ def test_the_leader_is_a_node(world: World) -> None:
         world.cluster.leader_of("orphan")
 
 
-def test_at_once_runs_concurrently_and_raises_afterwards(world: World) -> None:
+def test_parallel_action_runs_on_all_nodes_before_it_raises(world: World) -> None:
     barrier = threading.Barrier(3)
     calls: list[str] = []
 
@@ -116,7 +116,7 @@ def test_at_once_runs_concurrently_and_raises_afterwards(world: World) -> None:
     assert sorted(calls) == ["rmq2", "rmq3"]
 
 
-def test_at_once_without_nodes_returns_nothing(world: World) -> None:
+def test_parallel_action_without_nodes_does_nothing(world: World) -> None:
     calls: list[str] = []
 
     world.cluster.at_once(lambda node: calls.append(node.service), [])
@@ -127,7 +127,7 @@ def test_at_once_without_nodes_returns_nothing(world: World) -> None:
 # a new leader
 
 
-def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, fake_clock: FakeClock) -> None:
+def test_new_leader_is_awaited_and_recorded(world: World, fake_clock: FakeClock) -> None:
     queue = world.has_queue("q", node=A, state="running")
     world.loses(world.nodes[0])
 
@@ -163,7 +163,7 @@ def test_invalid_successor_is_not_accepted_as_the_new_leader(
     assert world.timeline.last("leader") is None, reason
 
 
-def test_the_old_leader_is_not_asked_who_leads(world: World, fake_clock: FakeClock) -> None:
+def test_former_leader_is_not_queried_for_the_new_leader(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=B, state="running")
     world.apis[0].found = [{"name": "q", "vhost": "/", "node": A, "state": "running"}]
 
@@ -229,7 +229,7 @@ def test_synced_requires_enough_replicas_and_none_lagging(world: World, fake_clo
     assert world.cluster.await_synced("q", copies=3).in_sync == {A, B, C}
 
 
-def test_members_are_awaited_in_sync_or_not(world: World, fake_clock: FakeClock) -> None:
+def test_members_are_awaited_whether_or_not_they_are_in_sync(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=A, slave_nodes=[B], synchronised_slave_nodes=[])
 
     world.cluster.await_members("q", *world.nodes[:2])
@@ -338,7 +338,7 @@ def test_definitions_digest_changes_with_the_content(world: World) -> None:
     assert len(digests(world)) == 3
 
 
-def test_a_scenarios_cluster_looks_into_its_own_vhost(world: World) -> None:
+def test_cluster_of_a_scenario_queries_its_own_vhost(world: World) -> None:
     world.has_queue("q", node=A, messages=1)
     world.has_queue("q", vhost="mine", node=B, messages=2)
 

@@ -148,7 +148,7 @@ def test_queue_that_may_still_recover_is_waited_for_beside_a_manual_mirror(world
     assert fail_to_become_healthy(world, clock)[1] == 60
 
 
-def test_wait_goes_on_if_some_queues_were_not_checked(world, evidence, clock):
+def test_wait_continues_if_some_queues_were_not_checked(world, evidence, clock):
     for number in range(5):
         evidence.add_lagging_queue(f"q{number}")
 

@@ -47,7 +47,7 @@ def test_full_disk_stops_the_journal_but_not_the_run(tmp_path: Path) -> None:
     journal.end(keep=False)
 
 
-def test_a_timeline_that_can_be_written_takes_the_journals_place(tmp_path: Path) -> None:
+def test_written_timeline_replaces_the_journal(tmp_path: Path) -> None:
     timeline = Timeline()
     journal = Journal(timeline, tmp_path)
     timeline.add("note", "it happened")
@@ -58,7 +58,7 @@ def test_a_timeline_that_can_be_written_takes_the_journals_place(tmp_path: Path)
     assert not (tmp_path / JOURNAL).exists()
 
 
-def test_where_the_timeline_cannot_be_written_the_journal_stays(tmp_path: Path) -> None:
+def test_journal_is_kept_if_the_timeline_cannot_be_written(tmp_path: Path) -> None:
     timeline = Timeline()
     journal = Journal(timeline, tmp_path)
     timeline.add("note", "it happened")

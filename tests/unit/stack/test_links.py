@@ -108,7 +108,7 @@ def test_direction_of_a_one_way_cut_depends_on_which_side_connects(world: World)
     assert world.proxies.taken["rmq2>rmq1:dist"] == ["rmqha-oneway-downstream"]
 
 
-def test_a_pair_is_two_links_and_a_node_of_three_has_four(world: World) -> None:
+def test_pair_has_two_links_and_each_of_three_nodes_has_four(world: World) -> None:
     a, b, _ = world.nodes
 
     assert [str(link) for link in world.links.between(a, b)] == ["rmq1→rmq2", "rmq2→rmq1"]
@@ -117,7 +117,7 @@ def test_a_pair_is_two_links_and_a_node_of_three_has_four(world: World) -> None:
     assert world.links.between(a, a) == ()
 
 
-def test_restore_restores_every_link(world: World) -> None:
+def test_restore_clears_every_link(world: World) -> None:
     for link, verb in zip(world.links.all, VERBS, strict=True):
         verb(link)
     assert len(world.links.problems()) == 6
@@ -126,7 +126,7 @@ def test_restore_restores_every_link(world: World) -> None:
     assert world.links.problems() == []
 
 
-def test_each_runs_concurrently(world: World) -> None:
+def test_action_runs_on_all_links_concurrently(world: World) -> None:
     barrier = threading.Barrier(len(world.links.all))
 
     def verb(_link: Link) -> None:
@@ -135,7 +135,7 @@ def test_each_runs_concurrently(world: World) -> None:
     apply_in_parallel(iter(world.links.all), verb)
 
 
-def test_each_finishes_all_links_before_it_raises(world: World) -> None:
+def test_action_finishes_on_all_links_before_it_raises(world: World) -> None:
     visited: list[Link] = []
 
     def verb(link: Link) -> None:
@@ -148,5 +148,5 @@ def test_each_finishes_all_links_before_it_raises(world: World) -> None:
     assert len(visited) == 5
 
 
-def test_each_without_links_does_nothing() -> None:
+def test_action_without_links_does_nothing() -> None:
     apply_in_parallel((), Link.close)

@@ -20,12 +20,12 @@ CLIENTS = ((b"p.ha load", "rabbit@rmq1"), (b'say "hi"', "rabbit@rmq2"), (b"", "r
         ("[]\n", ()),
     ],
 )
-def test_peers_that_a_boot_waits_for_are_read_as_erlang_writes_them(output: str, peers: tuple[str, ...]) -> None:
+def test_awaited_peers_are_parsed_from_erlang_output(output: str, peers: tuple[str, ...]) -> None:
     assert find_awaited_peers(lambda _: output) == peers
 
 
 @pytest.mark.parametrize("between", [",", ",\n ", " , "])
-def test_clients_are_read_however_erlang_breaks_its_lines(between: str) -> None:
+def test_clients_are_parsed_regardless_of_line_breaks(between: str) -> None:
     """Erlang wraps by width, so short names share a line."""
     output = between.join(f'"{base64.b64encode(name).decode()} {node}"' for name, node in CLIENTS)
 

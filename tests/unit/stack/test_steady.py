@@ -180,7 +180,7 @@ def test_files_are_blamed_only_for_their_own_queues(
     assert [problem.symptom for problem in steady.problems()] == [measure]
 
 
-def test_a_quorum_queue_begins_with_three_members_on_five_brokers_as_well() -> None:
+def test_quorum_queue_on_five_brokers_needs_only_three_members() -> None:
     world = World(size=5)
     world.has_queue("q", **quorum())
     steady = SteadyState(world.cluster, (), None, None)
@@ -320,7 +320,7 @@ def test_cut_or_slowed_link_is_reported(world: World, steady: SteadyState) -> No
 # a probe that fails
 
 
-def test_a_node_that_does_not_answer_is_a_problem_and_no_error(world: World, steady: SteadyState) -> None:
+def test_unresponsive_node_is_reported_without_raising(world: World, steady: SteadyState) -> None:
     world.apis[1].mute = True
 
     assert describe_problems(steady) == ["rmq2: no answer", "no answer"]
@@ -335,13 +335,13 @@ def test_cluster_that_does_not_answer_is_reported(world: World, steady: SteadySt
     assert {"rmq1: no answer", "rmq3: no answer"} < set(problems)
 
 
-def test_a_page_that_does_not_answer_is_a_problem(world: World, steady: SteadyState) -> None:
+def test_unresponsive_statistics_page_is_reported(world: World, steady: SteadyState) -> None:
     world.pages["lb2"].servers = None
 
     assert describe_problems(steady) == ["no page"]
 
 
-def test_a_key_that_is_missing_is_a_problem(world: World, steady: SteadyState) -> None:
+def test_missing_key_in_an_api_response_is_reported(world: World, steady: SteadyState) -> None:
     world.apis[0].found.append({"vhost": "/"})
 
     assert describe_problems(steady) == ["not found: name"]

@@ -41,7 +41,7 @@ def labels(process_id: int, **overrides: str) -> dict[str, str]:
     }
 
 
-def test_a_living_owner_keeps_its_run(owner: subprocess.Popen[bytes]) -> None:
+def test_run_of_a_live_owner_is_kept(owner: subprocess.Popen[bytes]) -> None:
     assert owner_is_alive(labels(owner.pid))
     assert owner_is_alive(labels(owner.pid, start=read_start_ticks(owner.pid)))
     assert owner_is_alive(labels(os.getpid()))
@@ -66,7 +66,7 @@ def test_reused_pid_is_not_the_owner(owner: subprocess.Popen[bytes]) -> None:
     assert not owner_is_alive(labels(owner.pid, started=f"{time.time() - 3600:.0f}"))
 
 
-def test_a_reboot_ends_every_owner() -> None:
+def test_owner_from_an_earlier_boot_counts_as_dead() -> None:
     assert not owner_is_alive(labels(os.getpid(), **{"boot-id": "another"}))
 
 

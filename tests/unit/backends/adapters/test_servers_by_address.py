@@ -25,7 +25,7 @@ def balancer(world: World, servers: dict[str, tuple[str, str]], mute: bool = Fal
     return replace(world.balancers[0], page=PageWithAddresses(servers, mute))
 
 
-def test_a_broker_is_known_by_its_address_whatever_its_server_is_called() -> None:
+def test_broker_is_matched_by_address_regardless_of_the_server_name() -> None:
     world = World()
     first, _, third = world.nodes
     page = balancer(world, RENAMED)
@@ -38,7 +38,7 @@ def test_a_broker_is_known_by_its_address_whatever_its_server_is_called() -> Non
 
 
 @pytest.mark.parametrize("place", ["", "unix"])
-def test_without_an_address_a_server_goes_by_the_brokers_service_or_host_name(place: str) -> None:
+def test_server_without_an_address_is_matched_by_service_or_host_name(place: str) -> None:
     world = World()
     page = balancer(world, {"a/rmq2": ("UP", place), "b/host2": ("DOWN", place), "c/node2": ("MAINT", place)})
 
@@ -77,7 +77,7 @@ def test_server_addresses_are_read_from_the_statistics_page() -> None:
     assert parse(text, "addr") == {"b/s1": "192.0.2.1:5672", "b/s2": ""}
 
 
-def test_a_server_may_be_called_by_a_long_host_names_first_part() -> None:
+def test_server_is_matched_by_the_short_host_name() -> None:
     page = balancer(World(), {"a/mq2": ("UP", "")})
 
     assert page.servers_of(replace(World().nodes[1], hostname="mq2.example.org")) == {"a/mq2"}

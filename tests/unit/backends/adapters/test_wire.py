@@ -67,7 +67,7 @@ def peer() -> Iterator[Peer]:
 # requests and answers
 
 
-def test_a_request_is_a_line_and_gets_its_answer(peer: Peer) -> None:
+def test_request_is_sent_as_one_line_and_answered(peer: Peer) -> None:
     request, pending = peer.ask("publish", stream="p.q", rate=3)
     number = request["id"]
     assert request == {"id": number, "do": "publish", "stream": "p.q", "rate": 3}
@@ -76,7 +76,7 @@ def test_a_request_is_a_line_and_gets_its_answer(peer: Peer) -> None:
     assert pending.result(WAIT_TIMEOUT) == {"id": number, "ok": True, "sent": 7}
 
 
-def test_answers_find_their_requests_in_any_order(peer: Peer) -> None:
+def test_answers_are_matched_to_requests_in_any_order(peer: Peer) -> None:
     first, first_answer = peer.ask("a")
     second, second_answer = peer.ask("b")
 
@@ -190,7 +190,7 @@ def test_a_frame_may_hold_several_lines_and_the_beginning_of_one(peer: Peer) -> 
     assert [event["event"] for event in peer.events] == ["x", "y"]
 
 
-def test_a_long_answer_is_read_whole(peer: Peer) -> None:
+def test_long_answer_is_read_completely(peer: Peer) -> None:
     request, pending = peer.ask("dump")
 
     peer.say(frame(line(id=request["id"], ok=True, dump="x" * 300_000)))
@@ -220,7 +220,7 @@ def test_only_the_end_of_stderr_is_kept(peer: Peer) -> None:
     assert (len(peer.wire.stderr), peer.wire.stderr[0]) == (200, "5")
 
 
-def test_events_come_without_being_asked_for(peer: Peer) -> None:
+def test_events_arrive_without_a_request(peer: Peer) -> None:
     peer.say(frame(line(event="connected", role="c.q", at=1.5)))
 
     wait_until(lambda: peer.events, "the reader")

@@ -125,7 +125,7 @@ def test_a_check_that_always_fails_is_found_even_if_the_partner_kept_the_vip(wor
     assert locations(places) == ["lb2/check_haproxy.sh:3"]
 
 
-def test_a_shared_check_that_never_passes_comes_first(world, explain):
+def test_shared_check_that_never_passes_is_blamed_first(world, explain):
     world.containers.lines = {host: keepalived_log(*FAILING) for host in ("lb1", "lb2")}
 
     _, places = explain([Replaced("lb1/keepalived.conf", "advert_int 1", "advert_int 2")], ["take-over"], ["lb1"])

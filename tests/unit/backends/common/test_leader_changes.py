@@ -45,7 +45,7 @@ def test_old_term_from_a_returning_broker_does_not_change_the_leader() -> None:
     assert [change.node for change in changes] == ["rabbit@rmq3"]
 
 
-def test_lines_of_several_brokers_come_in_the_order_of_their_time() -> None:
+def test_lines_of_several_brokers_are_sorted_by_time() -> None:
     changes = read_changes(elected("57.000", "q", "rabbit@rmq1", 3), elected("55.739", "q", "rabbit@rmq3", 2))
     assert [change.node for change in changes] == ["rabbit@rmq3", "rabbit@rmq1"]
 

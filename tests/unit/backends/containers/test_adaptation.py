@@ -187,7 +187,7 @@ def test_queue_of_another_type_stops_the_run():
         control.run_control(stack)
 
 
-def test_setting_that_keeps_clients_out_of_every_broker_stops_the_run():
+def test_setting_that_blocks_clients_on_every_broker_stops_the_run():
     with pytest.raises(UnsupportedSetting, match=r"access to vhost refused.*conf:1"):
         control.run_control(make_stack(AUTHORISATION, refusing=(MQ1, MQ2)))
 

@@ -68,7 +68,7 @@ def test_a_broker_is_found_by_each_of_its_names() -> None:
     )
 
 
-def test_a_host_name_wins_a_clash_and_an_alias_may_stand_for_several_hosts() -> None:
+def test_host_name_overrides_an_alias_and_an_alias_may_name_several_hosts() -> None:
     a, b, c = "198.18.40.10", "198.18.40.20", "198.18.40.30"
     brokers = (BrokerSpec("a", "b", a), BrokerSpec("b", "mq.one", b), BrokerSpec("c", "mq.two", c))
     hosts = (HostSpec("b", a, aliases=("all", "mq")), HostSpec("mq.one", b, aliases=("all",)))

@@ -48,7 +48,7 @@ def test_without_links_there_is_no_toxiproxy() -> None:
     assert set(make_composition(make_topology(1, balancers=0)).render()["services"]) == {"rmq1", "rmqha-client"}
 
 
-def test_a_member_and_its_sidecar_have_no_network_but_that_of_their_host() -> None:
+def test_member_and_sidecar_use_only_the_network_of_their_host() -> None:
     user_settings = {
         "ports": [{"target": 5672, "published": "5672"}],
         "dns": ["198.18.40.53"],
@@ -94,7 +94,7 @@ def test_another_service_on_the_network_moves_to_the_uplink_without_its_ports() 
     assert composition.addresses.machine == "198.18.40.198"
 
 
-def test_whatever_the_project_creates_is_labelled_and_loses_its_name() -> None:
+def test_project_resources_are_labelled_and_lose_their_fixed_names() -> None:
     external = {"external": True, "name": "theirs"}
     document = make_composition(
         make_topology(),
@@ -110,7 +110,7 @@ def test_whatever_the_project_creates_is_labelled_and_loses_its_name() -> None:
     assert document["volumes"] == {"data1": {"labels": LABELS}, "certificates": external}
 
 
-def test_what_the_compose_file_sets_wins_over_the_defaults() -> None:
+def test_compose_file_overrides_the_defaults() -> None:
     composition = make_composition(
         make_topology(), {"rmq1": {"ulimits": {"nofile": 5}, "environment": {"http_proxy": "x"}}}
     )

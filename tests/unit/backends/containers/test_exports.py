@@ -39,7 +39,7 @@ def test_only_the_users_own_settings_load_definitions_at_boot(tmp_path, settings
     assert ("single replica" in format_findings(tmp_path, line="4.3")) == at_boot
 
 
-def test_batches_hold_everything_once_and_shovels_come_after_their_queues():
+def test_batches_contain_each_entry_once_with_shovels_after_queues():
     parameters = [("parameters", {"component": name}) for name in ("shovel", "operator_policy")]
     definitions = export(*(queue(f"q{n}") for n in range(120)), bind("x", "q0"), *parameters)
 

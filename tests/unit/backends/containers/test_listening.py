@@ -81,7 +81,7 @@ def test_single_unreachable_broker_is_reported_with_its_line(monkeypatch: pytest
         (5672, ""),
     ],
 )
-def test_a_port_where_the_others_listen_too_is_not_to_blame(
+def test_port_setting_is_not_blamed_if_other_brokers_use_that_port(
     port: int, message: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
@@ -95,7 +95,7 @@ def test_a_port_where_the_others_listen_too_is_not_to_blame(
     assert ("; see" in str(caught.value)) == bool(message)
 
 
-def test_the_classic_file_is_named_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_listener_in_the_classic_config_file_is_blamed(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672})
     text = b'[{rabbit, [{tcp_listeners, [{"127.0.0.1", 5672}]}]}].'
     place = "/etc/rabbitmq/rabbitmq.config"

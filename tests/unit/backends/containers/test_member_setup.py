@@ -84,7 +84,7 @@ def check_balancer(engine: Docker, **balancer_fields: Any) -> tuple[Container, l
     return engine.made[1], [finding.place for finding in findings if "generates a certificate" in finding.text]
 
 
-def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the_others() -> None:
+def test_preflight_container_has_the_members_variables_mounts_and_hosts() -> None:
     container, _ = check_balancer(
         Docker(), environment=(("PORT", "5670"), ("ADDRESS", "x")), mounts=(("/srv/a", "/a"),), hosts=HOSTS
     )

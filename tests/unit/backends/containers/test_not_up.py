@@ -98,7 +98,7 @@ def test_suspects_follow_the_findings_without_duplicates() -> None:
     )
 
 
-def test_a_line_that_the_bring_up_named_itself_is_not_cut_off() -> None:
+def test_line_blamed_by_the_bring_up_is_not_truncated() -> None:
     line = Location("b/rabbitmq.conf", 2, "listeners.tcp.default = 5673", "clients cannot connect")
     error = StackNotUp(f"broker b runs, {'and runs, ' * 20}and nobody reaches it on 5672")
     error.locations = (line,)
@@ -197,7 +197,7 @@ def catch_steady_error(break_stack: Callable[[World], None], patch: pytest.Monke
         ("K01", duplicate_vip, "auth_pass *** (is inconsistent with the other balancer)"),
     ],
 )
-def test_a_problem_leads_to_the_line_of_the_mistake(
+def test_problem_is_traced_to_the_faulty_line(
     mutant: str, break_stack: Callable[[World], None], line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     error = catch_steady_error(break_stack, monkeypatch)
@@ -318,7 +318,7 @@ def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) 
         ),
     ],
 )
-def test_a_line_that_does_harm_is_named(measure: str, edit: Edit, line: str, tmp_path: Path) -> None:
+def test_harmful_line_is_named(measure: str, edit: Edit, line: str, tmp_path: Path) -> None:
     (place,) = locate_suspects(
         write_edited(write_reference("3.10", tmp_path / "sound"), tmp_path / "config", (edit,)), [measure]
     )

@@ -313,7 +313,7 @@ def test_connection_limit_above_the_open_file_limit_is_reported(
     assert not actual or "needs about 40100 open files, but the container allows 20000" in actual[0].text
 
 
-def test_a_script_from_another_system_has_no_interpreter() -> None:
+def test_shebang_with_a_windows_line_ending_is_reported() -> None:
     files = [
         file("notify.sh", "#!/bin/sh\r\necho\r\n", target="/etc/keepalived/notify.sh"),
         file("check_haproxy.sh", "#!/bin/sh\necho\r\n", target="/etc/keepalived/check_haproxy.sh"),
@@ -355,14 +355,14 @@ def test_policy_that_matches_no_queue_is_reported() -> None:
     assert "matches no queue defined in vhost app" in findings[1].text
 
 
-def test_a_policy_may_wait_for_the_first_queue_of_its_vhost() -> None:
+def test_policy_in_a_vhost_without_queues_is_not_reported() -> None:
     mirrored = [policy("^ha", "app"), policy("^ha", "new")]
 
     assert definitions(json.dumps({"queues": [queue("ha.x", "app")], "policies": mirrored})) == []
 
 
 @pytest.mark.parametrize("pattern", ["^[[:alpha:]]+$", r"^\R?ha", "^(?<a"])
-def test_a_pattern_that_python_would_read_otherwise_is_left_to_the_broker(pattern: str) -> None:
+def test_pattern_that_python_interprets_differently_is_not_checked(pattern: str) -> None:
     assert definitions(json.dumps({"queues": [queue("ha", "/")], "policies": [policy(pattern, "/")]})) == []
 
 
@@ -374,7 +374,7 @@ def test_mirroring_policy_on_rabbitmq_4_is_reported() -> None:
     ] == [True]
 
 
-def test_errors_end_the_session_with_everything_that_was_found() -> None:
+def test_errors_end_the_session_and_list_all_findings() -> None:
     warning, error = Finding("a", 1, WARNING, "w"), Finding("b", 2, ERROR, "e", "haproxy -c")
     refuse([warning])
     with pytest.raises(

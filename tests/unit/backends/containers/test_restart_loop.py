@@ -98,7 +98,7 @@ def test_the_loop_runs_what_docker_would_have_run(service, wrapped):
         ({}, {**OFFICIAL, "Cmd": ["/join.sh"]}, True),
     ],
 )
-def test_anything_but_the_plain_broker_is_a_start_script(service, image, expected):
+def test_any_other_command_than_the_broker_counts_as_a_start_script(service, image, expected):
     assert restart_loop.is_start_script(service, image) is expected
 
 

@@ -32,7 +32,7 @@ def raise_engine_error(*_: Any, **__: Any) -> Any:
     raise docker.errors.DockerException("nobody answers")
 
 
-def test_each_member_has_the_tag_that_it_was_made_from() -> None:
+def test_image_tag_of_each_member_is_recorded() -> None:
     members = [container("rmq1", "rmqha/broker:3.10-0123456789ab"), container("lb1", "mine:latest")]
     members.append(SimpleNamespace(name="rmqha-x-rmq1-1-host", labels={"rmqha.role": "helper"}, attrs={}))
     fake_engine = engine(containers=SimpleNamespace(list=lambda **_: members))
@@ -91,7 +91,7 @@ def test_an_unknown_series_is_never_confused_with_the_newest_known_one(running: 
         start_stack([f"{running}.1"], f"--rmq-version={stated}", "--rmq-image=broker:1")
 
 
-def test_size_of_the_machine_is_recorded_if_the_engine_tells_it() -> None:
+def test_machine_size_is_recorded_if_the_engine_reports_it() -> None:
     engine: Any = SimpleNamespace(client=SimpleNamespace(info=lambda: {"NCPU": 2, "MemTotal": 2**33}))
     assert versions.read_machine_size(engine) == {"cores": "2", "memory": "8.0 GiB"}
 

@@ -36,7 +36,7 @@ def scripted(answer: Answer) -> Node:
         ("sh -c rabbitmq-server & sleep 10; /usr/sbin/rabbitmqctl join_cluster a; wait ", 5, False),
     ],
 )
-def test_a_script_is_at_work_while_it_runs_a_tool_or_a_short_sleep(process: str, age: int, expected: bool) -> None:
+def test_script_counts_as_running_during_a_command_or_a_short_sleep(process: str, age: int, expected: bool) -> None:
     node = scripted(Answer(out=f"{1000 + age}.00\n100000\n{IDLE}{process}\n"))
 
     assert node.runs_start_script() is expected

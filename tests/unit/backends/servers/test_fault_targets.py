@@ -54,7 +54,7 @@ def test_one_of_several_vips_must_be_stated(tmp_path, bind):
 
 
 @pytest.mark.parametrize("files", [{}, TWO_VIPS | {"haproxy.cfg": make_haproxy(bind=f"{OWN_VIP}:5672")}])
-def test_sole_candidate_is_no_guess(tmp_path, files):
+def test_only_candidate_need_not_be_stated(tmp_path, files):
     write_and_load(tmp_path, STACK | files)
     assert load_deployment(tmp_path, is_copy=False).topology.vip == OWN_VIP
 

@@ -64,7 +64,7 @@ def test_withheld_fault_is_neither_injected_nor_healed(shared_site):
         ("vrrp:db, frontend:postgres", {"vrrp", "keepalived", "haproxy", "host", "reboot"}),
     ],
 )
-def test_each_affected_thing_must_be_named(shared_site, agreed, permitted):
+def test_each_affected_service_needs_consent(shared_site, agreed, permitted):
     guard = make_guard(shared_site, also_affect=agreed)
     kinds = ("vrrp", "keepalived", "haproxy", "host", "reboot")
 
@@ -125,7 +125,7 @@ def test_fault_must_name_members(site, targets):
 
 
 @pytest.mark.parametrize("users", [["shop"], []])
-def test_clients_that_arrive_stop_all_further_faults(site, users):
+def test_new_foreign_clients_stop_all_further_faults(site, users):
     guard = make_guard(site, users)
     if not users:
         site.counters = [["the virtual host shop", "mq1", 1]]
@@ -148,14 +148,14 @@ def test_clients_that_arrive_stop_all_further_faults(site, users):
         ({"balancers": 1}, "broker", "mq1", ""),
     ],
 )
-def test_clients_keep_a_majority_and_an_entry_point(tmp_path, size, kind, target, refusal):
+def test_allowing_clients_protects_the_majority_and_an_entry_point(tmp_path, size, kind, target, refusal):
     site, fault = FakeSite(tmp_path, **size), make_fault(kind, target)
 
     assert make_guard(site, allow_clients=True).explain_refusal(fault).removeprefix("with --allow-clients, ") == refusal
     assert make_guard(site).explain_refusal(fault) == ""
 
 
-def test_clients_keep_the_only_broker_that_a_balancer_uses(site):
+def test_allowing_clients_protects_the_only_broker_of_a_balancer(site):
     for name in ("mq2", "mq3"):
         site.hosts["edge1"].add_server(f"amqp/{name}", f"{BROKERS[name]}:5672", status="MAINT", flags=0x05)
         site.hosts["edge1"].add_server(f"ui/{name}", f"{BROKERS[name]}:15672")
@@ -165,7 +165,7 @@ def test_clients_keep_the_only_broker_that_a_balancer_uses(site):
     assert guard.explain_refusal(make_fault("broker", "mq2")) == ""
 
 
-def test_active_faults_count_too(site):
+def test_allowing_clients_withholds_a_second_concurrent_fault(site):
     guard = make_guard(site, allow_clients=True)
     with pytest.raises(FaultWithheld, match="one member fails at a time"):
         guard.before_fault(make_fault("broker", "mq2"), (make_fault("broker", "mq1"),))
@@ -298,7 +298,7 @@ def test_traffic_after_a_restart_has_reset_the_counter_is_noticed(site):
         guard.explain_refusal(make_fault("broker", "mq1"))
 
 
-def test_shipped_faults_declare_what_they_strike():
+def test_shipped_faults_declare_their_kinds():
     cluster, member, links, vip = (MagicMock() for _ in range(4))
     cluster.nodes = (member,)
     manager = Mock(describe_unit=lambda *_: UnitDescription("unit", "running", 7), read_boot=lambda _: ("boot", True))

@@ -130,7 +130,7 @@ def collected(tmp_path_factory):
     return collect.read_servers([*brokers, edge], ""), ssh
 
 
-def test_own_files_are_collected_and_no_other_leaves_its_host(collected):
+def test_only_the_files_of_the_stack_are_collected(collected):
     reading, ssh = collected
     paths = {name.removeprefix("edge1") for name in reading.files if name.startswith("edge1/")}
 

@@ -374,7 +374,7 @@ def test_unit_that_is_enabled_only_until_the_next_boot_is_named(site):
     assert list_unagreed(site) == ["service:import"]
 
 
-def test_job_in_another_ssh_session_is_not_the_runs(site):
+def test_job_in_another_ssh_session_is_not_attributed_to_the_run(site):
     host = site.hosts["mq1"]
     host.start(500, "sshd", "session-1.scope", parent=50)
     host.start(501, "sh", "session-1.scope", parent=500)
@@ -384,13 +384,13 @@ def test_job_in_another_ssh_session_is_not_the_runs(site):
     assert list_unagreed(site) == ["process:rsync"]
 
 
-def test_name_alone_makes_no_kernel_thread(site):
+def test_process_is_not_taken_for_a_kernel_thread_by_its_name(site):
     site.hosts["mq1"].start(900, "kthreadd", "session-2.scope")
     site.hosts["mq1"].start(901, "loader", "session-2.scope", parent=900)
     assert "with loader" in propose(site.inspect()).summary
 
 
-def test_every_process_counts_if_the_list_of_living_ones_is_missing(site):
+def test_every_process_counts_if_the_list_of_live_processes_is_missing(site):
     site.hosts["mq1"].start(900, "loader", "session-2.scope")
     for process in site.hosts["mq1"].processes.values():
         process.traits = ()

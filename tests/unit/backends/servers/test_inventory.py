@@ -38,13 +38,13 @@ def test_groups_yield_each_host_once(read, names, hosts):
     assert [host.ssh for host in read(*names.split())] == hosts.split()
 
 
-def test_connection_variables_are_taken(read):
+def test_connection_variables_are_read(read):
     hosts = read("mq1", ansible_host={"__ansible_unsafe": "198.18.0.1"}, ansible_user="ops", ansible_port="2200")
     assert hosts == [SshAccess(ssh="198.18.0.1", user="ops", port=2200)]
 
 
 @pytest.mark.parametrize("arguments", ["-J ops@gate:22", "-o proxyjump=ops@gate:22", "-o 'ProxyJump ops@gate:22' -C"])
-def test_jump_host_is_taken(read, arguments):
+def test_jump_host_is_read(read, arguments):
     assert read("mq1", ansible_ssh_common_args=arguments)[0].jump == "ops@gate:22"
 
 
@@ -106,7 +106,7 @@ def resolve_with_openssh(arguments):
         "-o Ciphers=aes128-ctr -c aes256-ctr -o IdentitiesOnly=yes -o HostKeyAlgorithms=+ssh-rsa",
     ],
 )
-def test_arguments_mean_what_they_mean_to_openssh(read, tmp_path, arguments):
+def test_ssh_arguments_are_interpreted_as_openssh_does(read, tmp_path, arguments):
     for key in ("team-Java.pem", "second"):
         (tmp_path / key).touch()
     arguments = arguments.replace("KEYS", str(tmp_path))

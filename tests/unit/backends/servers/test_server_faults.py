@@ -35,7 +35,7 @@ def test_timer_is_armed_and_read_back_before_the_fault(server):
     assert [(change.host, change.command) for change in server.changes] == [("mq1", arm), ("mq1", fault)]
 
 
-def test_no_fault_without_its_timer(server):
+def test_fault_is_not_injected_without_its_timer(server):
     server.ssh.can_arm, server.ssh.timers = False, {"rmqha-undo-other.timer"}
     with pytest.raises(ToolFailed, match="the fault was not injected"):
         server.inject("key", "the fault", "the undo")
@@ -170,7 +170,7 @@ def test_refusal_is_recognised_in_any_language(server, monkeypatch):
     ("unit", "runs", "has_stopped"),
     [("running 42 0 S", True, False), ("running 42 0 T", False, True), ("dead 0 0", False, False)],
 )
-def test_only_the_unit_says_whether_a_balancers_program_runs(server, unit, runs, has_stopped):
+def test_state_of_a_balancers_program_comes_only_from_its_unit(server, unit, runs, has_stopped):
     server.survey.programs["haproxy"] = server.survey.programs["rabbitmq"]
     server.ssh.answers = {"systemctl show": unit, "ps -C": "S", "pgrep": "7"}
     services = ServerServices(SystemdManager({"edge1": server}, {"edge1": ("haproxy",)}), {}, None)

@@ -125,7 +125,7 @@ def test_reboot_ends_only_with_a_new_and_finished_boot():
 
 
 @pytest.mark.usefixtures("suite")
-def test_look_alikes_are_one_of_each_kind_and_never_federated(stage):
+def test_one_look_alike_is_declared_per_kind_and_never_federated(stage):
     api = stage.cluster.any_answering().api
     kinds = {"a": "quorum", "b": "quorum", "c": "classic"}
     queues = [

@@ -75,7 +75,7 @@ def test_refusal_is_quoted(remote, monkeypatch, tmp_path):
         remote.run("true")
 
 
-def test_connection_that_ends_in_a_command_is_no_result(remote):
+def test_connection_lost_during_a_command_gives_no_result(remote):
     remote.must("true")
     with pytest.raises(Unreachable, match="the connection ended"):
         remote.must('kill -9 "$1"', str(remote._shells._idle[0].pid))

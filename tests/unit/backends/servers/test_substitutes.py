@@ -33,7 +33,7 @@ def redact(tmp_path):
 
 @pytest.mark.parametrize("kind", [b"PRIVATE KEY", b"RSA PRIVATE KEY", b"ENCRYPTED PRIVATE KEY"])
 @pytest.mark.parametrize("newline", [b"\n", b"\r\n"])
-def test_only_the_certificate_of_a_combined_file_leaves(redact, kind, newline):
+def test_only_the_certificate_of_a_combined_file_is_collected(redact, kind, newline):
     pem = make_pem(*DATES).replace(b"PRIVATE KEY", kind).replace(b"\n", newline)
     certificate, key = pem.split(b"-----BEGIN " + kind)
     assert redact(pem) == redact(b"-----BEGIN " + kind + key + certificate) == certificate + KEY_REMOVED + b"\n"
@@ -74,7 +74,7 @@ def test_cookie_is_in_no_command_line_and_no_environment(tmp_path, cookie):
     assert cookie[:5] not in calls
 
 
-def test_cookie_file_and_binary_files_do_not_leave(tmp_path):
+def test_cookie_file_and_binary_files_are_not_collected(tmp_path):
     for name, content in {
         ".erlang.cookie": b"secret",
         "keys.p12": b"\0secret",

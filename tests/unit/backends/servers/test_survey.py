@@ -85,7 +85,7 @@ def test_rabbitmqctl_must_reach_the_broker_of_the_unit(site):
 
 
 @pytest.mark.parametrize("other", [{"unit": "session-1.scope"}, {"unit": "lxc.service", "namespace": 2}])
-def test_unit_decides_beside_an_older_instance(site, other):
+def test_process_of_the_unit_is_preferred_to_an_older_instance(site, other):
     site.hosts["edge1"].start(70, "haproxy", age=9000, **other)
 
     haproxy = survey_host(site.connect("edge1")).programs["haproxy"]

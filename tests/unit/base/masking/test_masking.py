@@ -37,14 +37,14 @@ SECRET = """a"b'<é>& \\%/+9z"""
         lambda value: base64.b64encode(value.encode()).decode(),
     ],
 )
-def test_a_secret_is_found_however_it_is_written(written: Callable[[str], str]) -> None:
+def test_secret_is_masked_in_every_encoding(written: Callable[[str], str]) -> None:
     text = written(SECRET)
     assert Values([SECRET]).masked(f"said {text} twice") in ("said *** twice", 'said "***" twice', "said '***' twice")
 
 
 @pytest.mark.parametrize("user", ["a", "ab", "abc"])
 @pytest.mark.parametrize("encode", [base64.b64encode, base64.urlsafe_b64encode])
-def test_a_login_in_base64_shows_its_user_at_most(user: str, encode: Callable[[bytes], bytes]) -> None:
+def test_masked_base64_login_reveals_at_most_the_user_name(user: str, encode: Callable[[bytes], bytes]) -> None:
     login = encode(f"{user}:{SECRET}".encode()).decode()
 
     masked = Values([SECRET]).masked(f'"\\n{login}"')

@@ -130,7 +130,7 @@ def test_mistake_is_reported_with_file_line_and_remedy(read: Read, old: str, new
         (b"objectives: []\n---\ndeviations: []\n", ":2: YAML: "),
     ],
 )
-def test_a_file_that_is_no_agreement_is_refused(read: Read, raw: bytes, message: str) -> None:
+def test_file_that_is_not_an_agreement_is_refused(read: Read, raw: bytes, message: str) -> None:
     with pytest.raises(UserInputError, match="agreement agreed.yaml" + message):
         read(raw)
 
@@ -201,7 +201,7 @@ def test_agreed_objective_overrides_the_default_and_the_reference_is_stricter() 
     assert Objectives(is_reference=True)("silent_partition", "publishing") == 25
 
 
-def test_the_default_leaves_time_to_notice_a_silent_cut_with_rabbitmqs_own_tick_time() -> None:
+def test_default_objective_allows_for_the_default_tick_time() -> None:
     assert Objectives()("silent_partition", "publishing") > 1.25 * 60
     assert Objectives()("silent_client", "noticed") >= 3 * 60
 

@@ -112,7 +112,7 @@ HAPROXY_CASES = [
 
 
 @pytest.mark.parametrize(("text", "expected"), HAPROXY_CASES)
-def test_limit_of_haproxy(tmp_path, text, expected):
+def test_connection_limit_of_haproxy_is_computed(tmp_path, text, expected):
     assert count_clients(read(tmp_path, haproxy(text)).overall) == expected
 
 
@@ -143,11 +143,11 @@ def test_limit_of_haproxy(tmp_path, text, expected):
         (definitions({"a": None, "b": 20}, {"app": None}, "default_limits.vhosts.1.max_connections = 300\n"), 320),
     ],
 )
-def test_limit_of_rabbitmq(tmp_path, files, expected):
+def test_connection_limit_of_rabbitmq_is_computed(tmp_path, files, expected):
     assert count_clients(read(tmp_path, files).overall) == expected
 
 
-def test_lowest_balancer_counts_with_a_vip_and_their_sum_without(tmp_path):
+def test_limit_is_the_minimum_with_a_vip_and_the_sum_without_one(tmp_path):
     texts = haproxy(f"{LISTEN}|maxconn 900|{SERVERS}") | haproxy(f"{LISTEN}|maxconn 500|{SERVERS}", "lb2/haproxy.cfg")
     files = open_folder(tmp_path, texts).files
 
@@ -216,7 +216,7 @@ def test_minconn_is_the_lower_bound_of_a_varying_limit(tmp_path, connections, ou
     ],
 )
 @pytest.mark.parametrize(("amqp", "spare"), [("maxconn 100", ""), ("", "maxconn 100")])
-def test_choice_of_a_limited_backend_is_stated_and_undecided(tmp_path, rule, amqp, spare):
+def test_conditional_backend_with_a_limit_is_reported_and_undecided(tmp_path, rule, amqp, spare):
     limits = read(tmp_path, haproxy(two_backends(rule, amqp, spare)))
 
     verdict = check_limits(limits, 1000)
@@ -230,20 +230,20 @@ def test_choice_of_a_limited_backend_is_stated_and_undecided(tmp_path, rule, amq
     ("connections", "outcome"),
     [(200, Outcome.HELD), (201, Outcome.UNDECIDED), (800, Outcome.UNDECIDED), (801, Outcome.BROKEN)],
 )
-def test_choice_passes_on_the_smallest_backend_and_fails_on_the_sum(tmp_path, connections, outcome):
+def test_conditional_backends_pass_within_the_minimum_and_fail_above_the_sum(tmp_path, connections, outcome):
     limits = read(tmp_path, haproxy(two_backends(BY_SOURCE, spare="maxconn 300")))
 
     assert check_limits(limits, connections).outcome is outcome
 
 
-def test_choice_of_a_backend_with_an_unknown_limit_is_undecided(tmp_path):
+def test_conditional_backend_with_an_unknown_limit_is_undecided(tmp_path):
     limits = read(tmp_path, haproxy(two_backends(BY_SOURCE, amqp='maxconn "$MOST"')))
 
     assert describe_limits(limits).startswith("not known; ")
     assert check_limits(limits, 1000).outcome is Outcome.UNDECIDED
 
 
-def test_choice_on_another_port_is_stated(tmp_path):
+def test_conditional_backend_on_another_port_is_reported(tmp_path):
     tools = two_backends(BY_SOURCE).replace(":5672|default_backend", ":5673|default_backend")
     limits = read(tmp_path, haproxy(f"listen main|bind :5672|{SERVERS}|{tools}"))
 

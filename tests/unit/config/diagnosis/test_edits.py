@@ -138,7 +138,7 @@ def test_files_of_a_sound_stack_justify_no_edit(case, tmp_path):
     assert (plan.repairs, plan.decisions) == ((), ())
 
 
-def test_nopreempt_comes_with_its_state_and_without_the_weight_on_both_balancers(tmp_path):
+def test_nopreempt_edit_sets_the_state_and_removes_the_weight_on_both(tmp_path):
     workspace = open_workspace(tmp_path, "--config", PRINTED)
 
     apply_rules(workspace, "keepalived.preemption")
@@ -398,7 +398,7 @@ def read_meaning(name, content):
 
 @settings(derandomize=True, max_examples=8, deadline=None, database=None)
 @given(STYLES, st.lists(st.sampled_from(HOWTO_RULES), min_size=4, max_size=7, unique=True))
-def test_edits_keep_the_style_mean_the_same_in_any_style_and_settle(style, rule_ids):
+def test_edits_preserve_style_are_independent_of_it_and_are_idempotent(style, rule_ids):
     with tempfile.TemporaryDirectory() as scratch:
         folder = copy_example(PRINTED, Path(scratch))
         for name, (content, _) in read_folder(folder).items():

@@ -226,7 +226,7 @@ def test_guest_access_is_suspect_only_if_the_user_exists(
     ) is is_reported
 
 
-def test_a_broker_without_definitions_makes_the_default_user(tmp_path: Path) -> None:
+def test_broker_without_definitions_creates_the_default_user(tmp_path: Path) -> None:
     (tmp_path / CONF).write_text("loopback_users = none\n")
     assert "loopback_users = none (allows remote login as the default user" in describe_suspects("open doors", tmp_path)
 

@@ -259,7 +259,7 @@ def test_policy_is_not_blamed_for_the_mirrors_of_an_unmirrored_queue(
         ("classic", {"metadata": {"default_queue_type": "quorum"}}, False),
     ],
 )
-def test_a_queue_may_have_its_type_from_the_brokers_settings(
+def test_queue_type_may_come_from_the_broker_settings(
     stated: str, vhost: dict[str, object], is_reported: bool, tmp_path: Path
 ) -> None:
     policy = {"vhost": "/", "name": "ha", "pattern": "^ha", "definition": {"ha-mode": "all"}}
@@ -522,7 +522,7 @@ def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> 
     ("interval", "is_slow"),
     [("1", False), ("1.0", False), ("0.5", False), ("01", False), ("1.5", True), ("3", True), ("10", True)],
 )
-def test_only_adverts_slower_than_the_usual_are_suspect(interval: str, is_slow: bool, tmp_path: Path) -> None:
+def test_only_an_unusually_long_advert_interval_is_suspect(interval: str, is_slow: bool, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(f"vrrp_instance a {{\n    advert_int {interval}\n}}\n")
 
     for measure in ("take-over", "one holder", "stall"):
@@ -777,7 +777,7 @@ def test_each_balancer_is_diagnosed_with_its_own_file(tmp_path: Path) -> None:
         ("enable_script_security\nvrrp_script chk {\n    user root\n}", False),
     ],
 )
-def test_a_script_user_is_missed_only_under_script_security(
+def test_missing_script_user_is_suspect_only_with_script_security(
     global_defs: str, is_reported: bool, tmp_path: Path
 ) -> None:
     (tmp_path / "keepalived.conf").write_text(f"{global_defs}\ntrack_script {{ chk }}\n")

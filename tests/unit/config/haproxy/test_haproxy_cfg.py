@@ -121,7 +121,7 @@ CHECKED = "backend web\n  option httpchk {}\n  server rmq1 192.0.2.1:15672 check
         (CHECKED.format("GET /api/overview").replace("server rmq1", "server-template rmq 3"), 2),
     ],
 )
-def test_a_check_of_the_management_without_a_login_finds_every_server_down(text: str, line: int) -> None:
+def test_management_check_without_credentials_is_reported(text: str, line: int) -> None:
     findings = check_members({}, {"lb1": [file("haproxy.cfg", text)]}, {}, "3.10")
     login_findings = [finding for finding in findings if finding.rule == "haproxy.check-without-login"]
 
@@ -143,7 +143,7 @@ def test_a_check_of_the_management_without_a_login_finds_every_server_down(text:
         ("server rmq1 192.0.2.1:5672 check healthcheck own", 0),
     ],
 )
-def test_a_check_by_http_at_amqps_port_finds_every_server_down(servers: str, line: int) -> None:
+def test_http_check_of_the_amqp_port_is_reported(servers: str, line: int) -> None:
     cfg = file("haproxy.cfg", f"backend mq\n  option httpchk\n  {servers}\n")
     conf = file("rabbitmq.conf", "listeners.tcp.default = 5699\n")
 
@@ -152,7 +152,7 @@ def test_a_check_by_http_at_amqps_port_finds_every_server_down(servers: str, lin
     assert [finding.line for finding in findings if finding.rule == "haproxy.http-check-of-amqp"] == [line] * bool(line)
 
 
-def test_the_management_may_have_a_port_of_its_own() -> None:
+def test_check_of_a_custom_management_port_is_recognised() -> None:
     cfg = file("haproxy.cfg", CHECKED.format("GET /api/overview").replace(":15672", ":8080"))
     conf = file("rabbitmq.conf", "management.tcp.port = 8080\n")
 
@@ -192,7 +192,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
         ("maxconn 9", ":${PORT}", None),
     ],
 )
-def test_variables_are_those_of_the_file_and_of_the_environment(stated: str, address: str, port: int | None) -> None:
+def test_variables_come_from_the_file_and_the_environment(stated: str, address: str, port: int | None) -> None:
     cfg = file("haproxy.cfg", f"global\n  {stated}\nlisten a\n  bind {address}\n  server b 192.0.2.1:5672\n")
 
     listeners = listens([cfg], {"GIVEN": "9000"})

@@ -128,7 +128,7 @@ def test_timeouts_under_their_old_names_cut_idle_clients_too() -> None:
     assert describe_suspects("sessions", cfg.text) == ""
 
 
-def test_a_management_behind_the_same_frontend_is_not_judged_as_amqp() -> None:
+def test_management_backend_of_the_same_frontend_is_not_judged_as_amqp() -> None:
     frontend = (
         "frontend all\n  bind :5672\n  bind :15672\n  use_backend ui if { dst_port 15672 }\n  default_backend mq\n"
     )
@@ -181,7 +181,7 @@ def test_connect_timeout_governs_the_wait_for_an_unreachable_broker(limit: str, 
 @pytest.mark.parametrize(
     ("page", "is_reported"), [("mode tcp", False), ("mode http", True), ("mode http\n  stats auth a:b", False)]
 )
-def test_a_page_of_statistics_is_open_in_mode_http_only(page: str, is_reported: bool) -> None:
+def test_statistics_page_is_open_only_in_http_mode(page: str, is_reported: bool) -> None:
     text = f"defaults\n  mode tcp\n  stats uri /haproxy\nlisten mq\n  bind :5672\nlisten page\n  bind :80\n  {page}\n"
     assert (
         "stats uri /haproxy (the statistics page requires no login" in describe_suspects("open doors", text)

@@ -57,5 +57,5 @@ def test_wide_port_range_is_read_whole_and_probed_at_a_hundred_ports() -> None:
     assert (len(listeners.ports), listeners.lacks(5672), listeners.lacks(6001)) == (100, False, True)
 
 
-def test_a_proxy_that_is_disabled_listens_nowhere() -> None:
+def test_disabled_proxy_has_no_listeners() -> None:
     assert read_ports("listen a\n  disabled\n  bind :5672\nlisten b\n  bind :1\n")[0] == {1}

@@ -41,7 +41,9 @@ def select_amqp_lines(*sections: str) -> list[tuple[int, str]]:
         ((), ()),
     ],
 )
-def test_sections_with_the_port_are_kept_with_what_they_use(sections: tuple[str, ...], kept: tuple[str, ...]) -> None:
+def test_sections_with_the_port_are_kept_with_their_dependencies(
+    sections: tuple[str, ...], kept: tuple[str, ...]
+) -> None:
     assert [text for _, text in select_amqp_lines(*sections)] == "\n".join(kept).split("\n")
 
 

@@ -117,7 +117,7 @@ def test_included_files_count_with_their_own_lines() -> None:
         ("2001:db8::7", (), {(UNCHECKED, "2001:db8::7 of VI_2 is not monitored, because only IPv4 is supported")}),
     ],
 )
-def test_a_second_vip_is_watched_if_it_is_of_ipv4(
+def test_second_vip_is_watched_only_if_it_is_ipv4(
     address: str, other_vips: tuple[str, ...], message: set[tuple[str, str]]
 ) -> None:
     second = FOR_BOTH.replace("VI_1", "VI_2").replace("192.0.2.6", address).replace("_id 51", "_id 52")
@@ -264,7 +264,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
         assert instance.name == "VI_1"
 
 
-def test_an_instance_is_known_by_its_own_heading() -> None:
+def test_instance_is_identified_by_its_exact_heading() -> None:
     """The name may be quoted, or share a prefix with other names."""
     tenth, first = (
         f"vrrp_instance {name} {{\n  advert_int 1\n  virtual_ipaddress {{ 192.0.2.{n} }}\n}}\n"
@@ -403,7 +403,7 @@ def test_only_the_differing_instance_is_blamed_before_missing_settings() -> None
         ("@lb1 $F=two\n@lb2 $F=three\n@lb1 include ${F}.conf", "/etc/keepalived/two.conf", ["lb1"]),
     ],
 )
-def test_conditions_and_parameters_come_before_an_include(
+def test_conditions_and_parameters_are_applied_before_an_include(
     text: str, place: str, hosts: list[str], tmp_path: Path
 ) -> None:
     included = tmp_path / Path(place).name

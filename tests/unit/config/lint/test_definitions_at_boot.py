@@ -79,7 +79,7 @@ def test_permissions_for_an_undeclared_user_or_vhost_are_reported() -> None:
 
 
 @pytest.mark.parametrize(("line", "finding_count"), [("3.8", 0), ("3.10", 2)])
-def test_the_management_of_3_8_finds_the_default_user_and_vhost(line: str, finding_count: int) -> None:
+def test_management_import_on_3_8_may_use_the_default_user_and_vhost(line: str, finding_count: int) -> None:
     body = {"permissions": [{"user": "guest", "vhost": "/", **ALL}]}
     files = broker(body, "management.load_definitions = /etc/rabbitmq/definitions.json")
 
@@ -96,7 +96,7 @@ def test_external_definitions_are_reported_as_unchecked() -> None:
 
 
 @pytest.mark.parametrize("users", [None, 5])
-def test_users_that_are_no_list_are_reported(users):
+def test_users_section_that_is_not_a_list_is_reported(users):
     (finding,) = check_importable(file("definitions.json", json.dumps({"users": users})), "4.2")
 
     assert finding.text == "users: expected a list of objects"

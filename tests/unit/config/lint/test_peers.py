@@ -122,7 +122,7 @@ def test_unavailable_discovery_service_is_reported(backend: str, line: str, aske
         ),
     ],
 )
-def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], findings: list[tuple[int, str]]) -> None:
+def test_unknown_nodes_in_pause_if_all_down_are_reported(names: list[str], findings: list[tuple[int, str]]) -> None:
     text = list_peers("rabbit@mq1", "rabbit@mq2") + pause_if_all_down(*names)
 
     assert list_findings(text, line="3.10") == [

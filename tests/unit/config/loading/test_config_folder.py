@@ -35,7 +35,7 @@ def contents(folders: list[Path], member: str, role: str) -> dict[str, bytes]:
     return {name: file.content for name, file in load_member_files(folders, member, role).items()}
 
 
-def test_a_broker_gets_the_files_that_a_broker_reads(tmp_path: Path) -> None:
+def test_broker_gets_only_its_configuration_files(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="a", enabled_plugins="b", haproxy_dot_cfg="c", README_dot_md="d")
 
     assert {name: file.target for name, file in load_member_files([tmp_path], "rmq1", "broker").items()} == {
@@ -81,7 +81,7 @@ def test_members_own_file_overrides_the_shared_one(tmp_path: Path) -> None:
     assert contents([tmp_path], "rmq2", "broker") == {"rabbitmq.conf": b"two"}
 
 
-def test_a_later_folder_wins_and_hides_nothing_else(tmp_path: Path) -> None:
+def test_later_folder_overrides_only_the_files_that_it_has(tmp_path: Path) -> None:
     first, second = tmp_path / "reference", tmp_path / "mine"
     write(first, rabbitmq_dot_conf="old", enabled_plugins="kept", rmq1__advanced_dot_config="own")
     write(second, rabbitmq_dot_conf="new")
@@ -239,7 +239,7 @@ def test_a_sub_folder_may_have_the_host_name(tmp_path: Path) -> None:
         (["lb1/errors/503.http"], "lb1/errors/503.http; expected files that balancer lb1 reads"),
     ],
 )
-def test_a_sub_folder_that_would_go_untested_is_refused(tmp_path: Path, files: list[str], message: str) -> None:
+def test_unused_subfolder_is_refused(tmp_path: Path, files: list[str], message: str) -> None:
     for name in files:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()

@@ -237,7 +237,7 @@ def test_servers_without_a_frontend_are_not_awaited() -> None:
     assert find_unrelated("%[dst_port,map_int(/etc/haproxy/ports.map)]") == frozenset()
 
 
-def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
+def test_other_services_on_broker_hosts_are_not_mistaken_for_brokers() -> None:
     """OpenStack's controllers have databases and web services beside the broker, and a run starts the broker only."""
     other = (
         "listen db\n"
@@ -307,7 +307,7 @@ def test_a_broker_that_speaks_tls_itself_is_passed_through_or_wrapped_by_haproxy
     assert read_services(passed, rabbitmq=conf).amqp == ServiceEndpoint(5671, tls=True)
 
 
-def test_a_server_at_amqps_usual_port_counts_where_the_brokers_listen_elsewhere() -> None:
+def test_server_on_the_default_amqp_port_counts_if_brokers_use_another() -> None:
     wrong = "listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:80\n" + PAGES
     services = read_services(wrong, rabbitmq="listeners.tcp.default = 5673\n")
 
@@ -318,7 +318,7 @@ def test_a_server_at_amqps_usual_port_counts_where_the_brokers_listen_elsewhere(
     )
 
 
-def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
+def test_management_path_prefix_applies_to_every_endpoint() -> None:
     services = read_services("listen ui\n  bind *:15672\n" + PAGES, rabbitmq="management.path_prefix = /mq/\n")
 
     assert services.management.url("192.0.2.1") == "http://192.0.2.1:15672/mq"
@@ -358,7 +358,7 @@ def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
         ),
     ],
 )
-def test_a_broker_listens_where_its_settings_say(
+def test_broker_endpoints_are_read_from_its_settings(
     conf: str, amqp: list[ServiceEndpoint], management: list[ServiceEndpoint]
 ) -> None:
     services = read_listeners([make_config_file("rabbitmq.conf", conf)])
@@ -387,7 +387,7 @@ def test_variable_that_binds_all_brokers_to_loopback_is_refused() -> None:
     assert read_listeners([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (ServiceEndpoint(5672),)
 
 
-def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> None:
+def test_deviating_listener_of_one_broker_does_not_apply_to_the_others() -> None:
     usual, other = (
         [make_config_file("rabbitmq.conf", "")],
         [make_config_file("rabbitmq.conf", "listeners.tcp.default = 5673\n")],

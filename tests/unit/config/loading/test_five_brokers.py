@@ -67,7 +67,7 @@ def test_each_broker_is_found_by_its_short_and_its_long_name(files: Configuratio
         assert known[service] == known[f"{service}.five.example"] == f"198.19.8.{number}"
 
 
-def test_brokers_talk_to_each_other_where_the_link_proxies_listen(files: Configuration) -> None:
+def test_brokers_use_the_distribution_ports_of_the_link_proxies(files: Configuration) -> None:
     assert find_broker_variables(files.topology, Series("3.10"), files.members, "c") == {"RABBITMQ_DIST_PORT": "25672"}
 
 

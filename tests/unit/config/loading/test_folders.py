@@ -262,7 +262,7 @@ def test_reference_settings_are_not_added_to_the_users(user_config: str, expecte
         ),
     ],
 )
-def test_file_that_would_go_untested_is_refused(files: dict[str, str], message: str, tmp_path: Path) -> None:
+def test_unused_file_is_refused(files: dict[str, str], message: str, tmp_path: Path) -> None:
     write(tmp_path, files)
 
     with pytest.raises(UserInputError, match=message):

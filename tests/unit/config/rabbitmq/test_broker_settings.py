@@ -35,7 +35,7 @@ def places(*files: ConfigFile) -> dict[str, tuple[str, str, int]]:
     return {key: (setting.value, setting.file.name, setting.line) for key, setting in values.items()}
 
 
-def test_a_later_file_wins_and_the_others_stay() -> None:
+def test_later_file_overrides_only_the_settings_that_it_has() -> None:
     main = file("rabbitmq.conf", "heartbeat = 20\ncluster_name = a\nlisteners.tcp.default = 5672\n")
     late = file("conf.d/20.conf", "heartbeat = 0\n")
     early = file("conf.d/10-x.conf", "\nheartbeat = 5\ncluster_name = b\n")
@@ -76,7 +76,7 @@ def test_an_included_file_counts_where_it_is_included() -> None:
         ('SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime $TICKS -proto_dist inet6_tcp"', {}),
     ],
 )
-def test_erlangs_arguments_count_where_no_file_says_otherwise(line: str, values: dict[str, str]) -> None:
+def test_erlang_arguments_apply_unless_a_file_overrides_them(line: str, values: dict[str, str]) -> None:
     environment = file("rabbitmq-env.conf", f"NODENAME=rabbit\n{line}\n")
     assert places(environment) == {key: (value, "rabbitmq-env.conf", 2) for key, value in values.items()}
 
@@ -85,7 +85,7 @@ def test_erlangs_arguments_count_where_no_file_says_otherwise(line: str, values:
     assert (actual["heartbeat"][0], actual["net_ticktime"][0]) == ("5", "8")
 
 
-def test_a_tick_time_among_erlangs_arguments_is_not_missed() -> None:
+def test_tick_time_in_erlang_arguments_is_not_reported_as_missing() -> None:
     env_file = file("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99"\n')
     reported = suspects("partition", [[file("rabbitmq.conf", "heartbeat = 5\n"), env_file]])
 

@@ -57,12 +57,12 @@ def test_a_byte_order_mark_is_refused_from_3_11_to_4_2_4(line: str, severity: li
     )
 
 
-def test_a_backslash_before_any_letter_stays() -> None:
+def test_unknown_escape_sequence_keeps_its_backslash() -> None:
     text = r'{"policies": [{"pattern": "^a\.b\\.\"\u00e9\u12"}]}'
     assert read_definitions(file("definitions.json", text)) == {"policies": [{"pattern": r"^a\.b\." + '"é' + r"\u12"}]}
 
 
-def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> None:
+def test_formatting_that_jsx_tolerates_does_not_change_the_definitions() -> None:
     generator = random.Random(1)
     for _ in range(VARIANT_COUNT):
         sections = dict(generator.sample(sorted(BODY.items()), len(BODY)))

@@ -65,7 +65,7 @@ def test_value_that_needs_a_shell_is_reported_once_with_its_line(text: str, mess
     assert amqp_ports([broker(text)]) == (5672,)
 
 
-def test_a_port_under_a_condition_may_still_be_set() -> None:
+def test_conditionally_sourced_file_may_set_the_port() -> None:
     assert may_be_set("NODE_PORT", broker("x && . /site"), {})
     assert not may_be_set("NODE_PORT", broker(""), {})
 

@@ -47,7 +47,7 @@ def test_term_is_parsed(text: str, kind: str, expected: str) -> None:
     assert parse_terms(f"{text}.") == [Term(kind, 1, expected)]
 
 
-def test_lists_tuples_and_maps_know_their_lines() -> None:
+def test_lists_tuples_and_maps_record_their_line_numbers() -> None:
     terms = parse_terms("%% ours\n{a, [1,\n 2 | b]}.\n#{a => {}}.")
 
     expected_list = Term(LIST, 2, "", (Term(NUMBER, 2, "1"), Term(NUMBER, 3, "2"), Term(ATOM, 3, "b")))

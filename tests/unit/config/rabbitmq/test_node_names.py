@@ -68,7 +68,7 @@ def test_quotes_prefixes_and_comments_change_no_name() -> None:
 
 
 @pytest.mark.parametrize("stated", ["'rabbit@$HOSTNAME'", r"rabbit@\$HOSTNAME", r'"rabbit@\$HOSTNAME"'])
-def test_a_variable_that_a_shell_does_not_fill_in_is_refused(stated: str) -> None:
+def test_variable_that_a_shell_would_not_expand_is_refused(stated: str) -> None:
     with pytest.raises(UserInputError, match=r"rabbitmq-env\.conf:1: got rabbit@\$HOSTNAME; expected a literal name"):
         resolve_node_name(env(f"NODENAME={stated}\n"), "mq1", {"HOSTNAME": "mq1"})
 

@@ -66,7 +66,7 @@ def test_service_needs_a_majority_and_an_entry_point(steps, is_served):
         "shorter than the limit",
     ],
 )
-def test_availability_is_judged_only_where_it_is_owed_and_could_fail(injections, gap, outcome):
+def test_availability_is_judged_only_where_it_is_required_and_could_fail(injections, gap, outcome):
     periods = list(list_periods(injections, 36, THREE))
 
     metric = "publishing" if gap.kind == "publish" else "delivery"
@@ -110,7 +110,7 @@ def test_further_faults_extend_the_limit_only_once_for_each_member(injections, e
 
 
 @pytest.mark.parametrize(("second", "outcome"), [(69, Outcome.HELD), (71, Outcome.BROKEN)])
-def test_a_broker_counts_again_when_its_time_to_rejoin_is_over(second, outcome):
+def test_broker_counts_as_available_after_its_time_to_rejoin(second, outcome):
     injections = [THREE_KILLS[0], Injection(step("kill", "follower-1"), second, second + 30)]
 
     assert judge_outage(injections, second, second + 30).outcome is outcome

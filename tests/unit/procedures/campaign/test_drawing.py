@@ -16,7 +16,7 @@ PROGRAMS = {"kill-haproxy", "freeze-haproxy", "stop-keepalived"}
 LINKS = {"isolate", "isolate-silently", "slow", "cut", "cut-silently"}
 
 
-def test_the_seed_decides_the_schedules():
+def test_seed_determines_the_schedules():
     assert draw(1, 10) == draw(1, 10) != draw(2, 10)
 
 

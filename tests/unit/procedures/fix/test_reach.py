@@ -110,7 +110,7 @@ def test_weight_of_a_script_that_only_observes_haproxy_is_removed(edit, script):
         ("pidof haproxy && curl -f http://127.0.0.1:80/", "more than HAProxy"),  # it needs the web servers
     ],
 )
-def test_edit_that_rests_on_another_script_is_a_decision(edit, script, doubt):
+def test_edit_that_depends_on_another_script_is_a_decision(edit, script, doubt):
     applied = edit(PREEMPTION, RUN_SCRIPT_AS_CHECK, script=script)
 
     (reason,) = applied.reach.doubts
@@ -205,7 +205,7 @@ def test_warning_does_not_advise_a_harmful_removal_of_the_weight(replacement, ad
     assert advice in match.detail
 
 
-def test_master_that_would_take_the_released_vip_back_goes_with_the_weight(edit):
+def test_preempting_master_state_is_removed_with_the_weight(edit):
     applied = edit("keepalived.weight-with-nopreempt", add_to_instance("nopreempt"))
 
     assert b"MASTER" not in applied.after["gw1/keepalived.conf"].content

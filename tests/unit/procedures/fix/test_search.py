@@ -112,7 +112,7 @@ def test_patch_is_not_harmless_if_a_promise_that_passed_is_undecided(search):
     assert result.comparison.unknown == ("V12",)
 
 
-def test_edit_that_breaks_another_promise_is_taken_out(search):
+def test_edit_that_breaks_another_promise_is_reverted(search):
     result, _ = search("K27", lambda text: {"G8": (PREEMPTION,)} if preempts(text) else {"V12": ()})
 
     assert result.revision == {}
@@ -146,7 +146,7 @@ def test_edit_from_the_files_stays_if_the_original_fails_too(search):
         ("tcp-check expect", "haproxy.connect-only-check"),
     ],
 )
-def test_only_the_harmful_edit_is_taken_out_and_the_search_goes_on(sign, rule, harm, tmp_path):
+def test_only_the_harmful_edit_is_reverted_and_the_search_continues(sign, rule, harm, tmp_path):
     def behave(text):
         if sign in text:
             return harm
@@ -161,7 +161,7 @@ def test_only_the_harmful_edit_is_taken_out_and_the_search_goes_on(sign, rule, h
     assert result.comparison.is_harmless
 
 
-def test_failure_that_does_not_recur_is_blamed_on_no_edit_and_stands(search):
+def test_failure_that_does_not_recur_is_kept_and_blamed_on_no_edit(search):
     results = iter([{"V12": ()}])
 
     result, _ = search("K10", lambda _: next(results, {}))
@@ -260,13 +260,13 @@ def test_failure_of_the_final_files_counts_although_the_gate_passes(search):
     assert [failure.test for failure in result.contradicted] == ["V12"]
 
 
-def test_failure_that_goes_without_an_edit_is_reported(search):
+def test_failure_that_disappears_without_an_edit_is_reported(search):
     result, _ = search("K27", lambda text: {"G8": (PREEMPTION,), "G3": ()} if preempts(text) else {})
 
     assert [failure.test for failure in result.unexplained] == ["G3"]
 
 
-def test_less_likely_edit_waits_until_the_first_has_proved_too_little(search):
+def test_less_likely_edit_is_tried_only_if_the_first_is_insufficient(search):
     rules = ("haproxy.no-redispatch", "haproxy.no-shutdown-sessions")
 
     result, _ = search(PRINTED, lambda text: {} if "shutdown-sessions" in text else {"V12": rules})

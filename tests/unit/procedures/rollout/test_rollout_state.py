@@ -133,7 +133,7 @@ def test_a_third_value_is_excused_only_if_the_setting_differs_on_every_boot(rest
     assert (bool(differences.varying), bool(differences.differences)) == (is_varying, not is_varying)
 
 
-def test_a_broker_that_does_not_report_its_settings_is_unread():
+def test_broker_without_reported_settings_is_listed_as_unread():
     def refuse(_expression):
         raise ToolFailed("no such node")
 
@@ -169,7 +169,7 @@ def test_the_value_of_a_parameter_is_not_shown():
     ]
 
 
-def test_a_stall_belongs_whole_to_the_step_in_which_it_began():
+def test_stall_is_attributed_to_the_step_in_which_it_began():
     stall, connect = TrafficGap("p", "publish", 8, 25), Connect("p", 24, 0.1, True)
     history = History((), gaps=(stall,), connects=(connect,), window=(0, 40))
 

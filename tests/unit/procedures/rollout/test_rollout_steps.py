@@ -86,7 +86,7 @@ def test_a_step_names_its_files_its_command_and_the_changed_line(edited):
     assert "112" not in location.text, "any line may be a secret"
 
 
-def test_a_comment_does_not_make_haproxy_the_reader_of_keepaliveds_file(edited):
+def test_keepalived_file_named_in_a_comment_does_not_reload_haproxy(edited):
     comment = "haproxy.cfg", "global\n", "# see /etc/keepalived/keepalived.conf\nglobal\n"
     old, new = edited(*comment), edited(*comment)
     new.members["lb1"][:] = [
@@ -144,7 +144,7 @@ def test_a_proxy_that_has_exited_is_started_instead_of_reloaded(project):
         ("  mq3: *broker\n", "  mq3: *broker\n  mq4: *broker\n", "the members, their addresses or the entry point"),
     ],
 )
-def test_a_change_that_the_stack_cannot_follow_is_named(project, old, new, obstacle):
+def test_change_that_cannot_be_rolled_out_is_named(project, old, new, obstacle):
     assert list_obstacles(project(), project(old, new)) == [obstacle]
 
 

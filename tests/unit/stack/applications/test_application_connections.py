@@ -138,7 +138,7 @@ def test_a_pool_may_do_the_same_work_on_fewer_connections(options):
     assert recovery.list_pools(samples) == {"shop"}
 
 
-def test_a_burst_after_the_fault_does_not_pass_for_a_pool():
+def test_burst_after_the_fault_is_not_mistaken_for_a_pool():
     after = [*make_three_channels()[:2], Work("a", rate=200, end=4)]
     assert [outcome for outcome, _ in list_problems(make_three_channels(), after)] == [Outcome.BROKEN]
 

@@ -78,7 +78,7 @@ def test_competing_consumers_are_not_a_fan_out():
 
 
 @pytest.mark.parametrize(("queued", "late", "unknown"), [(0, [], []), (1, [], [0, 2, 3]), (2, [2, 3], [0])])
-def test_no_more_messages_are_called_queued_than_the_queues_hold(queued, late, unknown):
+def test_count_of_queued_messages_is_limited_by_the_queue_depth(queued, late, unknown):
     explanation = explain_missing(Missing((0,), (2, 3)), queued, is_working=False)
     assert [list(bitmap.ones()) for bitmap in explanation] == [late, unknown]
 

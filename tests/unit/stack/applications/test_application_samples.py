@@ -75,7 +75,7 @@ def test_a_slow_publisher_is_not_blamed_for_its_own_pauses():
     assert measure(duties, sample_work([28, 36], 40))[PUBLISHING] > 10
 
 
-def test_work_that_was_under_way_is_not_a_recovery():
+def test_work_in_flight_does_not_count_as_recovery():
     assert measure({PUBLISHING: 0}, sample_work([1], 20)) == {PUBLISHING: math.inf}
     assert measure({PUBLISHING: 0}, sample_work([1, 15, 16], 20)) == {PUBLISHING: 14}
 

@@ -88,7 +88,7 @@ def test_a_command_without_an_exit_code_is_a_tool_failure() -> None:
         run_in_container(Api(Stream(ends=True), None), "c", ("sh",), user="", within=WAIT_TIMEOUT)
 
 
-def test_the_engine_may_know_the_exit_code_a_little_later(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_delayed_exit_code_is_awaited(monkeypatch: pytest.MonkeyPatch) -> None:
     codes: list[int | None] = [3, None, None]
     api = Api(Stream(ends=True))
     monkeypatch.setattr(api, "exec_inspect", lambda _: {"ExitCode": codes.pop()})
@@ -164,7 +164,7 @@ GOES_ON = {
 
 
 @pytest.mark.parametrize("body", GOES_ON.values(), ids=GOES_ON)
-def test_the_killing_script_ends_the_marked_command_and_its_children_alone(body: str) -> None:
+def test_kill_script_ends_only_the_marked_command_and_its_children(body: str) -> None:
     """A shell outlives its child unless it is stopped first. The output closes when the last process exits."""
     token = os.urandom(8).hex()
     marked, other = (

@@ -38,7 +38,7 @@ def docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return client
 
 
-def test_the_start_names_its_services_and_is_in_a_session_of_its_own(
+def test_start_names_its_services_and_runs_in_a_new_session(
     docker: Path, project: ComposeProject, tmp_path: Path
 ) -> None:
     call_log = tmp_path / "told"

@@ -40,7 +40,7 @@ def drops(code: int = 0, out: str = "", err: str = "") -> tuple[PacketFilter, He
     return PacketFilter(cast(Engine, cast(Any, helper)), "lb1"), helper
 
 
-def test_rules_are_made_in_one_transaction_that_refuses_to_touch_others() -> None:
+def test_rules_are_installed_atomically_and_never_replace_existing_ones() -> None:
     filtered, helper = drops(out=STANDS)
     filtered.drop(RULES)
 
@@ -63,7 +63,7 @@ def test_partly_installed_rules_are_a_tool_failure(code: int, out: str, err: str
 
 
 @pytest.mark.parametrize("rules", [(), (("forward", "udp dport 9"),)])
-def test_rules_that_could_never_drop_are_not_even_tried(rules: tuple[tuple[str, str], ...]) -> None:
+def test_rules_that_cannot_drop_packets_are_refused(rules: tuple[tuple[str, str], ...]) -> None:
     filtered, helper = drops(out=STANDS)
     with pytest.raises(ToolFailed, match="at least one input or output drop rule"):
         filtered.drop(rules)

@@ -55,7 +55,7 @@ def test_our_images_are_built_without_credential_helpers(fake, tmp_path, config)
 
 
 @pytest.mark.parametrize("helper", HELPERS)
-def test_a_pull_goes_on_without_a_login_if_the_helper_fails(fake, tmp_path, helper):
+def test_pull_continues_anonymously_if_the_credential_helper_fails(fake, tmp_path, helper):
     install_helper(tmp_path, HELPERS[helper], credsStore="cloud")
     output = []
 

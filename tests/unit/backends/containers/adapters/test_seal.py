@@ -56,6 +56,6 @@ def test_each_leak_is_refused_and_a_sealed_host_is_not_named(output: str, leak: 
     assert f"nothing was started in it: host b {leak}. Use" in str(refusal.value)
 
 
-def test_a_namespace_without_a_gateway_may_have_no_route_through_one() -> None:
+def test_gateway_route_is_refused_in_a_namespace_without_a_gateway() -> None:
     with pytest.raises(ToolFailed, match=f"the switch has a route to default through {GATEWAY}"):
         require_sealed([Namespace("the switch", report(), {"ens192"})])

@@ -108,7 +108,7 @@ def test_a_library_without_a_list_of_files_is_an_error_not_an_empty_image(monkey
         image_specs("3.10", {})
 
 
-def test_an_override_is_exactly_that_image() -> None:
+def test_overriding_image_is_used_unchanged() -> None:
     broker = image_specs("4.0", {"broker": "rabbitmq:4.2-management"})[0]
     assert (broker.tag, broker.override, broker.version) == ("rabbitmq:4.2-management", "rabbitmq:4.2-management", None)
 
@@ -212,7 +212,7 @@ def test_an_unknown_role_is_named() -> None:
         ("mirror.example", "shopify/toxiproxy:2", "mirror.example/shopify/toxiproxy:2"),
     ],
 )
-def test_a_prefix_takes_the_place_of_the_registry(prefix: str | None, image: str, name: str) -> None:
+def test_prefix_replaces_the_registry(prefix: str | None, image: str, name: str) -> None:
     assert Puller(prefix, discard_progress).name(image) == name
 
 
@@ -240,7 +240,7 @@ def test_registry_is_derived_from_the_image_name(image: str, host: str) -> None:
         ("rabbitmq@sha256:ab", ("rabbitmq", "sha256:ab")),
     ],
 )
-def test_one_tag_is_pulled_never_all(image: str, halves: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pull_requests_a_single_tag(image: str, halves: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     post = Mock(side_effect=OSError("not sent"))
     monkeypatch.setattr(docker.APIClient, "_retrieve_server_version", lambda _: "1.41")
     monkeypatch.setattr(docker.APIClient, "post", post, raising=False)
@@ -281,7 +281,7 @@ def test_unreachable_registry_is_tried_once() -> None:
     assert puller.pull("ghcr.io/shopify/toxiproxy:2.12.0") == "ghcr.io/shopify/toxiproxy:2.12.0"
 
 
-def test_a_registry_without_one_image_is_asked_for_the_next() -> None:
+def test_registry_that_lacks_one_image_is_still_tried_for_others() -> None:
     puller = ScriptedPuller("mirror.example", {"mirror.example/debian:forky-slim": "manifest unknown"})
     assert puller.pull("debian:forky-slim") is None
     assert puller.pull("debian:trixie-slim") == "mirror.example/debian:trixie-slim"
@@ -350,7 +350,7 @@ def test_suite_with_a_newer_version_is_rejected_for_its_former_series(monkeypatc
         image_store.check_programs(image_specs("4.3", {})[:1])
 
 
-def test_the_right_version_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_matching_version_is_accepted_and_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     ScriptedImage(monkeypatch, 0, "3.10.8\nErlang 25")
     assert image_store.check_programs(image_specs("3.10", {})[:1]) == {"broker": "3.10.8 / Erlang 25"}
 

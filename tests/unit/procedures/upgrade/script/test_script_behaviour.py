@@ -218,7 +218,7 @@ def test_killed_script_continues_and_finishes(cluster):
         assert f"backup {broker}" not in changes[changes.index(f"install {broker} 4.3") :]
 
 
-def test_interrupted_restart_does_not_go_on_while_another_broker_is_down(cluster):
+def test_interrupted_restart_does_not_resume_while_another_broker_is_down(cluster):
     cluster.upgrade("KILL_BEFORE='drain mq1'")
     cluster.write("mq3.state", "stopped")
 

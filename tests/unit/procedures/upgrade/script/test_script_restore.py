@@ -72,7 +72,7 @@ def test_backup_that_lacks_messages_is_questioned_again_by_the_next_run(cluster)
     assert "no backup of the stopped cluster" in cluster.upgrade(arguments=RESTORE).stderr
 
 
-def test_broker_that_starts_during_the_full_backup_spoils_it(cluster):
+def test_broker_that_starts_during_the_full_backup_invalidates_it(cluster):
     start_early = "back_up_broker() { [[ $2 != mq3-full-* ]] || fake_write mq1.state running; }"
 
     result = cluster.upgrade(start_early, arguments=BACK_UP, answers=TWICE)

@@ -52,7 +52,7 @@ def test_script_for_servers_with_corrections_passes_shellcheck(awkward_plan):
     assert result.returncode == 0, result.stdout
 
 
-def test_names_stay_text(tmp_path, awkward_plan):
+def test_names_are_not_interpreted_by_the_shell(tmp_path, awkward_plan):
     cluster = ScriptedCluster(tmp_path, awkward_plan)
     cluster.script = set_result(cluster.script, refusal=AWKWARD, warning=AWKWARD)
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.deployment.ansible import RENDERING_NOTE, NotRenderable, advise_rendering
+from pytest_rmqha.deployment.ansible import explain_ansible, find_ansible_files
 from pytest_rmqha.deployment.collecting import advise_collecting
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.servers.layout import Layout
@@ -57,13 +57,8 @@ def _find_unrendered_templates(layout: Layout) -> list[str]:
 
 def explain_templates(folder: Path, names: Sequence[str], files: Mapping[str, Path]) -> UserInputError:
     """Return the error for these templates. Those of Ansible can also be rendered without the servers."""
-    alternatives = [advise_collecting(when="to copy the rendered files from the servers")]
-    note = ""
-    try:
-        if rendering := advise_rendering(folder, files):
-            alternatives.insert(0, rendering)
-            note = RENDERING_NOTE
-    except NotRenderable as reason:
-        note = f"No playbook that renders them locally is offered, because {reason}"
     got = f"templates ({format_list(names)})"
-    return UserInputError(f"deployment {folder}", got, "rendered files", alternatives, note=note)
+    if any(name.endswith(".j2") for name in names) or find_ansible_files(files):
+        return explain_ansible(folder, got)
+    collecting = advise_collecting(when="to copy the rendered files from the servers")
+    return UserInputError(f"deployment {folder}", got, "rendered files", [collecting])

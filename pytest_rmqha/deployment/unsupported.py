@@ -11,12 +11,12 @@ from pytest_rmqha.base.advice import (
     Untestable,
     advise,
 )
-from pytest_rmqha.deployment.ansible import RENDERING_NOTE, NotRenderable, advise_rendering
+from pytest_rmqha.deployment.ansible import explain_ansible, find_ansible_files
 from pytest_rmqha.deployment.collecting import advise_collecting
 from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.roles import advise_broker_roles, list_possible_brokers
 from pytest_rmqha.deployment.compose.search import list_unrecognised_services
-from pytest_rmqha.deployment.docker_run import advise_compose_files
+from pytest_rmqha.deployment.docker_run import explain_docker_scripts, find_docker_scripts
 from pytest_rmqha.deployment.kubernetes.resources import RENDERED_FOLDER
 from pytest_rmqha.deployment.kubernetes.search import RECOGNISED_WORKLOADS, explain_other_cluster, may_hide_brokers
 from pytest_rmqha.deployment.kubernetes.workload import OPERATOR_KIND
@@ -49,41 +49,27 @@ _SIGN_OF_CLUSTER = re.compile(
     r"|--scale[ =]\S*(?:rabbit|mq))",  # docker compose up --scale rabbit=3
     re.MULTILINE,
 )
-_INSTALLS_PACKAGE = re.compile(r"^[^#\n]*\b(?:apt(?:-get)?|yum|dnf|zypper|dpkg|rpm)\b.*rabbitmq-server", re.MULTILINE)
-"""Matches ``apt-get install -y rabbitmq-server``."""
-_SIGN_OF_SETTINGS = re.compile(
-    r"/etc/rabbitmq|rabbitmq(?:-env)?\.conf|advanced\.config|RABBITMQ_(?:NODE|CONFIG|USE_|SERVER_)"
-    r"|ctl (?:eval|set_vm_|set_disk_)|--ram\b|node_type"
-    r"|(?i:haproxy|nginx|keepalived|pacemaker|docker|ansible|puppet|chef|salt)"
-)
-"""Matches whatever may give a broker other settings than the defaults, or put a proxy in front of it."""
 
 
 def explain_missing_brokers(layout: Layout) -> UserInputError:
     """Return the error for a folder in which no broker was found, with the most specific reason that applies."""
     folder = layout.listing.folder
     files = layout.list_loose_files()
-    if error := explain_setup(folder, files):
+    if error := _explain_setup(folder, files):
         return error
     if layout.kinds:
         return _explain_unnamed_brokers(layout)
     return explain_cluster(folder, files) or _explain_unrelated_files(layout.listing)
 
 
-def explain_setup(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
-    """Return the error for a script or a playbook whose result can be drafted without the servers, if there is one."""
-    what = f"deployment {folder}"
-    drafts = advise_compose_files(folder, files)
-    if drafts and any(_describes_cluster(path) for path in files.values()):  # otherwise they may be separate brokers
-        return UserInputError(what, "brokers that 'docker run' starts", "a Compose file, as no script is run", drafts)
-    try:
-        rendering = advise_rendering(folder, files)
-    except NotRenderable:
-        return None
-    if rendering:
-        alternatives = [rendering, advise_collecting(when="to copy the rendered files from the servers")]
-        got = "files that Ansible puts on the servers"
-        return UserInputError(what, got, "a folder of files for each host", alternatives, note=RENDERING_NOTE)
+def _explain_setup(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
+    """Return the error for the playbooks or the ``docker run`` lines that set up the brokers, if there are any."""
+    if ansible_files := find_ansible_files(files):
+        names = format_list(ansible_files, MAX_NAMES_SHOWN)
+        return explain_ansible(folder, f"files that Ansible puts on the servers ({names})")
+    scripts = find_docker_scripts(files)
+    if scripts and any(_describes_cluster(path) for path in files.values()):  # otherwise they may be separate brokers
+        return explain_docker_scripts(folder, scripts)
     return None
 
 
@@ -161,7 +147,7 @@ def _mentions_rabbitmq(name: str, path: Path) -> bool:
 
 def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError | None:
     """Return the error for files that describe a cluster in a form that no importer reads, if there are any."""
-    if error := explain_other_cluster(folder) or explain_setup(folder, files):
+    if error := explain_other_cluster(folder) or _explain_setup(folder, files):
         return error
     names = [name for name, path in files.items() if _describes_cluster(path)]
     if not names:
@@ -174,25 +160,9 @@ def explain_cluster(folder: Path, files: Mapping[str, Path]) -> UserInputError |
 
     got = f"scripts, settings or instructions that form a cluster ({format_list(names)})"
     expected = "a Compose service or a folder of files for each broker, because scripts and playbooks are not run"
-    alternatives = [advise_collecting(when="to copy the resulting files from the servers")]
-    if _keeps_default_settings(files):
-        when = "as the scripts leave RabbitMQ's settings at their defaults, with one name for each of your brokers"
-        alternatives.insert(0, advise(draft_roles(ADVISED_BROKERS, StatedRole.BROKER), when=when))
+    collecting = advise_collecting(when="to copy the resulting files from the servers")
     note = "If the brokers run in containers, define one Compose service for each"
-    return UserInputError(f"deployment {folder}", got, expected, alternatives, note=note)
-
-
-def _keeps_default_settings(files: Mapping[str, Path]) -> bool:
-    """Return whether shell commands install and join the brokers, and nothing suggests settings or a proxy."""
-    installs_package = False
-    for name, path in files.items():
-        text = read_head(path)
-        if _SIGN_OF_SETTINGS.search(name) or _SIGN_OF_SETTINGS.search(text):
-            return False
-        is_script = path.name == "Vagrantfile" or path.suffix in (".sh", ".bash")
-        if is_script and _INSTALLS_PACKAGE.search(text):
-            installs_package = True
-    return installs_package
+    return UserInputError(f"deployment {folder}", got, expected, [collecting], note=note)
 
 
 def _describes_cluster(path: Path) -> bool:

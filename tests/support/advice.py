@@ -24,7 +24,7 @@ from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.settings.inputs import forget_deployments, import_deployment
 from pytest_rmqha.settings.settings import resolve
 
-OUTSIDE_TOOLS = ("ansible-playbook", "docker", "helm", "kubectl", "kustomize")
+OUTSIDE_TOOLS = ("docker", "helm", "kubectl", "kustomize")
 """The programs that need the user's infrastructure, or are not installed. Stand-ins take their place."""
 
 

@@ -1,27 +1,33 @@
-"""Finds the installations of a public Helm chart for RabbitMQ, and the ``helm template`` command that equals each."""
+"""Finds the installations of a public Helm chart for RabbitMQ, and a ``helm template`` command for each.
+
+The command follows from Terraform or from a file of values. A script is only recognised, and the user fills it in.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.base.advice import format_path, join_words
-from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.kubernetes.resources import YAML_SUFFIXES, Manifests
 from pytest_rmqha.deployment.listing import read_head
-from pytest_rmqha.deployment.scripts import is_literal, list_commands
 
 BITNAMI_CHART = "oci://registry-1.docker.io/bitnamicharts/rabbitmq"
-KNOWN_REPOSITORIES = {"bitnami": "https://charts.bitnami.com/bitnami", "stable": "https://charts.helm.sh/stable"}
 DEFAULT_NAME = "rabbitmq"
 _BROKER_CHART = re.compile(r"(?:oci://\S+/|[\w-]+/)?rabbitmq(?:-ha)?")
 """Matches ``bitnami/rabbitmq``, but neither a local folder nor the operator's chart."""
 _CONFIDENTIAL_KEY = re.compile(r"password|cookie|token$|pwd?$", re.IGNORECASE)
 """Matches ``auth.password``. The chart generates such a value, and the message must not show it."""
-_VALUE_OPTIONS = ("--set", "--set-string")
-_KEPT_OPTIONS = {"--version": "--version", "--repo": "--repo", "-n": "--namespace", "--namespace": "--namespace"}
+_CONTINUATION = re.compile(r"(?:\\|[ \t]`)[ \t]*\r?\n")
+"""Matches the backslash, or PowerShell's backtick, at the end of a line."""
+_INSTALL_COMMAND = re.compile(r"^[^#`\n]*\bhelm +(?:install|upgrade) (.*)", re.MULTILINE)
+"""Captures the arguments of ``helm install``, unless it is in a comment or quoted in a sentence."""
+_ASSIGNED_VALUE = re.compile(r"""^[\w \t]+[:?]?=[ \t]*["']?(?:\$\{\w+:?-)?([^\s"'}]+)""", re.MULTILINE)
+"""Captures the chart in ``CHART=bitnami/rabbitmq`` or ``CHART=${1:-bitnami/rabbitmq}``."""
+_QUOTING = re.compile(r"""["'${}();]""")
+"""Matches what surrounds the name in ``"${REPOSITORY}/rabbitmq"``."""
 _TERRAFORM_RELEASE = re.compile(r'^resource\s+"helm_release"\s+"[^"]*"\s*\{$(.*?)^\}', re.MULTILINE | re.DOTALL)
 _TERRAFORM_SETTING = re.compile(r'\bname\s*=\s*"([^"]+)"[\s,]+value\s*=\s*("[^"\n]*"|[^\s,}]+)')
 """Matches the content of ``set { name = "replicaCount" value = 3 }``."""
@@ -45,6 +51,8 @@ class HelmRelease:
     chart: str
     name: str = DEFAULT_NAME
     arguments: list[str] = field(default_factory=list)
+    hint: str = ""
+    """What the user must fill in."""
 
     @property
     def command(self) -> str:
@@ -53,12 +61,20 @@ class HelmRelease:
 
 def find_releases(manifests: Manifests) -> list[HelmRelease]:
     """Return the releases that commands or Terraform state, or else one for each file of values."""
-    releases: dict[str, HelmRelease] = {}
+    releases: list[HelmRelease] = []
     for path in manifests.paths:
-        reader = _read_terraform if path.suffix == ".tf" else _read_commands
-        for release in reader(path, manifests):
-            releases.setdefault(release.command, release)
-    return list(releases.values()) or list(_read_values_files(manifests))
+        if path.suffix == ".tf":
+            releases += _read_terraform(path, manifests)
+        elif _installs_public_chart(path):
+            release = HelmRelease(
+                path=path,
+                kind="a command that installs a public Helm chart",
+                chart="CHART",
+                arguments=["OPTIONS"],
+                hint=" (with its chart, and its options for the repository, the version, the namespace and the values)",
+            )
+            releases.append(release)
+    return releases or list(_read_values_files(manifests))
 
 
 def _read_values_files(manifests: Manifests) -> Iterator[HelmRelease]:
@@ -73,65 +89,28 @@ def _read_values_files(manifests: Manifests) -> Iterator[HelmRelease]:
             )
 
 
-def _read_commands(path: Path, manifests: Manifests) -> Iterator[HelmRelease]:
-    if path.suffix not in ("", ".sh", ".bash", ".md", ".mk") or "helm " not in read_head(path):
-        return
-    repositories = dict(KNOWN_REPOSITORIES)
-    for words in list_commands(path):
-        match words:
-            case ["helm", "repo", "add", alias, url, *_]:
-                repositories[alias] = url
-            case ["helm", "install" | "upgrade", *rest]:
-                charts = [word for word in rest if "/" in word and _BROKER_CHART.fullmatch(word)]
-                if not charts or (path.parent / charts[0]).exists():
-                    continue
-                chart = charts[0]
-                arguments = list(_select_arguments(rest, path, manifests.folder))
-                alias, _, name = chart.partition("/")
-                if alias in repositories:
-                    chart = name
-                    if "--repo" not in arguments:
-                        arguments += ["--repo", repositories[alias]]
-                yield HelmRelease(path, "a command that installs a public Helm chart", chart, arguments=arguments)
+def _installs_public_chart(path: Path) -> bool:
+    """Return whether a script, a makefile or a README installs a chart for RabbitMQ that is not in the folder."""
+    if path.suffix not in ("", ".sh", ".bash", ".md", ".mk"):
+        return False
+    text = read_head(path)
+    if "helm " not in text:
+        return False
+    arguments = " ".join(_INSTALL_COMMAND.findall(_CONTINUATION.sub(" ", text)))
+    words = _QUOTING.sub("", arguments).split()
+    if "$" in arguments:  # a variable may name the chart
+        words += _ASSIGNED_VALUE.findall(text)
+    charts = [word for word in words if "/" in word and _BROKER_CHART.fullmatch(word)]
+    return any(not (path.parent / chart).exists() for chart in charts)
 
 
-def _select_arguments(words: Sequence[str], script: Path, folder: Path) -> Iterator[str]:
-    """Yield the options that decide what is rendered."""
-    for word, next_word in zip(words, [*words[1:], ""], strict=True):
-        option, has_value, value = word.partition("=")
-        if not has_value:
-            value = next_word
-        if option in ("-f", "--values"):
-            yield from ("--values", _locate(value, script, folder))
-        elif option == "--set-file":
-            key, _, name = value.partition("=")
-            yield from (option, f"{key}={_locate(name, script, folder)}")
-        elif option in ("--set-json", "--set-literal"):
-            key, _, text = value.partition("=")
-            yield from _format_setting(key, text if is_literal(text) and clean(text) == text else None, option)
-        elif option in _VALUE_OPTIONS:
-            for setting in re.split(r",(?=[\w.]+=)", value):
-                key, _, text = setting.partition("=")
-                yield from _format_setting(key, text if is_literal(text) else None, option)
-        elif option in _KEPT_OPTIONS and is_literal(value):
-            yield from (_KEPT_OPTIONS[option], value)
-
-
-def _locate(name: str, script: Path, folder: Path) -> str:
-    """Return the path of a file that a script names. The script runs in its own folder, or else at the top."""
-    if not is_literal(name):
-        return "VALUES_FILE"
-    beside_script = script.parent / name
-    return format_path(beside_script if beside_script.exists() else folder / name)
-
-
-def _format_setting(key: str, value: str | None, option: str = "--set") -> list[str]:
+def _format_setting(key: str, value: str | None) -> list[str]:
     """Return the option for one value. An unknown value becomes a word in capitals."""
     if _CONFIDENTIAL_KEY.search(key) and value not in ("true", "false"):
         return []
     if value is None:
         value = re.sub(r"\W", "_", key).upper()
-    return [option, f"{key}={value}"]
+    return ["--set", f"{key}={value}"]
 
 
 def _read_terraform(path: Path, manifests: Manifests) -> Iterator[HelmRelease]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -139,10 +140,16 @@ def explain_charts(manifests: Manifests, charts: Sequence[Path]) -> UserInputErr
 
 
 def explain_releases(manifests: Manifests, releases: Sequence[HelmRelease]) -> UserInputError:
-    advice = []
+    releases_by_command = defaultdict(list)
     for release in releases:
-        when = f"to test the release in {release.path.relative_to(manifests.folder)}"
-        advice.append(replace(_advise_rendering(manifests, release.path, release.command), when=when))
+        releases_by_command[release.command].append(release)
+
+    advice = []
+    for command, equal_releases in releases_by_command.items():
+        first = equal_releases[0]
+        names = dict.fromkeys(release.path.relative_to(manifests.folder) for release in equal_releases)
+        when = f"to test the release in {format_list(list(names), MAX_ALTERNATIVES)}{first.hint}"
+        advice.append(replace(_advise_rendering(manifests, first.path, command), when=when))
     paths = list(dict.fromkeys(release.path for release in releases))
     return _explain(manifests, releases[0].kind, paths, advice)
 

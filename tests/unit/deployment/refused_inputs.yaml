@@ -358,12 +358,13 @@ cases:
 
   templates-beside-another-role:
     brokers: [bus-a, bus-b, bus-c]
-    answers: {BROKER_GROUP: bus, INVENTORY: hosts.ini, SERIES: "3.13"}
+    answers: {GROUP: bus, INVENTORY: hosts.ini}
     outputs:
-      ansible-playbook:
-        rendered/bus-a/rabbitmq.conf: *autoheal
-        rendered/bus-b/rabbitmq.conf: *autoheal
-        rendered/bus-c/rabbitmq.conf: *autoheal
+      collect:
+        bus-a/rabbitmq.conf: *autoheal
+        bus-b/rabbitmq.conf: *autoheal
+        bus-c/rabbitmq.conf: *autoheal
+        rmqha.yaml: *version
     files:
       hosts.ini: |
         [bus]
@@ -389,12 +390,13 @@ cases:
   templates-with-proxy:
     brokers: [mq1, mq2]
     proxies: 1
-    answers: {BROKER_GROUP: mq, PROXY_GROUP: proxy, INVENTORY: inventory, SERIES: "3.13"}
+    answers: {GROUP: mq proxy, INVENTORY: inventory}
     outputs:
-      ansible-playbook:
-        rendered/mq1/rabbitmq.conf: *autoheal
-        rendered/mq2/rabbitmq.conf: *autoheal
-        rendered/front/haproxy.cfg: *haproxy
+      collect:
+        mq1/rabbitmq.conf: *autoheal
+        mq2/rabbitmq.conf: *autoheal
+        front/haproxy.cfg: *haproxy
+        rmqha.yaml: *version
     files:
       inventory/hosts: |
         [proxy]
@@ -670,9 +672,11 @@ cases:
         COPY rabbitmq.conf /etc/rabbitmq/
       settings/rabbitmq.conf: *autoheal
 
-  provisioner-that-keeps-the-defaults:
-    brokers: [mq1, mq2, mq3]
-    answers: {SERIES: "3.13"}
+  provisioner-that-joins-the-brokers:
+    brokers: [mq1, mq2]
+    answers: {HOST: mq1 mq2}
+    outputs:
+      collect: {mq1/rabbitmq.conf: *autoheal, mq2/rabbitmq.conf: *autoheal, rmqha.yaml: *version}
     files:
       Vagrantfile: 'Vagrant.configure("2") { |config| config.vm.provision "shell", path: "node.sh" }'
       node.sh: |
@@ -685,15 +689,6 @@ cases:
       fig.yml: |
         oak: {image: "rabbitmq:3.6-management"}
         elm: {image: "rabbitmq:3.6-management"}
-
-  tutorial-that-starts-the-containers-again:
-    brokers: [oak, elm]
-    files:
-      README.md: |
-        docker run -d --name oak -h oak rabbitmq:3.13-management
-        docker run -d --name oak -h oak -e RABBITMQ_ERLANG_COOKIE=field-only-cookie rabbitmq:3.13-management
-        docker run -d --name elm -h elm -e RABBITMQ_ERLANG_COOKIE=field-only-cookie rabbitmq:3.13-management
-        docker exec elm rabbitmqctl join_cluster rabbit@oak
 
   old-image-whose-tag-has-no-version:
     files:
@@ -743,25 +738,6 @@ cases:
     outputs:
       collect: {mq1/rabbitmq.conf: *peers, mq2/rabbitmq.conf: *peers, rmqha.yaml: *version}
     files: {main.tf: 'resource "aws_instance" "rabbitmq" { count = 2 }'}
-
-  docker-run-in-a-loop-with-an-old-image:
-    brokers: [mq1, mq2, mq3]
-    files:
-      rabbitmq.conf: *autoheal
-      up.sh: |
-        image=rabbitmq:3.7-management
-        for n in $(seq 1 3); do
-          docker run -d --name bus$n -h mq$n -p $((5671 + n)):5672 \
-            -v "$(pwd)/rabbitmq.conf":/etc/rabbitmq/rabbitmq.conf $image
-        done
-        docker exec bus2 rabbitmqctl join_cluster rabbit@mq1
-
-  docker-run-in-a-makefile-with-a-proxy:
-    brokers: [mq1, mq2]
-    proxies: 1
-    files:
-      Makefile: "TAG ?= 4.1\nup: mq1 mq2\n\tdocker run -d --name edge -v $(PWD)/edge.cfg:/usr/local/etc/haproxy/haproxy.cfg haproxy:3.0\nmq%:\n\t@docker run -d --name $@ -h mq$* rabbitmq:$(TAG)\n\tdocker exec $@ rabbitmqctl join_cluster rabbit@mq1\n"
-      edge.cfg: *haproxy
 
   old-cluster-beside-a-broken-one:
     brokers: [old-0, old-1, old-2]

@@ -1,6 +1,7 @@
-"""The advice to render a deployment leads to its plan with the real Helm and kubectl.
+"""The advice to render a deployment leads to its plan with the real Ansible, Helm and kubectl.
 
-A test is skipped if its program is missing. The only repository of charts is on the loopback interface.
+A test is skipped if its program is missing. No host is contacted, and the only repository of charts is on the
+loopback interface.
 """
 
 import functools
@@ -11,6 +12,7 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
+from pytest_rmqha.base.advice import advise
 from pytest_rmqha.errors import UserInputError
 from tests.support.advice import User, write_files
 
@@ -49,7 +51,7 @@ def user(tmp_path, monkeypatch):
     folder = tmp_path / "project"
     folder.mkdir()
     monkeypatch.chdir(folder)
-    for variable in ("HELM_CONFIG_HOME", "HELM_CACHE_HOME", "HELM_DATA_HOME", "KUBECONFIG"):
+    for variable in ("HELM_CONFIG_HOME", "HELM_CACHE_HOME", "HELM_DATA_HOME", "KUBECONFIG", "ANSIBLE_HOME"):
         monkeypatch.setenv(variable, str(tmp_path / variable.lower()))
     return User(folder, monkeypatch, has_real_tools=True)
 
@@ -110,6 +112,8 @@ def test_progress_of_helm_stays_out_of_the_resources(user, repository, tmp_path)
 @needs("helm")
 def test_release_of_a_script_is_rendered(user, repository):
     script = f"helm repo add other {repository}\nhelm install bus other/rabbitmq -n mq --set replicaCount=5\n"
+    user.answers = {"CHART": "rabbitmq", "OPTIONS": f"--repo {repository} -n mq --set replicaCount=5"}
+
     assert len(follow_advice(user, {"install.sh": script}).topology.brokers) == 5
 
 
@@ -130,3 +134,73 @@ OVERLAY = {
 @needs("kubectl")
 def test_overlay_is_rendered(user):
     assert len(follow_advice(user, OVERLAY).topology.brokers) == 5
+
+
+ANSIBLE_PROJECT = {
+    "hosts.ini": (
+        "[mq]\nmq1 ansible_host=198.18.7.11\nmq2 ansible_host=198.18.7.12\n[lb]\nlb1 ansible_host=198.18.7.21\n"
+    ),
+    "site.yml": "- {hosts: mq, become: true, roles: [rabbitmq]}",
+    "group_vars/mq.yml": "heartbeat: 20",
+    "roles/common/tasks/main.yml": "- file: {path: '{{ playbook_dir }}/ran-dependency', state: touch}",
+    "roles/rabbitmq/meta/main.yml": "dependencies: [common]",
+    "roles/rabbitmq/defaults/main.yml": "{heartbeat: 60, strategy: autoheal}",
+    "roles/rabbitmq/tasks/main.yml": """
+- file: {path: "{{ playbook_dir }}/ran-task", state: touch}
+  tags: always
+  when: true
+- block:
+  - include_tasks: more.yml
+  always:
+  - file: {path: "{{ playbook_dir }}/ran-always", state: touch}
+""",
+    "roles/rabbitmq/tasks/more.yml": "- file: {path: '{{ playbook_dir }}/ran-included', state: touch}",
+    "roles/rabbitmq/templates/rabbitmq.conf.j2": """
+heartbeat = {{ heartbeat }}
+cluster_partition_handling = {{ strategy }}
+{% for host in groups.mq %}
+cluster_formation.classic_config.nodes.{{ loop.index }} = rabbit@{{ hostvars[host].ansible_facts.hostname }}
+{% endfor %}
+""",
+    "templates/edge.j2": """
+listen amqp
+  bind {{ ansible_facts['default_ipv4']['address'] }}:5672
+{% for host in groups.mq %}
+  server {{ host }} {{ hostvars[host].ansible_default_ipv4.address }}:5672 check
+{% endfor %}
+""",
+}
+RENDERED_FILES = [
+    {
+        "GROUP": "mq",
+        "ROLE": "roles/rabbitmq",
+        "TEMPLATE": "roles/rabbitmq/templates/rabbitmq.conf.j2",
+        "DESTINATION": "/etc/rabbitmq/rabbitmq.conf",
+    },
+    {"GROUP": "lb", "ROLE": ".", "TEMPLATE": "templates/edge.j2", "DESTINATION": "/etc/haproxy/haproxy.cfg"},
+]
+
+
+@needs("ansible-playbook")
+def test_playbook_renders_the_files_of_each_host_and_runs_no_task_of_a_role(user):
+    write_files(user.folder, ANSIBLE_PROJECT)
+    with pytest.raises(UserInputError) as refusal:
+        user.plan()
+    playbook, commands = refusal.value.advice[1].steps
+
+    user.follow(advise(playbook))
+    for answers in RENDERED_FILES:
+        user.answers = {"INVENTORY": "hosts.ini", "SERIES": "3.13", **answers}
+        user.follow(advise(commands))
+
+    topology = user.plan().topology
+    assert [(member.hostname, member.address) for member in topology.members] == [
+        ("mq1", "198.18.7.11"),
+        ("mq2", "198.18.7.12"),
+        ("lb1", "198.18.7.21"),
+    ]
+    settings = (user.folder / "rendered/mq1/etc/rabbitmq/rabbitmq.conf").read_text()
+    for line in ("heartbeat = 20", "cluster_partition_handling = autoheal", "nodes.2 = rabbit@mq2"):
+        assert line in settings
+    assert "server mq2 198.18.7.12:5672" in (user.folder / "rendered/lb1/etc/haproxy/haproxy.cfg").read_text()
+    assert list(user.folder.glob("ran-*")) == []

@@ -102,12 +102,6 @@ def test_chart_that_depends_on_a_public_one_is_rendered_with_it(tmp_path):
     assert "helm dependency" not in list_commands(refuse(tmp_path))[0]
 
 
-HELM_SCRIPT = """
-SIZE=3
-helm repo add public https://charts.invalid
-helm upgrade --install bus public/rabbitmq --post-renderer ./run-me --version=12.0.1 \\
-  --set replicaCount=$SIZE,auth.password=violet-harbour-42 --set image.tag=$TAG
-"""
 HELM_RELEASE = """
 variable "size" { default = 3
 }
@@ -123,18 +117,21 @@ resource "helm_release" "bus" {
     name  = "image.tag"
     value = local.tag
   }
+  set {
+    name  = "auth.password"
+    value = "violet-harbour-42"
+  }
 }
 """
 
 
-@pytest.mark.parametrize("files", [{"install.sh": HELM_SCRIPT}, {"main.tf": HELM_RELEASE}])
-def test_public_chart_is_rendered_with_the_stated_values(tmp_path, files):
-    command = list_commands(refuse(write(tmp_path, files)))[0]
+def test_release_of_terraform_is_rendered_with_the_stated_values(tmp_path):
+    command = list_commands(refuse(write(tmp_path, {"main.tf": HELM_RELEASE})))[0]
 
     assert "helm template rabbitmq rabbitmq " in command
     for option in ("--repo https://charts.invalid", "--version 12.0.1", "replicaCount=3", "image.tag=IMAGE_TAG"):
         assert option in command
-    assert "run-me" not in command and "password" not in command
+    assert "password" not in command
 
 
 def test_deployments_of_single_brokers_are_one_cluster(tmp_path):

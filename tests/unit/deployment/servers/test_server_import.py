@@ -297,7 +297,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ),
         ({"notes.txt": ""}, "nothing recognisable .notes.txt"),
         ({"rabbitmq.conf": "heartbeat = 5"}, "no file that names a broker.*roles:"),
-        ({**BALANCER_PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "(?s)templates.*hosts: BROKER_GROUP.*ansible-playbook"),
+        ({**BALANCER_PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "(?s)templates.*rmqha collect.*ansible-playbook"),
         ({"haproxy.cfg": "listen a\n server <%= @name %>:5672"}, "(?s)templates .haproxy.cfg.*rmqha collect"),
         ({"rabbitmq.conf": DISCOVERY, "keepalived.conf": make_keepalived()}, "keepalived on a host without"),
         (
@@ -359,13 +359,13 @@ def test_version_is_taken_from_scripts_that_agree(
 
 
 @pytest.mark.parametrize("name", ["rabbitmq.conf", "rabbitmq.config"])
-def test_advice_renders_the_broker_settings(tmp_path: Path, name: str) -> None:
+def test_template_of_the_broker_settings_is_named(tmp_path: Path, name: str) -> None:
     templates = ["cache/haproxy.cfg.j2", "mq/rabbitmq-env.conf.j2", f"mq/{name}.j2"]
 
     with pytest.raises(UserInputError) as caught:
         write_and_load(tmp_path, dict.fromkeys(templates, ""))
 
-    assert f"src: mq/{name}.j2" in str(caught.value)
+    assert f"mq/{name}.j2" in str(caught.value)
     assert "--version=SERIES" in str(caught.value)
 
 

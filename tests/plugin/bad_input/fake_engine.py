@@ -16,18 +16,17 @@ from urllib.parse import parse_qs, urlsplit
 ID = "the-engine-of-this-test"
 
 
-def _filter_by_labels(body: Any, wanted: list[str]) -> Any:
-    """Of a list those with all the labels, each ``name`` or ``name=value``; anything else as it is."""
-    if not isinstance(body, list):
-        return body
-    return [
-        resource
-        for resource in body
-        if all(
-            resource["Labels"].get(name) in ([value] if equals else resource["Labels"].values())
-            for name, equals, value in (label.partition("=") for label in wanted)
-        )
-    ]
+def _filter_by_labels(answer: Any, labels: list[str]) -> Any:
+    """Return the entries of a list that have all the labels. Any other answer is returned as it is."""
+    if not isinstance(answer, list):
+        return answer
+    return [entry for entry in answer if all(_has_label(entry, label) for label in labels)]
+
+
+def _has_label(entry: Any, label: str) -> bool:
+    """Return whether a container, a network or a volume has a label, which is ``name`` or ``name=value``."""
+    name, has_value, value = label.partition("=")
+    return entry["Labels"].get(name) == value if has_value else name in entry["Labels"]
 
 
 @dataclass

@@ -27,9 +27,9 @@ def label(**labels):
 def test_each_service_gets_its_own_variables_and_only_labelled_ones_are_judged(read):
     environment = {"LOGIN": "${AMQP_USER}", "AMQP_URL": "amqp://elsewhere.test"}
     file = read(worker={**WORKER, "environment": environment}, db={"image": "postgres"})
-    found = file.services["worker"].settings["environment"]
+    variables = file.services["worker"].settings["environment"]
     assert (file.judged, set(file.services)) == (("worker",), {"worker", "db"})
-    assert (found["LOGIN"], found["AMQP_URL"]) == ("for-worker", EXAMPLE_VARIABLES["AMQP_URL"])
+    assert (variables["LOGIN"], variables["AMQP_URL"]) == ("for-worker", EXAMPLE_VARIABLES["AMQP_URL"])
 
 
 def test_broker_in_the_file_is_replaced_by_the_stack(read):
@@ -38,7 +38,7 @@ def test_broker_in_the_file_is_replaced_by_the_stack(read):
     assert file.services["worker"].settings["depends_on"] == {}
 
 
-def test_one_label_alone_is_noted(read):
+def test_label_without_its_counterpart_is_noted(read):
     assert any("only rmqha.sent is set" in note for note in read(worker=label(sent=r"sent (\d+)")).notes)
 
 
@@ -54,7 +54,7 @@ def test_one_label_alone_is_noted(read):
         ({f"worker{number}": WORKER for number in range(MAX_SERVICES + 1)}, f"at most {MAX_SERVICES}"),
     ],
 )
-def test_a_mistake_is_named(read, services, message):
+def test_invalid_label_is_named(read, services, message):
     with pytest.raises(UserInputError, match=message):
         read(**services)
 

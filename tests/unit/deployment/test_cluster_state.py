@@ -87,7 +87,7 @@ def test_only_ordinary_runs_substitute_the_flags(load, upgrade_first):
     assert (sentence in substitutions) != upgrade_first
 
 
-def test_flag_that_the_servers_have_is_known(tmp_path):
+def test_collected_feature_flag_is_accepted(tmp_path):
     write_folder(read_fake_servers(enabled=["of_my_plugin", "of_another"], disabled=["khepri_db"]), tmp_path)
     (tmp_path / "rmqha.yaml").write_text("feature_flags: {of_my_plugin: false, of_anoter: false}")
 

@@ -28,7 +28,7 @@ def import_with(**options):
     return import_deployment(settings, read_topology(settings))
 
 
-def test_each_input_says_how_its_brokers_are_replaced(tmp_path):
+def test_each_importer_states_the_source_of_the_broker_software(tmp_path):
     (tmp_path / "rabbitmq.conf").write_text("cluster_formation.classic_config.nodes.1 = rabbit@mq1\n")
     assert import_with().software is BrokerSoftware.SHIPPED_IMAGE
     assert import_with(config=tmp_path).software is BrokerSoftware.UNKNOWN
@@ -38,7 +38,7 @@ def test_each_input_says_how_its_brokers_are_replaced(tmp_path):
     assert import_with(deployment=tmp_path / "compose.yaml").software is BrokerSoftware.IMAGE
 
 
-def test_further_importer_needs_only_a_place_in_the_list(tmp_path, monkeypatch):
+def test_importer_that_is_added_to_the_list_is_used(tmp_path, monkeypatch):
     topology = replace(import_with().topology, balancers=(), vip=None, declared_hosts=())
 
     def import_resources(source):
@@ -56,7 +56,7 @@ def test_further_importer_needs_only_a_place_in_the_list(tmp_path, monkeypatch):
     assert len(backend.describe_deployment(files.deployment, settings).rows) == 3
 
 
-def test_later_code_does_not_ask_for_the_origin():
+def test_later_code_does_not_depend_on_the_importer():
     paths = [path.relative_to(PACKAGE) for path in PACKAGE.rglob("*.py")]
     later_paths = [path for path in paths if path.parts[0] not in ("deployment", "settings")]
 

@@ -66,7 +66,10 @@ volumes: ['./1:/v', '/w']}
     assert not services and "dns" not in body
     assert (body["command"], body["ports"], body["expose"]) == (["c"], [2], [1, 2])
     assert body["environment"] == {"A": "1", "B": "2"}
-    assert [(one["source"], one["target"]) for one in body["volumes"]] == [(str(tmp_path / "2"), "/v"), ("", "/w")]
+    assert [(mount["source"], mount["target"]) for mount in body["volumes"]] == [
+        (str(tmp_path / "2"), "/v"),
+        ("", "/w"),
+    ]
 
 
 def test_extended_and_included_files_keep_their_own_folder(tmp_path: Path) -> None:

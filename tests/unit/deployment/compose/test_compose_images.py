@@ -40,7 +40,7 @@ def read_values(deployment, service="oak"):
     return {key: setting.value for key, setting in settings.values.items()}
 
 
-def bitnami(variables=None, **body):
+def make_bitnami_services(variables=None, **body):
     """Return three services, of which elm and ash join oak."""
     services = {}
     for name, node_type in {"oak": "stats", "elm": "queue-disc", "ash": "queue-ram"}.items():
@@ -51,7 +51,7 @@ def bitnami(variables=None, **body):
     return services
 
 
-def own(image="acme/rabbit-node"):
+def make_own_services(image="acme/rabbit-node"):
     return {
         "oak": {"image": image, "ports": [5672]},
         "elm": {"image": image, "environment": {"CLUSTER_WITH": "oak", "RAM_NODE": "true"}},
@@ -66,7 +66,7 @@ def test_bitnami_variables_become_settings_of_the_official_image(tmp_path):
         "RABBITMQ_PLUGINS": "rabbitmq_management,rabbitmq_shovel",
     }
 
-    deployment = load(tmp_path, bitnami(variables=variables, volumes=["./state:/bitnami"], user="1001"))
+    deployment = load(tmp_path, make_bitnami_services(variables=variables, volumes=["./state:/bitnami"], user="1001"))
 
     topology = deployment.topology
     oak = deployment.services["oak"]
@@ -99,7 +99,7 @@ def test_bitnami_variables_become_settings_of_the_official_image(tmp_path):
     ],
 )
 def test_bitnami_reads_mounted_settings_as_its_scripts_do(tmp_path, file, mount, strategy, is_generated):
-    deployment = load(tmp_path, bitnami(volumes=[mount]), {file: AUTOHEAL})
+    deployment = load(tmp_path, make_bitnami_services(volumes=[mount]), {file: AUTOHEAL})
 
     values = read_values(deployment)
     assert values[STRATEGY] == strategy
@@ -109,7 +109,7 @@ def test_bitnami_reads_mounted_settings_as_its_scripts_do(tmp_path, file, mount,
 
 def test_bitnami_brokers_with_the_default_node_name_are_refused(tmp_path):
     with pytest.raises(UserInputError, match="node name of oak: got rabbit@localhost"):
-        load(tmp_path, bitnami(variables={"RABBITMQ_NODE_NAME": ""}))
+        load(tmp_path, make_bitnami_services(variables={"RABBITMQ_NODE_NAME": ""}))
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_bitnami_brokers_with_the_default_node_name_are_refused(tmp_path):
 def test_bitnami_data_is_on_a_tmpfs_if_that_is_the_innermost_mount(
     tmp_path: Path, tmpfs: str, volumes: list[str], moved: list[str], storage: Storage
 ) -> None:
-    oak = load(tmp_path, bitnami(tmpfs=[tmpfs], volumes=volumes)).services["oak"]
+    oak = load(tmp_path, make_bitnami_services(tmpfs=[tmpfs], volumes=volumes)).services["oak"]
 
     assert oak.storage == {"/var/lib/rabbitmq": storage}
     assert oak.settings.get("tmpfs", []) == moved
@@ -132,32 +132,38 @@ def test_bitnami_data_is_on_a_tmpfs_if_that_is_the_innermost_mount(
 
 @pytest.mark.parametrize(("text", "folder"), [(f"# {PEERS}", "/bitnami/rabbitmq/conf"), (PEERS, "/bitnami/conf")])
 def test_ineffective_peer_list_does_not_excuse_an_ignored_seed(tmp_path: Path, text: str, folder: str) -> None:
-    services = bitnami({"RABBITMQ_NODE_TYPE": "stats"}, volumes=[f"./a.conf:{folder}/rabbitmq.conf"])
+    services = make_bitnami_services({"RABBITMQ_NODE_TYPE": "stats"}, volumes=[f"./a.conf:{folder}/rabbitmq.conf"])
 
     with pytest.raises(UserInputError, match="RABBITMQ_NODE_TYPE of elm, ash"):
         load(tmp_path, services, {"a.conf": text})
 
 
 def test_effective_peer_list_excuses_an_ignored_seed(tmp_path: Path) -> None:
-    services = bitnami({"RABBITMQ_NODE_TYPE": "stats"}, volumes=["./a.conf:/bitnami/rabbitmq/conf/custom.conf"])
+    services = make_bitnami_services(
+        {"RABBITMQ_NODE_TYPE": "stats"}, volumes=["./a.conf:/bitnami/rabbitmq/conf/custom.conf"]
+    )
 
     assert load(tmp_path, services, {"a.conf": PEERS}).topology.joined_by == BY_DISCOVERY
 
 
 def test_bitnami_init_scripts_are_noted_as_not_tested(tmp_path: Path) -> None:
-    deployment = load(tmp_path, bitnami(volumes=["./init:/docker-entrypoint-initdb.d"]), {"init/a.sh": "true\n"})
+    deployment = load(
+        tmp_path, make_bitnami_services(volumes=["./init:/docker-entrypoint-initdb.d"]), {"init/a.sh": "true\n"}
+    )
 
     assert any("initdb.d do not run" in text and "NOT TESTED" in text for text in deployment.substitutions)
 
 
 def test_bitnami_settings_in_a_named_volume_are_refused(tmp_path: Path) -> None:
     with pytest.raises(UserInputError, match="a named volume at /bitnami/rabbitmq/conf"):
-        load(tmp_path, bitnami(volumes=["settings:/bitnami/rabbitmq/conf"]))
+        load(tmp_path, make_bitnami_services(volumes=["settings:/bitnami/rabbitmq/conf"]))
 
 
 @pytest.mark.parametrize("cookie", ["", "field-only-cookie"])
 def test_bitnami_peer_list_without_a_cookie_is_noted(tmp_path: Path, cookie: str) -> None:
-    services = bitnami({"RABBITMQ_ERL_COOKIE": cookie}, volumes=["./a.conf:/bitnami/rabbitmq/conf/rabbitmq.conf"])
+    services = make_bitnami_services(
+        {"RABBITMQ_ERL_COOKIE": cookie}, volumes=["./a.conf:/bitnami/rabbitmq/conf/rabbitmq.conf"]
+    )
     for body in services.values():
         body["environment"].pop("RABBITMQ_CLUSTER_NODE_NAME", None)
 
@@ -173,7 +179,7 @@ def test_link_out_of_the_project_in_bitnami_settings_is_not_copied(tmp_path: Pat
     (project / "conf/outside.txt").symlink_to(tmp_path / "outside.txt")
     (project / "conf/custom.conf").symlink_to(project / "shared.conf")
 
-    deployment = load(project, bitnami(volumes=["./conf:/bitnami/rabbitmq/conf"]))
+    deployment = load(project, make_bitnami_services(volumes=["./conf:/bitnami/rabbitmq/conf"]))
 
     assert find_file(deployment.services["oak"].files, "outside.txt") is None
     assert any("./conf/outside.txt is not copied" in text for text in deployment.substitutions)
@@ -181,7 +187,7 @@ def test_link_out_of_the_project_in_bitnami_settings_is_not_copied(tmp_path: Pat
 
 
 def test_separate_clusters_are_not_joined(tmp_path):
-    services = bitnami()
+    services = make_bitnami_services()
     services["fir"] = {**services["oak"], "environment": {"RABBITMQ_NODE_NAME": "bus@fir"}}
     services["ash"]["environment"]["RABBITMQ_CLUSTER_NODE_NAME"] = "bus@fir"
 
@@ -202,19 +208,19 @@ def test_image_with_an_owner_is_built_only_if_the_folder_builds_it(tmp_path, ima
     dockerfile = "FROM rabbitmq:3.13-management\nCOPY rabbitmq.conf /etc/rabbitmq/\n"
     files = {"Dockerfile": dockerfile, "rabbitmq.conf": AUTOHEAL, "README.md": instructions}
 
-    assert (STRATEGY in read_values(load(tmp_path, own(image), files))) is is_built
+    assert (STRATEGY in read_values(load(tmp_path, make_own_services(image), files))) is is_built
 
 
 def test_application_is_not_built_from_the_dockerfile_of_the_brokers(tmp_path):
     files = {**OLD_IMAGE, "README.md": "docker build -t acme/rabbit-worker app"}
 
-    deployment = load(tmp_path, {**own(), "worker": {"image": "acme/rabbit-worker"}}, files)
+    deployment = load(tmp_path, {**make_own_services(), "worker": {"image": "acme/rabbit-worker"}}, files)
 
     assert deployment.ignored == ("service worker",)
 
 
 def test_version_of_an_own_image_is_that_which_its_dockerfiles_install(tmp_path):
-    deployment = load(tmp_path, own(), OLD_IMAGE)
+    deployment = load(tmp_path, make_own_services(), OLD_IMAGE)
 
     assert deployment.version == "3.6.2"
     assert "The brokers run RabbitMQ 3.6.2, which base/Dockerfile:2 names." in deployment.assumptions
@@ -252,14 +258,14 @@ def test_another_dockerfile_gives_the_version_only_if_it_builds_the_base(
 
 
 def test_settings_and_cookie_that_are_lost_with_an_old_image_are_noted(tmp_path: Path) -> None:
-    deployment = load(tmp_path, own(), {**OLD_IMAGE, "rmqha.yaml": "version: '3.8'"})
+    deployment = load(tmp_path, make_own_services(), {**OLD_IMAGE, "rmqha.yaml": "version: '3.8'"})
 
     assert any("settings that a RUN step or the base" in text for text in deployment.substitutions)
     assert any(NO_JOIN in text for text in deployment.assumptions)
 
 
 def test_stated_version_replaces_an_old_image_and_keeps_its_settings(tmp_path):
-    deployment = load(tmp_path, own(), {**OLD_IMAGE, "rmqha.yaml": "version: '3.8'"})
+    deployment = load(tmp_path, make_own_services(), {**OLD_IMAGE, "rmqha.yaml": "version: '3.8'"})
 
     assert deployment.services["oak"].image == "rabbitmq:3.8-management"
     assert deployment.topology.joined_by == BY_OPERATOR
@@ -274,4 +280,4 @@ def test_script_that_supervisord_starts_joins_the_brokers(tmp_path):
         "join.sh": JOIN,
     }
 
-    assert load(tmp_path, own("our-rabbit"), files).topology.joined_by == BY_SCRIPT
+    assert load(tmp_path, make_own_services("our-rabbit"), files).topology.joined_by == BY_SCRIPT

@@ -28,7 +28,9 @@ def compose(names="", more=None, **body):
 
 
 def backend(*hosts, port=5672):
-    return f"listen p{port}\n  bind :{port}\n" + "".join(f"  server s{n} {h}:{port}\n" for n, h in enumerate(hosts))
+    return f"listen p{port}\n  bind :{port}\n" + "".join(
+        f"  server s{n} {host}:{port}\n" for n, host in enumerate(hosts)
+    )
 
 
 def write(folder, files):
@@ -86,7 +88,9 @@ JOINS = {"environment": {"CLUSTER_WITH": "a"}}
 def test_each_candidate_has_a_command_that_plans_it(tmp_path, files, expected):
     message = refuse(write(tmp_path, {"lb.cfg": backend("a", "b"), **files}))
     assert follow_commands(message) == [names.split() for names in expected]
-    assert [one.service for one in follow_key(tmp_path, message, "compose").topology.members] == expected[0].split()
+    assert [member.service for member in follow_key(tmp_path, message, "compose").topology.members] == expected[
+        0
+    ].split()
 
 
 @pytest.mark.parametrize(
@@ -100,7 +104,7 @@ def test_each_candidate_has_a_command_that_plans_it(tmp_path, files, expected):
         {"x/all.yml": "include: [one.yml]\n" + compose("bc"), "x/one.yml": compose("a")},
     ],
 )
-def test_an_obvious_choice_is_made(tmp_path, files):
+def test_obvious_project_is_chosen(tmp_path, files):
     assert plan(write(tmp_path, files)) == ["a", "b", "c"]
 
 
@@ -122,7 +126,7 @@ def test_ignored_files_are_no_candidates_but_are_read(tmp_path, monkeypatch):
     assert plan(tmp_path) == list("wxyz")
 
 
-def test_a_search_that_gives_up_says_so(tmp_path, monkeypatch):
+def test_incomplete_search_is_reported(tmp_path, monkeypatch):
     monkeypatch.setattr(listing, "MAX_ENTRIES", 2)
     write(tmp_path, {"a/compose.yaml": compose("ab"), "b/1": "", "b/2": "", "b/3": ""})
     assert "a search that stopped" in refuse(tmp_path)
@@ -136,9 +140,9 @@ def test_a_search_that_gives_up_says_so(tmp_path, monkeypatch):
 def test_reports_are_never_read(tmp_path, marker):
     write(tmp_path, {"compose.yaml": compose("ab", volumes=["./out:/extra"]), "out/manifest.json": '{"format": 3}'})
     write(tmp_path, {**marker, "out/x/configuration/compose.yaml": compose("xyz")})
-    own = ["compose.yaml", "out/manifest.json"]
-    assert list(listing.list_folder(tmp_path).files) == own
-    assert list(listing.list_near_top(tmp_path)) == [tmp_path / name for name in own]
+    own_files = ["compose.yaml", "out/manifest.json"]
+    assert list(listing.list_folder(tmp_path).files) == own_files
+    assert list(listing.list_near_top(tmp_path)) == [tmp_path / name for name in own_files]
     assert [file.target for file in load_deployment(tmp_path).services["a"].files] == ["/extra/manifest.json"]
 
 
@@ -149,13 +153,13 @@ def test_reports_are_never_read(tmp_path, marker):
         ({"roles/rabbitmq.conf.j2": PEERS}, "files that Ansible puts on the servers"),
     ],
 )
-def test_one_broker_does_not_stand_for_a_cluster(tmp_path, files, named):
+def test_single_broker_beside_a_described_cluster_is_refused(tmp_path, files, named):
     assert plan(write(tmp_path, {"compose.yaml": compose("a")})) == ["a"]
     message = refuse(write(tmp_path, files))
     assert named in message and follow_commands(message.partition("to test only one broker")[2]) == [["a"]]
 
 
-def test_added_broker_has_what_each_file_gives_its_model(tmp_path, monkeypatch):
+def test_added_broker_inherits_from_all_compose_files(tmp_path, monkeypatch):
     override = yaml.dump({"services": {"a": {"volumes": CONF}}})
     write(tmp_path, {"compose.yaml": compose("a"), "compose.override.yaml": override, "rabbitmq.conf": PEERS})
 
@@ -199,7 +203,10 @@ def test_the_advice_for_one_file_per_server_gives_the_cluster(tmp_path, monkeypa
     message = refuse(tmp_path)
     assert re.search(r"got b \(\S+rabbitmq.conf:2\), c \(\S+rabbitmq.conf:3\)", message)
     follow_first_advice(tmp_path, monkeypatch)
-    assert [one.address for one in load_deployment(tmp_path).topology.brokers][1:] == ["198.18.7.12", "198.18.7.13"]
+    assert [broker.address for broker in load_deployment(tmp_path).topology.brokers][1:] == [
+        "198.18.7.12",
+        "198.18.7.13",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -234,12 +241,12 @@ def test_servers_that_reach_each_other_by_published_ports_need_no_common_network
     assert plan(tmp_path / "vm1.yml") == ["c", "a", "b"]
 
 
-def test_an_unrecognised_broker_and_unknown_addresses_get_their_keys(tmp_path):
+def test_advice_states_the_missing_role_and_addresses(tmp_path):
     write(tmp_path, {"compose.yaml": compose("ab", {"c": {"image": "ours"}}, image="ours", volumes=CONF)})
     assert len(follow_key(tmp_path, refuse(write(tmp_path, {"rabbitmq.conf": PEERS})), "roles").topology.brokers) == 3
     addresses = ["198.18.7.1", "198.18.7.2"]
     write(tmp_path, {"compose.yaml": compose("ab", {"lb": LB}), "lb.cfg": backend(*addresses), "rmqha.yaml": ""})
-    assert [one.address for one in follow_key(tmp_path, refuse(tmp_path), "hosts").topology.brokers] == addresses
+    assert [broker.address for broker in follow_key(tmp_path, refuse(tmp_path), "hosts").topology.brokers] == addresses
 
 
 def test_keys_without_effect_and_other_problems_are_reported_together(tmp_path):
@@ -258,7 +265,7 @@ def test_a_named_file_must_agree_with_the_compose_key(tmp_path):
     assert "compose in rmqha.yaml:1" in refuse(tmp_path / "c.yml")
 
 
-def test_the_projects_files_stand_in_for_missing_ones(tmp_path):
+def test_project_files_replace_missing_mount_sources(tmp_path):
     services = compose("abc", {"lb": LB}, image="rabbitmq:${TAG}", volumes=[f"/absent/mq/{CONF[0][2:]}"])
     files = {"rabbitmq.conf": PEERS, "lb.cfg.dist": backend("a"), "example.env": "TAG=3.12"}
     deployment = load_deployment(write(tmp_path, {"compose.yaml": services, **files}))
@@ -278,7 +285,7 @@ def test_role_is_detected_despite_a_wrong_command_or_a_misleading_name(tmp_path)
     deployment = load_deployment(
         write(tmp_path, {"compose.yaml": compose("a", more), "mq/Dockerfile": f"FROM {IMAGE}"})
     )
-    assert [one.service for one in deployment.topology.brokers] == ["a", "b"]
+    assert [broker.service for broker in deployment.topology.brokers] == ["a", "b"]
 
 
 def test_the_encoding_of_an_env_file_is_named(tmp_path):
@@ -355,7 +362,7 @@ def test_role_of_a_spare_container_is_asked(tmp_path, project):
     )
 
     assert message.startswith("role of spare:")
-    assert {one.service for one in follow_key(tmp_path, message, "roles").topology.brokers} == {"a", "b"}
+    assert {broker.service for broker in follow_key(tmp_path, message, "roles").topology.brokers} == {"a", "b"}
     (tmp_path / "rmqha.yaml").write_text("roles: {spare: broker}")
     assert "spare" in plan(tmp_path)
 

@@ -29,10 +29,14 @@ networks:
 """
 
 
-def read(file: Path) -> Topology:
-    here = shipped.compose_folder()
+def read_topology(file: Path) -> Topology:
+    folder = shipped.compose_folder()
     settings = resolve(
-        lambda knob: str(file) if knob.name == "topology" else None, {}, lambda _: None, here=here, beside_ini=here
+        lambda option: str(file) if option.name == "topology" else None,
+        {},
+        lambda _: None,
+        here=folder,
+        beside_ini=folder,
     )
     return declared_topology(settings, with_docker=False)
 
@@ -52,9 +56,9 @@ def test_invalid_variable_is_refused_with_its_location(text: str) -> None:
 
 def test_interpolation_changes_only_values_and_never_the_structure() -> None:
     tree = {"$IP": ["$MORE", 5, None, True], "b": {"c": "${MORE}"}}
-    filled = {"$IP": ["a: {b: 1} # c", 5, None, True], "b": {"c": "a: {b: 1} # c"}}
+    expected = {"$IP": ["a: {b: 1} # c", 5, None, True], "b": {"c": "a: {b: 1} # c"}}
 
-    assert interpolate_tree(tree, {**SHELL, "MORE": "a: {b: 1} # c"}, "c.yaml") == filled
+    assert interpolate_tree(tree, {**SHELL, "MORE": "a: {b: 1} # c"}, "c.yaml") == expected
 
 
 @pytest.mark.parametrize(("text", "values"), ENV_FILES.items())
@@ -65,19 +69,20 @@ def test_an_env_file_beside_the_compose_file_is_read(tmp_path: Path, text: str, 
 
 
 def test_white_space_quotes_comments_order_and_encoding_change_no_variable(tmp_path: Path) -> None:
-    hand, stated = random.Random(1), {"TAG": "3.13-management", "NET": "198.19.9", "GREETING": "a b=c", "EMPTY": ""}
+    generator = random.Random(1)
+    stated = {"TAG": "3.13-management", "NET": "198.19.9", "GREETING": "a b=c", "EMPTY": ""}
     for _ in range(VARIANT_COUNT):
         lines = []
-        for name, value in hand.sample(sorted(stated.items()), len(stated)):
-            quoted = hand.choice((value, f'"{value}"', f"'{value}'"))
-            blank = hand.choice(("", " ", "\t"))
-            behind = hand.choice(
-                ("", "  ", " # was=3" if quoted else "")
-            )  # Compose reads a "#" directly after the equals sign as a value.
-            lines.append(f"{blank}{hand.choice(('', 'export '))}{name}{blank}={blank}{quoted}{behind}")
-            lines += hand.choice(([], ["", "  "], ["# TAG=3.8"]))
-        text = hand.choice(("\n", "\r\n")).join([*lines, ""])
-        (tmp_path / ".env").write_bytes(text.encode(hand.choice(("utf-8", "utf-8-sig"))))
+        for name, value in generator.sample(sorted(stated.items()), len(stated)):
+            quoted = generator.choice((value, f'"{value}"', f"'{value}'"))
+            blank = generator.choice(("", " ", "\t"))
+            comment = " # was=3" if quoted else ""  # Compose reads a "#" directly after the equals sign as a value
+            suffix = generator.choice(("", "  ", comment))
+            prefix = generator.choice(("", "export "))
+            lines.append(f"{blank}{prefix}{name}{blank}={blank}{quoted}{suffix}")
+            lines += generator.choice(([], ["", "  "], ["# TAG=3.8"]))
+        text = generator.choice(("\n", "\r\n")).join([*lines, ""])
+        (tmp_path / ".env").write_bytes(text.encode(generator.choice(("utf-8", "utf-8-sig"))))
         assert load_variables(tmp_path / "c.yaml", {}, Path("/")) == stated, text
 
 
@@ -87,24 +92,24 @@ def test_an_env_file_that_compose_refuses_is_refused_with_its_line(tmp_path: Pat
 
     with pytest.raises(
         UserInputError, match=rf"^line {line} of env file .*/\.env: got .*; expected .*\. To do: "
-    ) as refused:
+    ) as refusal:
         load_variables(tmp_path / "c.yaml", SHELL, tmp_path)
-    assert "secret" not in str(refused.value)
+    assert "secret" not in str(refusal.value)
 
 
 def test_env_files_can_be_named_or_switched_off(tmp_path: Path) -> None:
     for name, text in {".env": "A=beside", "1.env": "A=1\nB=1", "2.env": "A=2$B"}.items():
         (tmp_path / name).write_text(text)
 
-    def known(**shell: str) -> str | None:
+    def read_variable(**shell: str) -> str | None:
         return load_variables(tmp_path / "c.yaml", shell, tmp_path).get("A")
 
-    assert known() == "beside"
-    assert known(COMPOSE_ENV_FILES="1.env,2.env") == "21"
-    assert known(COMPOSE_DISABLE_ENV_FILE="true") is None
-    assert known(COMPOSE_DISABLE_ENV_FILE="0") == "beside"
+    assert read_variable() == "beside"
+    assert read_variable(COMPOSE_ENV_FILES="1.env,2.env") == "21"
+    assert read_variable(COMPOSE_DISABLE_ENV_FILE="true") is None
+    assert read_variable(COMPOSE_DISABLE_ENV_FILE="0") == "beside"
     with pytest.raises(UserInputError, match=r"^Compose env file: got .*/none\.env; expected .* COMPOSE_ENV_FILES"):
-        known(COMPOSE_ENV_FILES="none.env")
+        read_variable(COMPOSE_ENV_FILES="none.env")
 
 
 @pytest.mark.parametrize(("stated", "name"), [("My.Stack", "mystack"), (None, "myapp1"), ("...", "myapp1")])
@@ -119,7 +124,7 @@ def test_a_topology_is_read_with_the_variables_that_compose_knows(
     (tmp_path / ".env").write_text("NET=198.18.9\nNAME=${COMPOSE_PROJECT_NAME:-mq}-1\n")
     (tmp_path / "own.yaml").write_bytes(b"\xef\xbb\xbf" + MEMBER.replace("\n", "\r\n").encode())
 
-    topology = read(tmp_path / "own.yaml")
+    topology = read_topology(tmp_path / "own.yaml")
 
     assert [(broker.hostname, str(broker.address)) for broker in topology.brokers] == [("mq-1", "198.18.7.11")]
 
@@ -127,10 +132,10 @@ def test_a_topology_is_read_with_the_variables_that_compose_knows(
 def test_a_required_variable_without_a_value_is_one_clear_message(tmp_path: Path) -> None:
     (tmp_path / "own.yaml").write_text(MEMBER)
 
-    with pytest.raises(UserInputError) as refused:
-        read(tmp_path / "own.yaml")
+    with pytest.raises(UserInputError) as refusal:
+        read_topology(tmp_path / "own.yaml")
 
-    assert str(refused.value) == (
+    assert str(refusal.value) == (
         f"services.mq1.networks.stack.ipv4_address in Compose file {tmp_path}/own.yaml: "
         "got no value for the variable NET (the first three numbers); "
         "expected a value, because the file marks it as required. "

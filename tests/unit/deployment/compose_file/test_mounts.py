@@ -35,7 +35,7 @@ def compose(**body: Any) -> dict[str, Any]:
     }
 
 
-def refused(config: dict[str, Any]) -> str:
+def find_refusal(config: dict[str, Any]) -> str:
     config["services"].pop("store")
     try:
         reject_unsafe_mounts("own", config, ("mq1", "lb1"))
@@ -67,7 +67,7 @@ def test_persistent_or_external_mount_is_refused_by_name(mount: Any, named: str,
     config = compose()
     config["services"][service] = {"volumes": [mount]}
 
-    assert refused(config).startswith(f"mounts of service {service} in topology own: got {named}{EXPECTED}")
+    assert find_refusal(config).startswith(f"mounts of service {service} in topology own: got {named}{EXPECTED}")
 
 
 @pytest.mark.parametrize(
@@ -84,14 +84,14 @@ def test_persistent_or_external_mount_is_refused_by_name(mount: Any, named: str,
     ],
 )
 def test_run_volumes_and_read_only_mounts_are_allowed(mount: Any) -> None:
-    assert refused(compose(volumes=[mount], configs=[{"source": "c", "target": "/c"}], secrets=["s"])) == ""
+    assert find_refusal(compose(volumes=[mount], configs=[{"source": "c", "target": "/c"}], secrets=["s"])) == ""
 
 
 @pytest.mark.parametrize(
     "target", ["/var/lib", "/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia/", "/var/lib/rabbitmq/.erlang.cookie"]
 )
 def test_broker_may_not_mount_host_data_or_a_cookie_even_read_only(target: str) -> None:
-    assert f"got host path ./data1 mounted at {target}; expected no host path there" in refused(
+    assert f"got host path ./data1 mounted at {target}; expected no host path there" in find_refusal(
         compose(volumes=[f"./data1:{target}:ro"])
     )
 
@@ -112,7 +112,7 @@ def test_broker_may_not_mount_host_data_or_a_cookie_even_read_only(target: str) 
     ],
 )
 def test_configuration_comes_from_the_folder_alone(target: str, expected: str) -> None:
-    assert f"got {target}; expected {expected}" in refused(compose(volumes=[f"./mine:{target}:ro"]))
+    assert f"got {target}; expected {expected}" in find_refusal(compose(volumes=[f"./mine:{target}:ro"]))
 
 
 def test_inherited_mounts_are_checked_too() -> None:
@@ -120,5 +120,5 @@ def test_inherited_mounts_are_checked_too() -> None:
     with pytest.raises(UserInputError, match=r"service mq1 .*got volume production-data, which has a fixed name"):
         reject_unsafe_mounts("own", config, ("mq1", "lb1"))
 
-    assert "got volumes of container other on the host" in refused(compose(volumes_from=["container:other"]))
-    assert refused(compose(volumes_from=["container:other:ro", "reader", "mq1"])) == ""
+    assert "got volumes of container other on the host" in find_refusal(compose(volumes_from=["container:other"]))
+    assert find_refusal(compose(volumes_from=["container:other:ro", "reader", "mq1"])) == ""

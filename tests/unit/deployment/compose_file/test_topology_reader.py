@@ -96,11 +96,11 @@ def test_a_member_is_found_by_service_or_host_name() -> None:
         topology.member("c")
 
 
-def drop_brokers(c: dict[str, Any]) -> None:
-    del c["services"]["a"], c["services"]["b"]
+def drop_brokers(config: dict[str, Any]) -> None:
+    del config["services"]["a"], config["services"]["b"]
 
 
-def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
+def set_key(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
     def change(config: dict[str, Any]) -> None:
         place = config
         for step in path[:-1]:
@@ -111,100 +111,100 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
 
 
 @pytest.mark.parametrize(
-    ("spoil", "message"),
+    ("change", "message"),
     [
         (drop_brokers, "brokers of topology t: got none among lb1, lb2, web; .*rmqha.role: broker"),
-        (setting("services", to={}), "brokers of topology t: got no services"),
-        (setting("services", "a", "hostname", to=None), "host name of service a .*got none.*hostname: a"),
-        (setting("services", "b", "hostname", to="host40"), "host name of b .*got host40; .*a already uses this one"),
+        (set_key("services", to={}), "brokers of topology t: got no services"),
+        (set_key("services", "a", "hostname", to=None), "host name of service a .*got none.*hostname: a"),
+        (set_key("services", "b", "hostname", to="host40"), "host name of b .*got host40; .*a already uses this one"),
         (
-            setting("services", "a", "labels", "rmqha.role", to="brocker"),
+            set_key("services", "a", "labels", "rmqha.role", to="brocker"),
             "rmqha.role of service a .*got brocker; .*broker, bal",
         ),
         (
-            setting("services", "a", "labels", "rmqha.node-type", to="disk"),
+            set_key("services", "a", "labels", "rmqha.node-type", to="disk"),
             "rmqha.node-type of service a.*got disk; .*disc, ram",
         ),
         (
-            setting("services", "b", "networks", "stack", "ipv4_address", to="198.18.40.40"),
+            set_key("services", "b", "networks", "stack", "ipv4_address", to="198.18.40.40"),
             "address of b .*40.40; .*a already uses this one",
         ),
         (
-            setting("services", "b", "networks", "stack", "ipv4_address", to="10.0.0.1"),
+            set_key("services", "b", "networks", "stack", "ipv4_address", to="10.0.0.1"),
             "got 10.0.0.1; .*198.18.40.0/24",
         ),
         (
-            setting("services", "b", "networks", "stack", "ipv4_address", to="rmq2"),
+            set_key("services", "b", "networks", "stack", "ipv4_address", to="rmq2"),
             "got rmq2; expected an IPv4 address",
         ),
-        (setting("services", "b", "networks", "stack", to=None), "address of service b .*got none"),
+        (set_key("services", "b", "networks", "stack", to=None), "address of service b .*got none"),
         (
-            setting("services", "b", "networks", "other", to={}),
+            set_key("services", "b", "networks", "other", to={}),
             "networks of service b .*got stack, other; expected exactly one",
         ),
-        (setting("services", "b", "networks", to=None), "networks of service b .*got none"),
-        (setting("services", "b", "networks", to={"other": {}}), "network of service b .*got other; expected stack"),
-        (setting("services", "lb2", "labels", "rmqha.vip", to=""), "rmqha.vip of balancer lb2 .*got none"),
+        (set_key("services", "b", "networks", to=None), "networks of service b .*got none"),
+        (set_key("services", "b", "networks", to={"other": {}}), "network of service b .*got other; expected stack"),
+        (set_key("services", "lb2", "labels", "rmqha.vip", to=""), "rmqha.vip of balancer lb2 .*got none"),
         (
-            setting("services", "lb2", "labels", "rmqha.vip", to="198.18.40.47"),
+            set_key("services", "lb2", "labels", "rmqha.vip", to="198.18.40.47"),
             "lb2 .*40.47; expected 198.18.40.46, as .*lb1",
         ),
         (
-            setting("services", "lb1", "networks", "stack", "ipv4_address", to="198.18.40.46"),
+            set_key("services", "lb1", "networks", "stack", "ipv4_address", to="198.18.40.46"),
             "address of the VIP .*lb1 already uses this one",
         ),
-        (setting("networks", to={}), "subnet of network stack .*got none"),
+        (set_key("networks", to={}), "subnet of network stack .*got none"),
         (
-            setting("services", "a", "volumes", to=[{"type": "bind", "source": "/x", "target": "/etc/rabbitmq"}]),
+            set_key("services", "a", "volumes", to=[{"type": "bind", "source": "/x", "target": "/etc/rabbitmq"}]),
             (
                 "mounts of service a .*got /etc/rabbitmq; "
                 "expected no mount that hides /etc/rabbitmq/rabbitmq.conf.*--rmq-config"
             ),
         ),
         (
-            setting("services", "a", "volumes", to=["./data:/var/lib/rabbitmq"]),
+            set_key("services", "a", "volumes", to=["./data:/var/lib/rabbitmq"]),
             "mounts of service a .*got host path ./data mounted at /var/lib/rabbitmq; expected no host path there",
         ),
-        (setting("services", "lb2", "tmpfs", to=["/etc/haproxy:size=1m"]), "mounts of service lb2 .*got /etc/haproxy"),
-        (setting("services", "lb2", "tmpfs", to="/etc"), "mounts of service lb2 .*got /etc"),
+        (set_key("services", "lb2", "tmpfs", to=["/etc/haproxy:size=1m"]), "mounts of service lb2 .*got /etc/haproxy"),
+        (set_key("services", "lb2", "tmpfs", to="/etc"), "mounts of service lb2 .*got /etc"),
         (
-            setting("services", "lb1", "volumes", to=["./my.cfg:/etc/haproxy/haproxy.cfg:ro"]),
+            set_key("services", "lb1", "volumes", to=["./my.cfg:/etc/haproxy/haproxy.cfg:ro"]),
             "mounts of service lb1 .*got /etc/haproxy/haproxy.cfg",
         ),
         (
-            setting("services", "b", "configs", to=[{"source": "c", "target": "/etc/rabbitmq/definitions.json"}]),
+            set_key("services", "b", "configs", to=[{"source": "c", "target": "/etc/rabbitmq/definitions.json"}]),
             "mounts of service b .*got /etc/rabbitmq/definitions.json",
         ),
         (
-            setting("services", "a", "environment", to={"RABBITMQ_CONFIG_FILE": "/mine"}),
+            set_key("services", "a", "environment", to={"RABBITMQ_CONFIG_FILE": "/mine"}),
             "environment of service a .*got RABBITMQ_CONFIG_FILE; .*--rmq-config",
         ),
         (
-            setting("services", "a", "environment", to=["A=b", "RABBITMQ_ADVANCED_CONFIG_FILE=/mine"]),
+            set_key("services", "a", "environment", to=["A=b", "RABBITMQ_ADVANCED_CONFIG_FILE=/mine"]),
             "environment of service a .*got RABBITMQ_ADVANCED_CONFIG_FILE",
         ),
         (
-            setting("services", "b", "environment", to=["RABBITMQ_DEFAULT_PASS_FILE=/run/secrets/p"]),
+            set_key("services", "b", "environment", to=["RABBITMQ_DEFAULT_PASS_FILE=/run/secrets/p"]),
             "environment of service b .*got RABBITMQ_DEFAULT_PASS_FILE; .*rabbitmq.conf, and remove the variable",
         ),
         (
-            setting("services", "b", "environment", to={"RABBITMQ_MANAGEMENT_SSL_KEYFILE": "/k.pem"}),
+            set_key("services", "b", "environment", to={"RABBITMQ_MANAGEMENT_SSL_KEYFILE": "/k.pem"}),
             "environment of service b .*got RABBITMQ_MANAGEMENT_SSL_KEYFILE",
         ),
         (
-            setting("services", "b", "image", to="public.ecr.aws/bitnami/rabbitmq:3.12"),
+            set_key("services", "b", "image", to="public.ecr.aws/bitnami/rabbitmq:3.12"),
             "image of service b .*got public.*; expected an image that reads its configuration from /etc/rabbitmq",
         ),
         (
-            setting("services", "a", "image", to="bitnamilegacy/rabbitmq"),
+            set_key("services", "a", "image", to="bitnamilegacy/rabbitmq"),
             "image of service a .*use an official image",
         ),
-        (setting("networks", "stack", "ipam", "config", to=[{"subnet": "x"}]), "subnet of network stack .*got x"),
+        (set_key("networks", "stack", "ipam", "config", to=[{"subnet": "x"}]), "subnet of network stack .*got x"),
     ],
 )
-def test_inconsistent_topology_is_refused(spoil: Callable[[dict[str, Any]], None], message: str) -> None:
+def test_inconsistent_topology_is_refused(change: Callable[[dict[str, Any]], None], message: str) -> None:
     config = copy.deepcopy(GOOD)
-    spoil(config)
+    change(config)
     with pytest.raises(UserInputError, match=message):
         from_compose(config, "t")
 
@@ -232,16 +232,20 @@ def test_other_mounts_and_variables_are_allowed() -> None:
     assert from_compose(config, "two").brokers == from_compose(GOOD, "two").brokers
 
 
-def settings(tmp_topology: str) -> Settings:
-    here = shipped.compose_folder()
+def make_settings(topology: str) -> Settings:
+    folder = shipped.compose_folder()
     return resolve(
-        lambda k: tmp_topology if k.name == "topology" else None, {}, lambda _: None, here=here, beside_ini=here
+        lambda option: topology if option.name == "topology" else None,
+        {},
+        lambda _: None,
+        here=folder,
+        beside_ini=folder,
     )
 
 
 @pytest.mark.parametrize("name", shipped.topologies())
 def test_every_shipped_topology_can_be_read_without_docker(name: str) -> None:
-    topology = declared_topology(settings(name), with_docker=False)
+    topology = declared_topology(make_settings(name), with_docker=False)
     assert topology.name == name
     assert topology.brokers
     assert (topology.vip is not None) == bool(topology.balancers)
@@ -252,24 +256,26 @@ def test_a_file_that_includes_others_is_read_without_docker(tmp_path: Any) -> No
     file = tmp_path / "own.yaml"
     file.write_text("include: [other.yaml]\nservices: {}\n")
 
-    assert declared_topology(settings(str(file)), with_docker=False) == from_compose(GOOD, "own")
+    assert declared_topology(make_settings(str(file)), with_docker=False) == from_compose(GOOD, "own")
 
 
 def test_custom_image_is_kept_and_the_default_image_follows_the_series() -> None:
-    def of(**images: str) -> tuple[tuple[str, str], ...]:
+    def read_images(**images: str) -> tuple[tuple[str, str], ...]:
         config = copy.deepcopy(GOOD)
         for service, image in images.items():
             config["services"][service]["image"] = image
         return from_compose(config, "two").images
 
-    assert of() == of(a="rmqha/broker:3.10", b="rmqha/broker:3.10", lb1="rmqha/balancer:bookworm") == ()
-    assert of(lb1="rmqha/balancer:bookworm", lb2="rmqha/balancer:trixie") == ()
-    custom = of(a="rabbitmq:3.13", b="rabbitmq:3.13", lb1="mine/lb", lb2="mine/lb")
+    assert (
+        read_images() == read_images(a="rmqha/broker:3.10", b="rmqha/broker:3.10", lb1="rmqha/balancer:bookworm") == ()
+    )
+    assert read_images(lb1="rmqha/balancer:bookworm", lb2="rmqha/balancer:trixie") == ()
+    custom = read_images(a="rabbitmq:3.13", b="rabbitmq:3.13", lb1="mine/lb", lb2="mine/lb")
     assert custom == (("broker", "rabbitmq:3.13"), ("balancer", "mine/lb"))
     with pytest.raises(
         UserInputError, match=r"images of the balancers of topology two: got mine/lb \(lb1\), rmqha/b \(lb2\)"
     ):
-        of(lb1="mine/lb", lb2="rmqha/b")
+        read_images(lb1="mine/lb", lb2="rmqha/b")
 
 
 @pytest.mark.parametrize(

@@ -62,7 +62,7 @@ def test_role_selects_one_of_two_clusters_in_a_file(tmp_path):
     assert load(path.parent).deployment.ignored == ("RabbitmqCluster orders in cluster.yaml",)
 
 
-def test_one_broker_of_compose_does_not_stand_for_the_resources(tmp_path):
+def test_single_compose_broker_beside_resources_is_refused(tmp_path):
     folder = copy_resources(tmp_path, "operator")
     write(tmp_path, {"compose.yaml": "services: {mq: {image: 'rabbitmq:4.3-management'}}"})
     assert list_commands(refuse(tmp_path))[0] == f"rmqha verify {folder}"
@@ -156,7 +156,7 @@ def test_named_file_does_not_bypass_its_kustomization(tmp_path):
     assert "got a kustomization" in str(refuse(folder / "cluster.yaml"))
 
 
-def test_earlier_rendering_does_not_stand_for_the_chart(tmp_path):
+def test_earlier_rendering_is_read_only_if_it_is_named(tmp_path):
     copy_resources(tmp_path, "operator").rename(tmp_path / "rmqha-rendered")
     write(tmp_path, {"chart/Chart.yaml": CHART, "chart/templates/bus.yaml": "kind: RabbitmqCluster"})
     assert "got a Helm chart" in str(refuse(tmp_path))

@@ -19,15 +19,17 @@ _PLAYBOOK = """\
   vars:
     ipv4: "^[0-9.]+$"
     stated: "{{ ansible_host | default(inventory_hostname, true) }}"
+    is_stated: "{{ stated is match(ipv4) and stated != '127.0.0.1' }}"
     chosen: "198.18.60.{{ 11 + groups.all.index(inventory_hostname) }}"
     host: "{{ 'host-' ~ inventory_hostname | replace('.', '-') if inventory_hostname is match(ipv4) else inventory_hostname }}"
   tasks:
   - set_fact:
       cacheable: true
+      rmqha_has_address: "{{ is_stated }}"
       ansible_hostname: "{{ host.split('.')[0] }}"
       ansible_nodename: "{{ host }}"
       ansible_fqdn: "{{ host }}"
-      ansible_default_ipv4: {address: "{{ stated if stated is match(ipv4) and stated != '127.0.0.1' else chosen }}", interface: eth0}
+      ansible_default_ipv4: {address: "{{ stated if is_stated | bool else chosen }}", interface: eth0}
 - name: Render one file for each host
   hosts: "{{ rmqha_hosts }}"
   gather_facts: false
@@ -40,6 +42,7 @@ _PLAYBOOK = """\
     loop: [etc, "{{ rmqha_dest | dirname }}"]
   - template: {src: "{{ rmqha_src }}", dest: "{{ rmqha_root }}/{{ rmqha_dest }}"}
   - copy: {content: "{{ ansible_default_ipv4.address }} {{ ansible_fqdn }} {{ ansible_hostname }}", dest: "{{ rmqha_root }}/etc/hosts"}
+    when: rmqha_has_address | bool  # otherwise the rendered files decide
 """  # noqa: E501
 _NO_FACT_CACHE = "ANSIBLE_CACHE_PLUGIN=memory"
 """Keeps the playbook's facts out of the user's cache, from which a real run would read them."""
@@ -58,7 +61,8 @@ _RENDERING_NOTE = (
     "Run ansible-playbook once for each file of RabbitMQ, HAProxy and keepalived. TEMPLATE is its path here, "
     "DESTINATION its path on the hosts of GROUP, and ROLE the folder of its role, or . if it has none. "
     "Use -e for the variables that your plays, tasks and other roles set, because defaults apply otherwise. "
-    "The result lacks what other tasks do, such as edits with lineinfile and policies"
+    "The result lacks what other tasks do, such as edits with lineinfile. "
+    "To test your policies, add the file from rabbitmqctl export_definitions to it"
 )
 
 _SETTINGS_FILE = r"(?:rabbitmq(?:-env)?\.conf(?:ig)?|advanced\.config|enabled_plugins|haproxy\.cfg)"

@@ -196,6 +196,7 @@ def test_command_that_installs_a_public_chart_gets_the_recipe_for_helm(tmp_path,
         "# helm install bus bitnami/rabbitmq",
         "helm install operator bitnami/rabbitmq-cluster-operator",
         "helm install db bitnami/postgresql\ndocker pull bitnami/rabbitmq",
+        "IMAGE=bitnami/rabbitmq\nhelm install db bitnami/postgresql",
         "helm install bus charts/rabbitmq",
     ],
 )

@@ -181,9 +181,8 @@ RENDERED_FILES = [
 ]
 
 
-@needs("ansible-playbook")
-def test_playbook_renders_the_files_of_each_host_and_runs_no_task_of_a_role(user):
-    write_files(user.folder, ANSIBLE_PROJECT)
+def follow_playbook_recipe(user, files):
+    write_files(user.folder, files)
     with pytest.raises(UserInputError) as refusal:
         user.plan()
     playbook, commands = refusal.value.advice[1].steps
@@ -192,8 +191,13 @@ def test_playbook_renders_the_files_of_each_host_and_runs_no_task_of_a_role(user
     for answers in RENDERED_FILES:
         user.answers = {"INVENTORY": "hosts.ini", "SERIES": "3.13", **answers}
         user.follow(advise(commands))
+    return user.plan()
 
-    topology = user.plan().topology
+
+@needs("ansible-playbook")
+def test_playbook_renders_the_files_of_each_host_and_runs_no_task_of_a_role(user):
+    topology = follow_playbook_recipe(user, ANSIBLE_PROJECT).topology
+
     assert [(member.hostname, member.address) for member in topology.members] == [
         ("mq1", "198.18.7.11"),
         ("mq2", "198.18.7.12"),
@@ -204,3 +208,19 @@ def test_playbook_renders_the_files_of_each_host_and_runs_no_task_of_a_role(user
         assert line in settings
     assert "server mq2 198.18.7.12:5672" in (user.folder / "rendered/lb1/etc/haproxy/haproxy.cfg").read_text()
     assert list(user.folder.glob("ran-*")) == []
+
+
+@needs("ansible-playbook")
+def test_addresses_from_other_variables_of_the_inventory_add_no_brokers(user):
+    files = {
+        "hosts.ini": "[mq]\nmq1 lan_ip=198.18.7.11\nmq2 lan_ip=198.18.7.12\n[lb]\nlb1\n",
+        "roles/rabbitmq/templates/rabbitmq.conf.j2": "listeners.tcp.lan = {{ lan_ip }}:5672\n",
+        "templates/edge.j2": (
+            "listen amqp\n  bind :5672\n"
+            "  server s1 {{ hostvars.mq1.lan_ip }}:5672\n  server s2 {{ hostvars.mq2.lan_ip }}:5672\n"
+        ),
+    }
+
+    brokers = follow_playbook_recipe(user, files).topology.brokers
+
+    assert [(broker.hostname, broker.address) for broker in brokers] == [("mq1", "198.18.7.11"), ("mq2", "198.18.7.12")]

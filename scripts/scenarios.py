@@ -27,8 +27,8 @@ from pytest_rmqha.model.expectations.series import SERIES, format_series
 from pytest_rmqha.model.expectations.upgrades import PATHS
 from pytest_rmqha.report.locales import texts_zh
 from pytest_rmqha.scenarios import catalogue
+from pytest_rmqha.session.applicability import explain_deselection
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, rmq_scenario
-from pytest_rmqha.session.selection import explain_deselection
 from pytest_rmqha.settings.settings import PROFILES, Settings, resolve
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "scenarios.md"

@@ -15,7 +15,7 @@ from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.records import Deselected
 from pytest_rmqha.results.runs.resume import Resumed
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, Scenario
-from pytest_rmqha.session import ending, order, resumed_run, selection, upgrade
+from pytest_rmqha.session import applicability, ending, marker_errors, order, resumed_run, selection, upgrade
 from pytest_rmqha.session.beginning import is_worker
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.experiments import group_by_experiment
@@ -89,12 +89,12 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         known_ids = {**CATALOGUE, **collected.user_scenarios}
 
         if collected.scenarios or resumed_run.is_requested(config):
-            selection.refuse_repeats(config)
+            marker_errors.refuse_repeats(config)
             if not collected.scenarios:
                 resumed_run.refuse_empty_selection(config)
             inputs = load_inputs(config, items, known_ids)
             ordered = _choose_scenarios(config, collected, inputs)
-            selection.replace_scenarios(items, collected.scenarios, ordered)
+            order.replace_scenarios(items, collected.scenarios, ordered)
             config.stash[ACCEPTED] = True
         elif _uses_stack(items) and not is_worker(config):
             # Only ordinary tests use the stack. There is nothing to select, but the stack must be able to start.
@@ -107,7 +107,7 @@ def _read_collection(config: pytest.Config, items: Sequence[pytest.Item]) -> Col
     """Store ``Marks`` on every item. Raise UsageError if a marker is invalid."""
     capabilities = get_user_capabilities(config)
     user_scenarios = get_user_scenarios(config)
-    scenarios = selection.read_marks(items, user_scenarios, capabilities)
+    scenarios = marker_errors.read_marks(items, user_scenarios, capabilities)
     not_chosen = config.stash[NOT_CHOSEN]
 
     ids: set[str] = set()
@@ -139,7 +139,7 @@ def _choose_scenarios(config: pytest.Config, collected: CollectedScenarios, inpu
 
     if settings.upgrade_first:
         upgrade.require_rehearsal(chosen.selected, chosen.reasons)
-    selection.refuse_conflicting_markers(chosen.selected)
+    marker_errors.refuse_conflicting_markers(chosen.selected)
     resumed_run.refuse_partial_selection(resumed, chosen.selected)
     _check_machine(config, inputs, chosen.selected)
 
@@ -171,7 +171,7 @@ def _refine_reasons(
     """Yield the tests that pytest has deselected, each with its most informative reason."""
     for test in tests:
         if marks := collected.not_chosen.get(test.nodeid):
-            yield selection.refine_reason(test, marks, inputs.settings, inputs.files, collected.user_capabilities)
+            yield applicability.refine_reason(test, marks, inputs.settings, inputs.files, collected.user_capabilities)
         else:
             yield test
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 
 import pytest
@@ -11,7 +12,6 @@ from pytest_rmqha.session.companions import move_behind_leads
 from pytest_rmqha.session.config_base import Relevance, record_changes
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.selection import sort_by_chapter
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 SHORT_SECONDS = 30.0
@@ -47,6 +47,35 @@ def sort_for_session(config: pytest.Config, items: Sequence[pytest.Item]) -> lis
     for experiment in first + middle + last:
         ordered += experiment.items
     return move_behind_leads(ordered)
+
+
+def sort_by_chapter(items: Sequence[pytest.Item]) -> list[pytest.Item]:
+    """Sort by variant (the plain configuration first) and then by chapter, with fresh clusters last.
+
+    A fresh cluster is built with its variant, so switching variants costs nothing there.
+    """
+
+    def key(item: pytest.Item) -> tuple[bool, str, int]:
+        marks = item.stash[MARKS]
+        chapter = min(scenario.turn for scenario in marks.scenarios)
+        return marks.fresh_cluster, marks.variant or "", chapter
+
+    return sorted(items, key=key)
+
+
+def replace_scenarios(
+    items: list[pytest.Item], scenarios: Sequence[pytest.Item], ordered: Sequence[pytest.Item]
+) -> None:
+    """Replace ``scenarios`` in ``items`` with ``ordered``, leaving other tests in place."""
+    replaced = set(scenarios)
+    waiting = deque(ordered)
+    placed = []
+    for item in items:
+        if item not in replaced:
+            placed.append(item)
+        elif waiting:
+            placed.append(waiting.popleft())
+    items[:] = placed
 
 
 def _get_worker_number(config: pytest.Config) -> int | None:

@@ -36,7 +36,7 @@ from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.parallel import sizing
-from pytest_rmqha.session.selection import preview_shards
+from pytest_rmqha.session.sharding import preview_shards
 from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, CONFIGURATION, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings
 from pytest_rmqha.settings.settings import Settings

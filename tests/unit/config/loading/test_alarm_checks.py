@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.config.loading.alarm_checks import find_alarm_checks
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
-from pytest_rmqha.session import selection
+from pytest_rmqha.session import applicability
 from pytest_rmqha.session.markers import Marks
 from tests.support.member_files import make_config_file
 from tests.support.read_folders import read
@@ -84,9 +84,9 @@ def test_memory_alarm_joins_the_gate_only_for_such_a_check(tmp_path, monkeypatch
         (tmp_path / "haproxy.cfg").write_text(HAPROXY.format(check=check, options=""))
     _, files = read(tmp_path, line=series)
     marks = Marks(scenarios=(CATALOGUE["L1"],), profile="nightly")
-    monkeypatch.setattr(selection, "_check_stack", lambda *_: selection.NO_OBJECTION)
+    monkeypatch.setattr(applicability, "_check_stack", lambda *_: applicability.NO_OBJECTION)
 
-    objection = selection._check_profile(marks, SimpleNamespace(profile="gate", servers=None), files, {})
+    objection = applicability._check_profile(marks, SimpleNamespace(profile="gate", servers=None), files, {})
 
     assert bool(objection) is not is_in_gate
 

@@ -34,10 +34,10 @@ from pytest_rmqha.testing import (
 from pytest_rmqha.workload.load import Load
 
 
-def list_overflow_risks(targets: Sequence[Target], load: Load) -> list[Note]:
+def list_overflow_risks(targets: Sequence[Target], load: Load | None) -> list[Note]:
     """Return how long the limit lasts for each queue that is defined to drop messages."""
     dropping = (target.queue for target in targets if drops_by_definition(target))
-    return [Note(KNOWN_RISK, describe_headroom(queue, load), (str(queue),)) for queue in dropping]
+    return [Note(KNOWN_RISK, describe_headroom(queue, load or Load()), (str(queue),)) for queue in dropping]
 
 
 def describe_headroom(queue: Queue, load: Load) -> str:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 from experiments.baseline.entry_ports import try_ports_without_each_broker
+from experiments.deselection import deselect_with_notes
 from experiments.probes.port_survey import check_survey, list_coverage, list_limits
 
-from pytest_rmqha.session.inapplicable import deselect
-from pytest_rmqha.session.notes import add_run_notes
 from pytest_rmqha.testing import judge, observes
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
@@ -28,8 +27,7 @@ def test_every_plugin_port_answers_while_each_broker_is_down(request, rmq_observ
     notes = [*list_limits(survey), *list_coverage(survey)]
     verdicts = check_survey(survey)
     if not verdicts:
-        add_run_notes(request.config, *notes)
-        deselect(request.node, "requires an MQTT, STOMP or stream port that the test client can use")
+        deselect_with_notes(request.node, "requires an MQTT, STOMP or stream port that the test client can use", notes)
 
     rmq_note(*notes)
     judge(*verdicts)

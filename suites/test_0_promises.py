@@ -8,15 +8,16 @@ their fixture only for that reason, and are judged near the end.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 from experiments.baseline.balancer_failover import Takeover, fail_over_each_balancer
-from experiments.baseline.declared_resources import DeclaredResources, inspect_resources, judge_resources
+from experiments.baseline.declared_resources import DeclaredResources, inspect_agreed_resources, judge_resources
 from experiments.baseline.entry_ports import try_ports_without_each_broker
+from experiments.baseline.full_queues import fill_bounded_queues, list_fill_coverage
 from experiments.baseline.healthy_stack import (
     BUSIEST_SHARE,
     CONNECTIONS,
@@ -24,7 +25,7 @@ from experiments.baseline.healthy_stack import (
     HealthyStack,
     inspect_healthy_stack,
 )
-from experiments.baseline.idle_connections import IDLE_FOR, RUNNING_CLIENTS, IdleClients
+from experiments.baseline.idle_connections import IDLE_FOR, IdleClients, connect_idle_clients
 from experiments.baseline.queue_leader_killed import (
     CROWD,
     CROWD_WITHIN,
@@ -34,22 +35,14 @@ from experiments.baseline.queue_leader_killed import (
 )
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
 from experiments.baseline.shovels import follow_shovels
+from experiments.deselection import deselect_with_notes
 from experiments.probes.amqp_ports import check_ports
 from experiments.probes.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
 from experiments.probes.port_survey import list_limits
 from experiments.probes.queue_warnings import read_warnings
-from experiments.workloads.queue_load import QueueLoad
-from experiments.workloads.user_queues import load_access, plan_load, read_inventory, restore_deleted, user_queues
+from experiments.workloads.user_queues import read_inventory, user_queues
 from queue_checks import QueueChecks, list_overflow_risks
 
-from pytest_rmqha.errors import NoAnswer
-from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
-from pytest_rmqha.model.queues.plan import Target, limits_in_reach
-from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.session.agreement import get_objectives
-from pytest_rmqha.session.inapplicable import deselect
-from pytest_rmqha.session.notes import add_run_notes, describe_repetition
-from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.testing import (
     ASSUMPTION,
     BALANCER_FAILOVER,
@@ -72,9 +65,7 @@ from pytest_rmqha.testing import (
     PortState,
     Severity,
     Stage,
-    Stream,
     Symptom,
-    ToolFailed,
     Verdict,
     Workload,
     blame,
@@ -98,7 +89,6 @@ from pytest_rmqha.testing import (
     verify,
     with_grace,
 )
-from pytest_rmqha.workload.load import Load
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
 
@@ -115,15 +105,7 @@ CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its mi
 @pytest.fixture(scope="session")
 def idle_clients(request: pytest.FixtureRequest, rmq_stack: LeasedStack) -> Iterator[IdleClients]:
     """Provide idle and silent clients, which connect during the first scenario and are checked in the last."""
-    clients = IdleClients(rmq_stack, silent_for=seconds(get_objectives(request.config)(SILENT_CLIENT, "noticed")))
-    try:
-        clients.begin()
-    except NoAnswer as error:  # pytest keeps the error of a session's fixture, so repeating the test would not help
-        if rmq_stack.disposable is None:
-            raise
-        add_run_notes(request.config, describe_repetition("the start of the idle clients", error))
-        clients.begin()
-    request.config.stash[RUNNING_CLIENTS] = clients
+    clients = connect_idle_clients(request.config, rmq_stack)
     yield clients
     with suppress(HarnessError, KeyError):
         clients.end()
@@ -139,7 +121,7 @@ def resources(
     request: pytest.FixtureRequest, rmq_stack: LeasedStack, rmq_note: Callable[..., None]
 ) -> DeclaredResources:
     require(not rmq_stack.needs_rebuild, "an earlier scenario left the stack unhealthy; see its result")
-    declared = inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
+    declared = inspect_agreed_resources(request.config, rmq_stack)
     if not declared.declares_users and not declared.permitted_users:
         rmq_note(Note(ASSUMPTION, "the configuration declares no application user; one is assumed to be added later"))
     return declared
@@ -290,8 +272,7 @@ def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq
     ports = rmq_observe(inspect_healthy_stack).tls_ports
     now = datetime.now(UTC)
     if reason := explain_nothing_to_check(ports):
-        add_run_notes(request.config, *list_certificate_notes(ports, now))
-        deselect(request.node, reason)
+        deselect_with_notes(request.node, reason, list_certificate_notes(ports, now))
 
     rmq_note(*list_certificate_notes(ports, now))
     judge(check_certificates(ports, now))
@@ -305,75 +286,22 @@ def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq
 @experiment(seconds=2)
 def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, rmq_note):
     """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so."""
-    load = request.config.stash[AGREEMENT].load
     failover = rmq_budget.objectives(BROKER_KILL, "delivery")
 
-    with user_queues(rmq_stage) as declared:
-        plan = plan_load(rmq_stage, declared.queues)
-        # One at a time, because a queue may dead-letter to another bounded one.
-        filled = [(fill, overfill(rmq_stage, fill)) for fill in plan_fills(plan)]
-    bounded = list_bounded(plan, rmq_stage.lossy_queues)
-    if not bounded:
-        deselect(request.node, "requires a queue that has a length limit and can be loaded")
-    log = read_warnings(rmq_stage.cluster.nodes, declared.queues)
+    full = fill_bounded_queues(request.node, rmq_stage)
+    log = read_warnings(rmq_stage.cluster.nodes, full.declared)
 
-    rmq_note(*list_fill_coverage(bounded, filled, plan.inventory.consumed))
-    rmq_note(*log.list_notes(), *list_overflow_risks(bounded, load or Load()))
+    rmq_note(*list_fill_coverage(full.bounded, full.filled, full.consumed))
+    rmq_note(*log.list_notes(), *list_overflow_risks(full.bounded, full.stated_load))
     verdicts = [
-        queues.check_full_queues([(fill.target, stream) for fill, stream in filled]),
-        queues.check_overflow_settings(bounded, log.warnings),
-        queues.check_headroom(bounded, load, failover),
+        queues.check_full_queues([(fill.target, stream) for fill, stream in full.filled]),
+        queues.check_overflow_settings(full.bounded, log.warnings),
+        queues.check_headroom(full.bounded, full.stated_load, failover),
     ]
     judge(*(verdict for verdict in verdicts if verdict is not None))
-    if any(target.queue.type == "quorum" for target in bounded):  # no other type replaces its overflow setting
+    if any(target.queue.type == "quorum" for target in full.bounded):  # no other type replaces its overflow setting
         reason = f"the log of {format_list(log.silent_brokers)} omits warnings. Set its level to warning or info"
         require_testable(not log.silent_brokers, reason)
-
-
-def overfill(stage: Stage, fill: Fill) -> Stream:
-    """Publish beyond the queue's length limit, then drain it. Return what became of the messages."""
-    is_dropping = drops_by_definition(fill.target)
-    role = "dropping" if is_dropping else "backlog"
-    if is_dropping:
-        stage.expect_loss("dropping.*", reason=f"{fill.target.queue} is defined to drop messages when it is full")
-
-    restore_deleted(stage)
-    restart_expiry_timers(stage, fill.target)
-
-    with load_access(stage, fill.target.affected_queues):
-        load = QueueLoad(stage, [fill.target])
-        load.overfill(fill.target, role, fill.count, fill.size)
-        load.collect()
-    (stream,) = load.workload.history.streams
-    load.workload.leave_out(lambda _: is_dropping)  # or the report would count them as lost messages
-    return stream
-
-
-def restart_expiry_timers(stage: Stage, target: Target) -> None:
-    """Use each affected queue that expires when it is unused, so that it is not deleted while it is filled."""
-    for queue in target.affected_queues:
-        if queue.setting("expires"):
-            with suppress(ToolFailed):
-                stage.cluster.any_answering().api.counts(queue.vhost, queue.name)
-
-
-def list_fill_coverage(
-    bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]], consumed: Collection[Queue]
-) -> Iterator[Note]:
-    """Yield notes on which queues were filled to their length limit, and on those whose limit no scenario reaches."""
-    covered_queues = set()  # a queue that overflowed covers every queue of its kind
-    for fill, stream in filled:
-        overflow = stream.nacked | stream.lost | stream.late
-        if overflow.count():
-            covered_queues |= {target.queue for target in fill.kind}
-            yield Note(TESTED, "filled to its length limit", (str(fill.target.queue),))
-
-    for target in bounded:
-        queue = target.queue
-        has_low_limit = any(limit in LENGTH_LIMITS for limit in limits_in_reach(queue))
-        is_filled_by_failover = has_low_limit and queue not in consumed
-        if queue not in covered_queues and not is_filled_by_failover:
-            yield Note(NOT_TESTED, "what happens at its length limit, which the workload does not reach", (str(queue),))
 
 
 @pytest.mark.rmq_scenario(

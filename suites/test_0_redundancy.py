@@ -5,17 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
+from experiments.baseline.redundancy import judge_brokers, judge_pods
 
-from pytest_rmqha.session.redundancy import check_pods, check_session
-from pytest_rmqha.session.stash import TOPOLOGY
-from pytest_rmqha.testing import NOT_TESTED, Note, experiment, judge
+from pytest_rmqha.testing import experiment
 
 pytestmark = pytest.mark.rmq_safety_checks
-
-NO_MAJORITY = (
-    "network partitions and the other scenarios that need three brokers. Of two brokers, neither has a majority, "
-    "so in a partition both may confirm messages that one of them later discards"
-)
 
 
 @pytest.mark.rmq_scenario(
@@ -28,10 +22,7 @@ NO_MAJORITY = (
 @experiment(seconds=1)
 def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. Losing any host must leave brokers that do not pause and have any needed majority."""
-    judge(check_session(pytestconfig))
-
-    if len(pytestconfig.stash[TOPOLOGY].brokers) == 2:
-        rmq_note(Note(NOT_TESTED, NO_MAJORITY))
+    judge_brokers(pytestconfig, rmq_note)
 
 
 @pytest.mark.rmq_scenario(
@@ -44,4 +35,4 @@ def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq
 @experiment(seconds=1)
 def test_pods_keep_their_data_and_start_again(pytestconfig: pytest.Config) -> None:
     """Only the resources are read. The data must outlive a pod, and no pod may wait for one that waits for it."""
-    judge(*check_pods(pytestconfig))
+    judge_pods(pytestconfig)

@@ -16,34 +16,34 @@ from experiments.application import (
     hold_fault,
     list_missed,
     locate_connections,
+    locate_leaders,
+    require_attempt,
+    require_publishers,
+    require_queues,
     shows_recovery,
+    start_and_await_attempt,
 )
 from experiments.partitions.isolated_backend import give_metadata_leadership
 
-from pytest_rmqha.model.expectations.series import KHEPRI
-from pytest_rmqha.session.inapplicable import deselect
-from pytest_rmqha.stack.applications.activity import ACK, AUTO_ACK, ROUTED, Activity
-from pytest_rmqha.stack.applications.application import CONNECT_WITHIN
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
     BROKER_KILL,
     COLD_START,
     ISOLATED_BROKER,
+    KHEPRI,
     MEMORY_ALARM,
     SILENT_PARTITION,
     Budgets,
     EventKind,
     Fault,
     Node,
-    Replicas,
     ToolFailed,
     balancer_host_killed,
     experiment,
     isolated,
     judge,
     killed,
-    matches_in_time,
     memory_alarm,
     poll_until,
     require,
@@ -92,24 +92,11 @@ def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage
     """Each node that leads a queue of the user's application gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
-    if not application.profile.queues:
-        deselect(request.node, "requires an application that uses a queue which outlives its connection")
+    require_queues(request.node, application)
 
-    def locate_leaders(activity: Activity) -> dict[str, str]:
-        """Return the leader of each busy queue, or of every queue if none is busy."""
-        api = rmq_stage.cluster.any_answering().api
-        queues = application.profile.queues
-        busy_resources = [counter.resource for counter in activity.counters if counter.kind in (ACK, AUTO_ACK, ROUTED)]
-        busy_queues = [queue for queue in queues if queue in busy_resources]
-        leaders = {}
-        for vhost, name in busy_queues or queues:
-            leader = Replicas.of(api.queue(vhost, name)).leader
-            if leader:
-                leaders[f"queue {name}"] = leader
-        return leaders
-
+    locate = partial(locate_leaders, rmq_stage, application)
     kill = partial(killed, rmq_stage.cluster)
-    verdicts, missed = hit_each(rmq_stage, application, locate_leaders, kill, BROKER_KILL)
+    verdicts, missed = hit_each(rmq_stage, application, locate, kill, BROKER_KILL)
 
     rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
@@ -199,9 +186,7 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
     The application must then resume in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
-    publishers = application.profile.publishers
-    if not publishers:
-        deselect(request.node, "requires an application that publishes steadily, as an alarm blocks only publishers")
+    publishers = require_publishers(request.node, application)
     blocked: set[str] = set()
 
     def find_blocked() -> set[str]:
@@ -245,12 +230,10 @@ def test_application_can_start_while_the_brokers_are_down(rmq_stage, rmq_note):
     application.profile = profile
 
     with rmq_stage.chaos.inject(stopped_at_once(rmq_stage.cluster)):
-        application.start()
-        what = "the application to try to connect"
-        tried = matches_in_time(application.has_tried, bool, what=what, within=CONNECT_WITHIN, every=0.5)
+        tried = start_and_await_attempt(application)
         hold_fault(rmq_stage)
 
-    require(tried, f"the application did not try to connect within {CONNECT_WITHIN} while the brokers were down")
+    require_attempt(tried)
 
     verdicts = check_recovery(rmq_stage, application, COLD_START, "after it had started before the brokers")
     verdicts = finish_checks(rmq_stage, application, verdicts)

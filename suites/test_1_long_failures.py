@@ -4,10 +4,9 @@ import dataclasses
 import math
 
 import pytest
+from experiments.node_failure.rejoin import time_rejoin
 from experiments.partitions.cuts import detection_budget, recovery_budget
-from experiments.waits import time_match
 
-from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     COLD_START,
@@ -18,9 +17,7 @@ from pytest_rmqha.testing import (
     Count,
     EventKind,
     Fault,
-    HarnessError,
     Node,
-    Stage,
     Verdict,
     build_checkers,
     build_safety_checkers,
@@ -140,14 +137,14 @@ def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage,
             workload.await_progress(within=recovery_budget(tick_time))
 
         within = WATCH_ON_MNESIA if can_split else with_grace(seconds(60))
-        rejoined_after = _time_rejoin(rmq_stage, clock.now(), within)
+        rejoined_after = time_rejoin(rmq_stage, clock.now(), within)
         needs_restart = can_split and math.isinf(rejoined_after)
         if needs_restart:
             text = f"not rejoined {WATCH_ON_MNESIA} after the freeze; it is restarted"
             rmq_stage.timeline.add(EventKind.NOTE, str(victim), text)
             with rmq_stage.chaos.inject(killed(cluster, victim)):
                 restarted_at = clock.now()  # leaving the block starts the broker
-            rejoined_after = _time_rejoin(rmq_stage, restarted_at, seconds(30))
+            rejoined_after = time_rejoin(rmq_stage, restarted_at, seconds(30))
 
     judge(check_rejoin(str(victim), rejoined_after, rmq_budget.of(REJOIN, "recovery"), needs_restart))
     verify(workload.history, *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=tick_time))
@@ -174,17 +171,3 @@ def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fa
         is_gone=freeze.undone,
         within=detection_budget(tick_time),
     )
-
-
-def _time_rejoin(stage: Stage, since: float, within: Budget) -> float:
-    """Return the seconds until the cluster is whole, or infinity.
-
-    A resumed node still lists its peers, but they have given it up, so a single poll of all nodes cannot be stale.
-    """
-
-    def is_whole() -> bool:
-        return all_nodes_joined(stage.cluster) and stage.cluster.is_without_partitions_and_alarms()
-
-    what = "all brokers to see each other without a partition"
-    rejoined_at = time_match(stage, is_whole, bool, what, within=within, every=0.5, ignore=(HarnessError,))
-    return rejoined_at - since

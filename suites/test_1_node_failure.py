@@ -14,6 +14,7 @@ from experiments.node_failure.unacknowledged_messages import (
     BATCH,
     BATCH_QUEUES,
     SINGLE_MESSAGE_QUEUES,
+    add_consumer_timeout_cost,
     kill_leader_with_unsettled_messages,
     the_leaders_app_is_stopped,
 )
@@ -22,7 +23,6 @@ from experiments.probes import unreplicated_queues as plain
 from experiments.probes.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
 from experiments.waits import await_counter, read_counter
 
-from pytest_rmqha.model.objectives import describe_consumer_timeout_cost
 from pytest_rmqha.testing import (
     BROKER_FREEZE,
     BROKER_KILL,
@@ -62,7 +62,6 @@ from pytest_rmqha.testing import (
     stopped,
     verify,
 )
-from pytest_rmqha.testing.checks import add_cost
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority")]
 
@@ -331,7 +330,7 @@ def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe
     timeout = kill.consumer_timeout
     allowed = rmq_budget.of(BROKER_KILL, "delivery").seconds + timeout
     verdict = check_time("standby_consumer_takes_over", took, allowed, "the standby consumer", "catch up")
-    judge(add_cost(verdict, describe_consumer_timeout_cost(timeout)))
+    judge(add_consumer_timeout_cost(verdict, timeout))
 
 
 @pytest.mark.rmq_scenario(

@@ -21,6 +21,7 @@ from experiments.partitions.cuts import (
     detection_budget,
     find_injection_time,
     isolate_broker_silently,
+    predict_partial_partition,
     recovery_budget,
     require_no_lasting_split,
     rule_out_pause,
@@ -34,8 +35,6 @@ from experiments.partitions.isolated_backend import (
 )
 from experiments.waits import await_counter
 
-from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
-from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     BROKER_KILL,
     CLEAN_PARTITION,
@@ -287,8 +286,7 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, dia
     require_no_lasting_split(stage)
     cluster = stage.cluster
     leader, second, third, *_ = cluster.nodes
-    expected = expect_partial_partition(stage.series, read_partition_strategy(leader.evaluate))
-    keeps_serving = expected.outcome == PartitionOutcome.SERVES
+    keeps_serving, expectation = predict_partial_partition(stage, leader)
 
     with workload.running():
         with stage.chaos.inject(pair_cut(cluster, stage.links, second, third)):
@@ -296,7 +294,6 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, dia
         workload.await_progress(within=seconds(30))
 
     diagnosis = diagnose(Symptom.PARTITION)
-    expectation = f"expected on {stage.series}: {expected.outcome.replace('_', ' ')} ({expected.reason})"
     reason = f"the link between {second} and {third} was cut; paused brokers: {format_names(paused)}; {expectation}"
     if keeps_serving:
         pair_verdict = check("disconnected_pair_keeps_serving", not paused, reason, diagnosis, timed=True)

@@ -3,20 +3,17 @@
 A *target* is a queue to which the load can publish. Targets of one *kind* are defined alike, so one stands for all.
 """
 
-from collections.abc import Callable, Sequence
-
 import pytest
 from experiments.baseline.declared_resources import inspect_resources, judge_resources
 from experiments.baseline.queue_leader_killed import choose_victim, declare_test_queue
 from experiments.restart.power_cut import SERVED_WITHIN, PowerCut, cut_power_under_load
 from experiments.restart.power_cut_diagnosis import diagnose_recovery, diagnose_stall
 from experiments.restart.power_cut_loss import check_loss, describe_loss
-from experiments.restart.recovery_points import split_by_recovery_point
+from experiments.restart.power_cut_targets import choose_kinds, declare_synced_queue
 from experiments.restart.whole_cluster import CLUSTER_KILL, check_healthy
 from experiments.workloads.queue_load import to_target
-from experiments.workloads.user_queues import UserQueues, plan_load, user_queues
+from experiments.workloads.user_queues import user_queues
 
-from pytest_rmqha.model.queues.plan import Target, limits_in_reach
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     COLD_START,
@@ -47,8 +44,6 @@ pytestmark = [
     pytest.mark.rmq_requires("disks", "two_nodes", "all_disc"),
     ALLOW_FAILED_BOOT,
 ]
-
-LONGEST_WAIT = 300  # seconds that a message may spend in its queue before it is read back
 
 
 @pytest.mark.rmq_scenario(
@@ -131,32 +126,6 @@ def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):
     lost = count_lost(stream)
     reason = describe_loss(outage, stream) if lost else "no confirmed message was lost"
     judge(check("classic_queue_loses_messages", lost > 0, reason))
-
-
-def declare_synced_queue(stage: Stage) -> Target:
-    """Declare a quorum queue, even on two brokers: the stack is not to blame for a loss in a mirrored queue of ours."""
-    home = stage.cluster.nodes[0]
-    queue = stage.quorum("quorum.load", home=home)
-    return to_target(home.api.queue(stage.cluster.vhost, queue))
-
-
-def choose_kinds(stage: Stage, declared: UserQueues, note: Callable[..., None]) -> list[Sequence[Target]]:
-    """Return the kinds of the user's queues that keep a backlog until it is read. In others, a loss proves nothing."""
-    plan = plan_load(stage, declared.queues)
-    dropping = tuple(str(target.queue) for target in plan.targets if not keeps_backlog(target))
-    if dropping:
-        note(Note(NOT_TESTED, "a power cut, because its limits or timers would drop the backlog meanwhile", dropping))
-    note(*declared.notes)
-
-    kinds: list[Sequence[Target]] = []
-    for kind in plan.kinds:
-        targets = [target for target in kind if keeps_backlog(target)]
-        kinds.extend(split_by_recovery_point(stage, targets))
-    return kinds
-
-
-def keeps_backlog(target: Target) -> bool:
-    return not limits_in_reach(target.queue, LONGEST_WAIT)
 
 
 def judge_power_cut(stage: Stage, outage: PowerCut, budget: Budgets, diagnose: Diagnoser) -> None:

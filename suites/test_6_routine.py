@@ -3,12 +3,11 @@
 from collections.abc import Mapping, Sequence
 
 import pytest
+from experiments.maintenance.rebalance import await_spread, is_spread
 from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
 
-from pytest_rmqha.faults.maintenance import rebalance
 from pytest_rmqha.testing import (
     BROKER_KILL,
-    EventKind,
     PortState,
     Verdict,
     build_checkers,
@@ -124,26 +123,11 @@ def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage, rmq_budget
     queues = [rmq_stage.quorum(f"quorum.{number}", home=cluster.nodes[0]) for number in range(len(cluster.nodes))]
     workload = rmq_stage.workload(*queues, rate=50)
 
-    def read_or_repeat() -> Mapping[str, str | None]:
-        """Repeat the command if needed: it tries each queue once, and under load another member may be elected."""
-        leaders = {queue: cluster.replicas(queue).leader for queue in queues}
-        if not is_spread(leaders):
-            rmq_stage.timeline.add(
-                EventKind.NOTE, "rebalance", "the leaders are not spread yet, so the command is repeated"
-            )
-            rebalance(cluster)
-        return leaders
-
     with workload.running(), rmq_stage.chaos.inject(rebalanced(cluster, queues)):
-        leaders = poll_until(read_or_repeat, is_spread, what="one leader on each broker", within=seconds(20), every=1)
+        leaders = await_spread(rmq_stage, queues)
 
     judge(check_spread(leaders))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
-
-
-def is_spread(leaders: Mapping[str, str | None]) -> bool:
-    """Return whether every queue has a leader on a broker of its own."""
-    return len(set(leaders.values()) - {None}) == len(leaders)
 
 
 def check_spread(leaders: Mapping[str, str | None]) -> Verdict:

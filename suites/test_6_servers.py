@@ -5,10 +5,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 import pytest
+from experiments.maintenance.server_recovery import allow_for_reconnection, judge_recovery
 
-from pytest_rmqha.checkers.verdict import is_accepted
-from pytest_rmqha.checkers.vip import TRANSITION
-from pytest_rmqha.model.protocols import RECONNECT_PAUSE
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
@@ -16,6 +14,7 @@ from pytest_rmqha.testing import (
     HOST_REBOOT,
     NOT_TESTED,
     SERVICE_RESTART,
+    VIP_TRANSITION,
     Balancer,
     Budget,
     Fault,
@@ -38,7 +37,6 @@ from pytest_rmqha.testing import (
     crashed,
     dialling,
     experiment,
-    judge,
     keepalived_stopped,
     matches_in_time,
     one_holder_outside_transitions,
@@ -78,8 +76,7 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
     manager = rmq_stage.manager
     limit = rmq_budget.of(SERVICE_RESTART, "recovery")
     boot_limit = rmq_budget.of(HOST_REBOOT, "boot")
-    # The run's own pause between two attempts to connect must not count against the host.
-    boot_noticed_within = replace(boot_limit, stated=boot_limit.stated + RECONNECT_PAUSE)
+    boot_noticed_within = allow_for_reconnection(boot_limit)
     members = (*rmq_stage.balancers, *rmq_stage.cluster.nodes)
     # A host is identified by its services, so that one with several members is rebooted only once.
     hosts = dict.fromkeys(manager.list_beside(member.service) for member in members)
@@ -320,7 +317,7 @@ def check_peers_can_connect(stage: Stage, node: Node) -> Verdict:
 def check_no_second_holder(stage: Stage, host: str) -> Verdict:
     began = clock.now()
     watch_for(VRRP_WATCH.seconds, "a second holder of the VIP")
-    verdict = one_holder_outside_transitions(stage.timeline.events, TRANSITION, window=(began, clock.now()))
+    verdict = one_holder_outside_transitions(stage.timeline.events, VIP_TRANSITION, window=(began, clock.now()))
     verdict = replace(verdict, reason=f"after the reboot of {host}, {verdict.reason}")
     return add_fix(verdict, advise_on_vrrp(host))
 
@@ -377,11 +374,3 @@ def check_clients_are_served(workload: Workload, holder: str) -> Verdict:
             severity=Severity.OUTAGE,
         )
     return check("its_clients_are_served", True, f"clients were served through {holder}")
-
-
-def judge_recovery(stage: Stage, verdicts: list[Verdict]) -> None:
-    """Judge the verdicts. A failure prevents further faults and starts the units, so that the servers serve again."""
-    if any(verdict.outcome is Outcome.BROKEN and not is_accepted(verdict) for verdict in verdicts):
-        stage.report_no_recovery()
-        stage.clean_up.callback(stage.manager.start_stopped_units)
-    judge(*verdicts)

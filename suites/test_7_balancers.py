@@ -17,17 +17,16 @@ from experiments.balancers.failover import (
     await_takeover,
     drop_vrrp_packets,
     kill_keepalived,
-    may_preempt,
     run_failover,
     takeover_time,
     watch_holders_during_outage,
 )
+from experiments.balancers.vip_moves import VipFailover, count_interruptions, has_preempted, measure_failover
 from experiments.events import list_down_events
 from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.partitions.isolated_backend import move_metadata_leader_from
 from experiments.waits import await_stable
 
-from pytest_rmqha.checkers.vip import TRANSITION, find_slow_balancer, interruptions, stretches
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BALANCER_HANDOVER,
@@ -35,13 +34,13 @@ from pytest_rmqha.testing import (
     BROKER_KILL,
     KNOWN_RISK,
     NOT_TESTED,
+    VIP_TRANSITION,
     Balancer,
     Budget,
     Budgets,
     Count,
     Diagnoser,
     Diagnosis,
-    Event,
     EventKind,
     Fault,
     History,
@@ -155,46 +154,9 @@ def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_
     judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, BALANCER_FAILOVER)
 
 
-def has_preempted(stage: Stage, old: Balancer) -> bool:
-    """Return whether a server that may preempt has taken the VIP back after its fault was healed."""
-    healed_at = min((event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED), default=math.inf)
-    return may_preempt(stage, old) and takeover_time(stage, old, healed_at) < math.inf
-
-
 def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
     text = "a balancer that returns takes the VIP back, which interrupts clients a second time (G8 fails on a copy)"
     return [Note(KNOWN_RISK, text, (str(old),))] if has_preempted(stage, old) else []
-
-
-@dataclasses.dataclass(frozen=True, kw_only=True)
-class VipFailover:
-    """What the timeline shows of a failover of the VIP."""
-
-    events: tuple[Event, ...]
-    window: tuple[float, float]  # the start and end of the scenario
-    moves: int  # of the VIP, without an expected preemption
-    took: float  # seconds from the fault until the other balancer held the VIP
-    old_holder: str
-    slow_host: str  # the balancer that contributed more to that time
-
-
-def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
-    window = (stage.started, clock.now())
-    events = tuple(stage.timeline.events)
-    moves = stage.count_vip_moves()
-    if has_preempted(stage, old_holder):  # it is reported as a risk, and the clients' limits still apply to it
-        moves -= 1
-
-    injected_at = find_event(stage.events, EventKind.FAULT_INJECTED).at
-    new_holder = stage.vip.other(old_holder)
-    return VipFailover(
-        events=events,
-        window=window,
-        moves=moves,
-        took=takeover_time(stage, new_holder, injected_at) - injected_at,
-        old_holder=old_holder.service,
-        slow_host=find_slow_balancer(stage.events, stage.vip.address, old_holder.service, new_holder.service),
-    )
 
 
 def check_vip_moves_once(failover: VipFailover, takeover_diagnosis: Diagnosis | None, diagnose: Diagnoser) -> Verdict:
@@ -211,7 +173,7 @@ def check_one_holder(failover: VipFailover, limit: Budget, budget: Budgets) -> V
     as the failover may take.
     """
     unheld = None if budget.objectives.is_reference else with_grace(limit)
-    return one_holder_outside_transitions(failover.events, TRANSITION, window=failover.window, unheld=unheld)
+    return one_holder_outside_transitions(failover.events, VIP_TRANSITION, window=failover.window, unheld=unheld)
 
 
 def judge_failover(
@@ -272,7 +234,7 @@ def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Dia
     """Judge the recovery from a split brain, whatever caused it. ``recovery`` begins when the fault is healed."""
     require(len(split.during) == 2, f"the VIP was never on two hosts at once (holders: {format_names(split.during)})")
 
-    one_holder = one_holder_outside_transitions(split.events, TRANSITION, window=split.recovery)
+    one_holder = one_holder_outside_transitions(split.events, VIP_TRANSITION, window=split.recovery)
     holders = format_names(split.after)
     diagnosis = diagnose(Symptom.ONE_HOLDER)
     reason = f"VIP holders: {holders}; expected exactly 1"
@@ -700,10 +662,6 @@ def check_preemption_time(took: float, *, is_delayed: bool) -> Verdict:
     return check("preemption_follows_preempt_delay", has_waited == is_delayed, reason)
 
 
-def count_interruptions(stage: Stage, window: tuple[float, float]) -> int:
-    return interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))
-
-
 def find_master(balancers: Sequence[Balancer]) -> Balancer:
     """Return the balancer with the higher VRRP priority."""
     priorities = {}
@@ -774,6 +732,6 @@ def judge_return(
     stage: Stage, history: History, window: tuple[float, float], budget: Budgets, diagnose: Diagnoser
 ) -> None:
     """Check that the VIP had one holder and clients were served, from the master's failure until after its return."""
-    judge(one_holder_outside_transitions(tuple(stage.timeline.events), TRANSITION, window=window))
+    judge(one_holder_outside_transitions(tuple(stage.timeline.events), VIP_TRANSITION, window=window))
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.faults.disk import MEGABYTE
 from pytest_rmqha.testing import (
     BROKER_KILL,
     KNOWN_RISK,
@@ -39,7 +38,8 @@ pytestmark = [
     pytest.mark.rmq_profile("nightly"),
 ]
 
-HEADROOM = 40 * MEGABYTE  # the free space above disk_free_limit
+MEBIBYTE = 1 << 20
+HEADROOM = 40 * MEBIBYTE  # the free space above disk_free_limit
 MESSAGE_BYTES = 64 * 1024
 MAX_MESSAGES = 4000
 PUBLISHER = "p.quorum.backlog"  # the name that the workload gives to the publisher of quorum.backlog
@@ -79,10 +79,10 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
     history = workload.collect()
 
     is_below_limit = free < free_limit
-    require(is_blocked or is_below_limit, f"{free // MEGABYTE} MiB stayed free, which is above the limit")
+    require(is_blocked or is_below_limit, f"{free // MEBIBYTE} MiB stayed free, which is above the limit")
 
     published = confirmed * MESSAGE_BYTES
-    state = f"after {published // MEGABYTE} MiB of messages, with {free // MEGABYTE} MiB free"
+    state = f"after {published // MEBIBYTE} MiB of messages, with {free // MEBIBYTE} MiB free"
     outcome = "blocked" if is_blocked else "not blocked"
     reason = f"the publisher was {outcome} {state}; it must be before the disk is full"
     judge(check("alarm_precedes_a_full_disk", is_blocked and free > 0, reason))

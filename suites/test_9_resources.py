@@ -1,12 +1,12 @@
 """Chapter 9, resources: the effect of one broker's resource alarm on every client."""
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import pytest
+from experiments.probes.alarm_checks import await_reaction, list_alarm_checks
 from experiments.waits import await_counter, await_stable, count_confirms
 
-from pytest_rmqha.config.loading.alarm_checks import AlarmCheck, find_alarm_checks
 from pytest_rmqha.testing import (
     BROKER_KILL,
     MEMORY_ALARM,
@@ -37,10 +37,8 @@ from pytest_rmqha.testing import (
     new_connections_are_served_within,
     poll_until,
     require,
-    require_testable,
     seconds,
     verify,
-    watch_for,
 )
 
 pytestmark = [
@@ -52,8 +50,6 @@ pytestmark = [
 QUEUE = "ha.backlog"
 BACKLOG = 500
 QUIET_PERIOD = 1.5  # seconds without a confirm after which no message is in flight
-REACTION_MARGIN = 2.0  # seconds for a health check's own duration
-LONGEST_REACTION = 120.0  # seconds; the alarm is not held for a slower health check
 
 
 @pytest.mark.rmq_scenario(
@@ -66,7 +62,7 @@ LONGEST_REACTION = 120.0  # seconds; the alarm is not held for a slower health c
 def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budget, rmq_diagnose):
     """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed.
     It is part of the gate if a proxy's health check may see alarms, and lasts until that check would have reacted."""
-    health_checks = find_alarm_checks(rmq_stage.stack.topology, rmq_stage.stack.config_files)
+    health_checks = list_alarm_checks(rmq_stage)
     suspects = Diagnosis(tuple(health_check.location for health_check in health_checks))
     keeper, *_, alarmed = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
@@ -155,18 +151,6 @@ def suspecting(suspects: Diagnosis) -> Iterator[None]:
     except InvariantNotUpheld as failure:
         failure.locations = failure.locations or suspects.locations
         raise
-
-
-def await_reaction(health_checks: Sequence[AlarmCheck]) -> None:
-    """Hold the alarm until every health check that may see it has had the time to take a broker out of service."""
-    if not health_checks:
-        return
-    slowest = max(health_check.reacts_within for health_check in health_checks)
-    require_testable(
-        slowest <= LONGEST_REACTION,
-        f"a health check needs {slowest:g} s to react. Lower its inter times fall to {LONGEST_REACTION:g} s or less",
-    )
-    watch_for(slowest + REACTION_MARGIN, "the health checks to react to the alarm")
 
 
 def publish_on_each_broker(stage: Stage, workload: Workload, queue: str, prefix: str) -> dict[str, Node]:

@@ -22,6 +22,7 @@ from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, format_seconds, loss_is_seen
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict, judge, verify
+from pytest_rmqha.checkers.vip import TRANSITION as VIP_TRANSITION
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.errors import (
     BudgetSpent,
@@ -77,6 +78,7 @@ from pytest_rmqha.model.objectives import (
     SILENT_PARTITION,
 )
 from pytest_rmqha.model.protocols import BrokerApi, CommandResult, ServiceState
+from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.scenarios.catalogue import Scenario
@@ -131,6 +133,7 @@ __all__ = [
     "HOST_REBOOT",
     "INTEGRITY_CHECKERS",
     "ISOLATED_BROKER",
+    "KHEPRI",
     "KNOWN_RISK",
     "LOAD_USER",
     "MEMORY_ALARM",
@@ -141,6 +144,7 @@ __all__ = [
     "SILENT_CLIENT",
     "SILENT_PARTITION",
     "TESTED",
+    "VIP_TRANSITION",
     "AllowedLog",
     "Application",
     "Balancer",

@@ -5,8 +5,12 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection
 
+import pytest
+
 from experiments.events import find_last_event
-from pytest_rmqha.stack.applications.activity import PUBLISH, Activity
+from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.stack.applications.activity import ACK, AUTO_ACK, PUBLISH, ROUTED, Activity
+from pytest_rmqha.stack.applications.application import CONNECT_WITHIN
 from pytest_rmqha.stack.applications.profile import Profile
 from pytest_rmqha.testing import (
     COLD_START,
@@ -18,9 +22,11 @@ from pytest_rmqha.testing import (
     Node,
     Note,
     Outcome,
+    Replicas,
     Stage,
     Verdict,
     clock,
+    matches_in_time,
     poll_until,
     require,
     seconds,
@@ -31,6 +37,31 @@ HELD_FOR = seconds(3)
 """An alarm or an outage lasts this long after it has reached the application, so that its error handling runs."""
 LocateTargets = Callable[[Activity], dict[str, str]]
 """Returns the node of each publisher, consumer or queue that a fault must hit, the most important first."""
+
+
+def require_queues(item: pytest.Item, application: Application) -> None:
+    """Deselect the test if the application has no queue with a leader to aim at."""
+    if not application.profile.queues:
+        deselect(item, "requires an application that uses a queue which outlives its connection")
+
+
+def require_publishers(item: pytest.Item, application: Application) -> set[str]:
+    """Return the services that publish steadily. Deselect the test if there are none."""
+    publishers = application.profile.publishers
+    if not publishers:
+        deselect(item, "requires an application that publishes steadily, as an alarm blocks only publishers")
+    return publishers
+
+
+def start_and_await_attempt(application: Application) -> bool:
+    """Start the application, and return whether it has tried to connect in time."""
+    application.start()
+    what = "the application to try to connect"
+    return matches_in_time(application.has_tried, bool, what=what, within=CONNECT_WITHIN, every=0.5)
+
+
+def require_attempt(tried: bool) -> None:
+    require(tried, f"the application did not try to connect within {CONNECT_WITHIN} while the brokers were down")
 
 
 def locate_connections(profile: Profile, activity: Activity) -> dict[str, str]:
@@ -52,6 +83,20 @@ def locate_connections(profile: Profile, activity: Activity) -> dict[str, str]:
         if connection in activity.connections:
             nodes[f"the connection of {connection.service} to {connection.node}"] = connection.node
     return nodes
+
+
+def locate_leaders(stage: Stage, application: Application, activity: Activity) -> dict[str, str]:
+    """Return the leader of each busy queue, or of every queue if none is busy."""
+    api = stage.cluster.any_answering().api
+    queues = application.profile.queues
+    busy_resources = [counter.resource for counter in activity.counters if counter.kind in (ACK, AUTO_ACK, ROUTED)]
+    busy_queues = [queue for queue in queues if queue in busy_resources]
+    leaders = {}
+    for vhost, name in busy_queues or queues:
+        leader = Replicas.of(api.queue(vhost, name)).leader
+        if leader:
+            leaders[f"queue {name}"] = leader
+    return leaders
 
 
 def hit_each(

@@ -25,7 +25,7 @@ def purge_the_backlog_after_the_restart(patch):
 
 
 def refuse_half_of_the_returning_clients(patch):
-    import test_9_load as storm
+    from experiments.clients import storm
 
     count_sessions = storm.count_sessions
 

@@ -87,14 +87,14 @@ def skip_the_first_offsets(patch):
 def cut_off_the_resumed_broker(patch):
     import test_1_long_failures as scenarios
 
-    time_rejoin = scenarios._time_rejoin
+    time_rejoin = scenarios.time_rejoin
 
     def cut_and_time(stage, since, within):
         stage.links.close_at_once(stage.links.around(stage.cluster.nodes[-1]))
         threading.Timer(12, stage.links.restore).start()
         return time_rejoin(stage, since, within)
 
-    patch.setattr(scenarios, "_time_rejoin", cut_and_time)
+    patch.setattr(scenarios, "time_rejoin", cut_and_time)
 
 
 def cut_the_returning_proxy_off_from_the_brokers(patch):

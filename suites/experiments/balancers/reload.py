@@ -11,11 +11,10 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from experiments.deselection import deselect_with_notes
 from pytest_rmqha.config.haproxy.parser import get_word, parse_duration, read_sections
 from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.faults.vip import list_haproxy_workers
-from pytest_rmqha.session.inapplicable import deselect
-from pytest_rmqha.session.notes import add_run_notes
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,
@@ -109,8 +108,7 @@ def reload_haproxy(stage: Stage) -> Reload | None:
 def require_reload(item: pytest.Item, reload: Reload | None) -> Reload:
     """Return the observations. If HAProxy could not reload, list that as not tested, and deselect the test."""
     if reload is None:
-        add_run_notes(item.config, Note(NOT_TESTED, f"a reload, which {NO_MASTER}"))
-        deselect(item, NO_MASTER)
+        deselect_with_notes(item, NO_MASTER, [Note(NOT_TESTED, f"a reload, which {NO_MASTER}")])
     return reload
 
 

@@ -8,10 +8,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+import pytest
+
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
 from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.testing import (
     Count,
     Diagnoser,
@@ -57,6 +60,11 @@ class DeclaredResources:
     permitted_users: frozenset[str]  # the configuration's users that have permissions in some vhost
     members: Mapping[str, frozenset[str]]  # node -> its running peers
     declares_users: bool
+
+
+def inspect_agreed_resources(config: pytest.Config, stack: LeasedStack) -> DeclaredResources:
+    """Inspect the resources for a test without a stage, which would know the lossy queues of the agreement."""
+    return inspect_resources(stack, config.stash[AGREEMENT].lossy_queues)
 
 
 def inspect_resources(stack: LeasedStack, lossy: Sequence[LossyQueues] = ()) -> DeclaredResources:

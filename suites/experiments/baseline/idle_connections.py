@@ -28,10 +28,14 @@ from pytest_rmqha.checkers.patience import (
     scale_idle_time,
     silent_client_is_noticed,
 )
+from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.execution.scenario import AFTER_REPAIR
 from pytest_rmqha.scenarios.stage import LOAD_USER
+from pytest_rmqha.session.agreement import get_objectives
+from pytest_rmqha.session.notes import add_run_notes, describe_repetition
 from pytest_rmqha.stack.dead_ends import keep_silent_sessions
 from pytest_rmqha.testing import (
+    SILENT_CLIENT,
     Budget,
     HarnessError,
     LeasedStack,
@@ -239,3 +243,17 @@ class IdleClients:
             ignore=(HarnessError,),
             early_end=early_end,
         )
+
+
+def connect_idle_clients(config: pytest.Config, stack: LeasedStack) -> IdleClients:
+    """Start the idle and silent clients of the session."""
+    clients = IdleClients(stack, silent_for=seconds(get_objectives(config)(SILENT_CLIENT, "noticed")))
+    try:
+        clients.begin()
+    except NoAnswer as error:  # pytest keeps the error of a session's fixture, so repeating the test would not help
+        if stack.disposable is None:
+            raise
+        add_run_notes(config, describe_repetition("the start of the idle clients", error))
+        clients.begin()
+    config.stash[RUNNING_CLIENTS] = clients
+    return clients

@@ -17,6 +17,7 @@ from experiments.node_failure.failover import Failover, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
 from experiments.waits import await_connected, await_delivered, count_delivered, read_counter
 from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
+from pytest_rmqha.model.objectives import describe_consumer_timeout_cost
 from pytest_rmqha.testing import (
     Cluster,
     Fault,
@@ -26,6 +27,7 @@ from pytest_rmqha.testing import (
     Stage,
     Stream,
     ToolFailed,
+    Verdict,
     Workload,
     app_stopped,
     await_match,
@@ -35,6 +37,7 @@ from pytest_rmqha.testing import (
     list_client_events,
     seconds,
 )
+from pytest_rmqha.testing.checks import add_cost
 
 HALF_ACKED_QUEUE = "ha.halved"  # a queue of which the first half is acknowledged before the kill
 HALF = 100  # the messages in each half
@@ -308,6 +311,11 @@ def start_single_active_consumers(stage: Stage, workload: Workload, victim: Node
     workload.publish_some(IN_LINE, IN_LINE_MESSAGES, stream="in-line.before")
     what = "deliveries to the active consumer"
     return await_delivered(workload, "in-line.before", IN_LINE_MESSAGES, what=what, within=seconds(10))
+
+
+def add_consumer_timeout_cost(verdict: Verdict, timeout: float) -> Verdict:
+    """Report what a long ``consumer_disconnected_timeout`` costs, because the limit of the verdict allows for it."""
+    return add_cost(verdict, describe_consumer_timeout_cost(timeout))
 
 
 def _await_takeover(workload: Workload, timeout: float) -> None:

@@ -10,8 +10,10 @@ from functools import cache
 from experiments.waits import note_early_end, time_match
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import EarlyEnd
+from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.stack.dead_ends import explain_ignored_partitions, has_noticed_isolation
+from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     Balancer,
     Budget,
@@ -109,6 +111,14 @@ def require_no_lasting_split(stage: Stage) -> None:
         f"no link was cut, because the cluster stayed split after the fault “{splits[0].subject}”, and {strategy}. "
         "Correct that, and run this scenario again",
     )
+
+
+def predict_partial_partition(stage: Stage, node: Node) -> tuple[bool, str]:
+    """Return whether two brokers that are cut apart keep serving under the node's strategy, and an explanation."""
+    expected = expect_partial_partition(stage.series, read_partition_strategy(node.evaluate))
+    keeps_serving = expected.outcome == PartitionOutcome.SERVES
+    expectation = f"expected on {stage.series}: {expected.outcome.replace('_', ' ')} ({expected.reason})"
+    return keeps_serving, expectation
 
 
 def await_pair_paused(cluster: Cluster) -> frozenset[str]:

@@ -17,7 +17,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 sys.path.insert(0, {suites!r})
-import test_9_campaign as shipped
+from experiments import campaign
 from test_9_campaign import pytest_generate_tests, stream, test_random_combinations_of_faults_lose_nothing
 from test_9_campaign import test_the_replay_of_a_schedule_loses_nothing
 
@@ -49,7 +49,7 @@ def episodes(request, monkeypatch):
         return contextlib.nullcontext(Stage(name, stack, Mock(), SimpleNamespace(confirmed=()), 0.0))
 
     monkeypatch.setattr(module, "open_lease", open_lease)
-    monkeypatch.setattr(shipped, "time", SimpleNamespace(monotonic=lambda: 60.0 * len(minutes)))
+    monkeypatch.setattr(campaign, "time", SimpleNamespace(monotonic=lambda: 60.0 * len(minutes)))
     return module.Episodes(request.node, stack, run_episode)
 
 

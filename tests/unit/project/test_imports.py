@@ -32,27 +32,6 @@ INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 BACK_ENDS = ("backends/containers", "backends/servers")
 MAY_USE_BACK_ENDS = ("backends/choice", "commands/")
 
-SCENARIOS_WITH_INTERNAL_IMPORTS = {
-    "test_0_ports",
-    "test_0_promises",
-    "test_0_redundancy",
-    "test_10_application",
-    "test_1_long_failures",
-    "test_1_node_failure",
-    "test_3_partitions",
-    "test_4_power_cut",
-    "test_6_rollout",
-    "test_6_routine",
-    "test_6_servers",
-    "test_6_upgrade",
-    "test_7_balancers",
-    "test_9_campaign",
-    "test_9_disks",
-    "test_9_load",
-    "test_9_resources",
-}
-"""The files in suites/ that need more than ``testing`` exports. Do not add to them."""
-
 
 @cache
 def list_nodes(path: Path) -> list[ast.AST]:
@@ -149,7 +128,9 @@ def test_suites_do_not_depend_on_a_back_end() -> None:
 
 def test_scenarios_import_only_the_testing_module() -> None:
     test_files = [path for path in SUITE_FILES if path.name.startswith("test_")]
-    assert {path.stem for path in test_files if own_imports(path) - {"testing"}} <= SCENARIOS_WITH_INTERNAL_IMPORTS
+    assert test_files
+    for path in test_files:
+        assert own_imports(path) <= {"testing"}, f"move what needs more from {path.name} to suites/experiments/"
 
 
 def test_members_are_not_reached_through_the_name_of_one_back_end() -> None:

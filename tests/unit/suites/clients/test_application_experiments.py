@@ -84,7 +84,7 @@ def test_an_idle_connection_through_the_vip_holder_proves_nothing(experiments):
 
 def test_messages_are_checked_although_the_alarm_blocked_no_publisher(experiments, monkeypatch):
     stage = build_stage(build_publishers("rmq1"))
-    for name in ("hold_fault", "poll_until", "matches_in_time"):
+    for name in ("hold_fault", "poll_until"):
         monkeypatch.setattr(experiments, name, MagicMock())
 
     with pytest.raises(NoVerdict, match="did not block"):

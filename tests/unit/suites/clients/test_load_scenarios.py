@@ -37,7 +37,7 @@ def load_module(monkeypatch):
     ],
 )
 def test_a_late_return_fails_unless_the_machine_is_slow(load_module, connected_after, back_after, at_brokers, outcomes):
-    verdicts = load_module("test_9_load").check_reconnection(
+    verdicts = load_module("experiments.clients.storm").check_reconnection(
         "lb2", back_after, seconds(10), listed=at_brokers, baseline=connected_after, error=""
     )
 
@@ -46,7 +46,7 @@ def test_a_late_return_fails_unless_the_machine_is_slow(load_module, connected_a
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_only_established_sessions_to_the_vip_are_counted(load_module):
-    count_sessions = load_module("test_9_load").count_sessions
+    count_sessions = load_module("experiments.clients.storm").count_sessions
     balancer = SimpleNamespace(run=lambda *command: subprocess.check_output(command, text=True))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         front = SimpleNamespace(port=listener.getsockname()[1])
@@ -57,15 +57,16 @@ def test_only_established_sessions_to_the_vip_are_counted(load_module):
 
 
 def test_clients_that_a_limit_keeps_out_name_its_line(load_module, monkeypatch, tmp_path):
-    storm = load_module("test_9_load")
+    storm = load_module("experiments.clients.storm")
     folder, line = write_limited_folder(tmp_path, 500)
     limits = read_client_limits(open_workspace(tmp_path / "copy", "--config", folder, "--version", "4.3").files)
+    monkeypatch.setattr(storm, "get_client_limits", lambda _config: limits)
     monkeypatch.setattr(storm, "count_listed", lambda *_: 498)
     monkeypatch.setattr(storm, "count_sessions", lambda *_: 1000)
     workload = SimpleNamespace(census=lambda _role: (frozenset(), "timed out"))
 
     with pytest.raises(NoVerdict, match=rf"only 498 of 1000 .* allow 500 connections .*haproxy.cfg:{line} ") as caught:
-        storm.require_clients_through(SimpleNamespace(cluster=None), workload, "lb1", frozenset(), limits)
+        storm.require_clients_through(SimpleNamespace(cluster=None), workload, "lb1", frozenset(), config=None)
 
     assert [location.line for location in caught.value.locations] == [line]
 

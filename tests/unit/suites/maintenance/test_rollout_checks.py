@@ -44,7 +44,7 @@ def traffic(experiment):
 
 @pytest.fixture
 def checks(experiment):
-    return importlib.import_module("test_6_rollout")
+    return importlib.import_module("experiments.maintenance.rollout_checks")
 
 
 def queue(policy, name="orders"):
@@ -78,10 +78,11 @@ def assess(traffic):
         (REJECTING, 0, "UNDECIDED"),
     ],
 )
-def test_a_queue_must_confirm_the_backlog_that_fits_into_it(assess, checks, policy, confirmed, outcome):
+def test_a_queue_must_confirm_the_backlog_that_fits_into_it(assess, policy, confirmed, outcome):
     _, backlogs, _ = assess(policy, confirmed=confirmed)
 
-    assert checks.check_backlogs(backlogs).word == outcome
+    step_checks = importlib.import_module("experiments.maintenance.step_checks")
+    assert step_checks.check_backlogs(backlogs).word == outcome
 
 
 @pytest.mark.parametrize(

@@ -232,7 +232,7 @@ def test_overflow_setting_of_a_shovel_source_is_checked():
 
 def test_low_limit_of_a_shovel_source_is_listed_as_not_tested():
     _, target = prepare(queue("q", max_length=50))
-    list_coverage = importlib.import_module("test_0_promises").list_fill_coverage
+    list_coverage = importlib.import_module("experiments.baseline.full_queues").list_fill_coverage
 
     assert list(list_coverage([target], [], consumed=())) == []
     assert [note.kind for note in list_coverage([target], [], consumed={target.queue})] == ["not_tested"]

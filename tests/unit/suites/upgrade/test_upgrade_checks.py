@@ -23,7 +23,12 @@ LOAD = Stream("load", "load", 10, confirmed=TEN, delivered=TEN)
 @pytest.fixture
 def suite(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
-    return importlib.import_module("test_6_upgrade")
+    return importlib.import_module("experiments.upgrade.checks")
+
+
+@pytest.fixture
+def reporting(suite):
+    return importlib.import_module("experiments.upgrade.reporting")
 
 
 @pytest.fixture
@@ -36,11 +41,11 @@ def list_failures(verdicts):
     return [verdict.checker for verdict in verdicts if verdict.outcome is Outcome.BROKEN]
 
 
-def test_unreached_step_passes_no_check(suite, rehearsal):
+def test_unreached_step_passes_no_check(suite, reporting, rehearsal):
     verdicts = suite.check_step(rehearsal, rehearsal.records[1], Budgets())
 
     assert {verdict.outcome for verdict in verdicts} == {Outcome.UNDECIDED}
-    assert not suite.report_step(rehearsal, 1).is_complete
+    assert not reporting.report_step(rehearsal, 1).is_complete
 
 
 def test_interrupted_step_is_undecided_despite_its_passed_checks(suite, rehearsal):
@@ -80,13 +85,13 @@ def test_step_passes_only_the_checks_that_it_makes(suite, rehearsal, step_index,
 
 
 @pytest.mark.parametrize(("window", "outage"), [((0, 400), 0), ((400, 900), 300)])
-def test_outage_counts_only_for_the_step_in_which_it_began(suite, rehearsal, window, outage):
+def test_outage_counts_only_for_the_step_in_which_it_began(suite, reporting, rehearsal, window, outage):
     rehearsal.history = replace(rehearsal.history, gaps=(TrafficGap("load", "publish", 500, 800),))
     record = rehearsal.records[1]
     record.window = window
     record.is_complete = True
 
-    assert suite.report_step(rehearsal, 1).outage == outage
+    assert reporting.report_step(rehearsal, 1).outage == outage
     assert bool(list_failures(suite.check_step(rehearsal, record, Budgets()))) == bool(outage)
 
 

@@ -1,0 +1,51 @@
+"""Reads from the timeline how often and how fast the VIP has moved."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+
+from experiments.balancers.failover import may_preempt, takeover_time
+from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
+from pytest_rmqha.testing import Balancer, Event, EventKind, Stage, clock, find_event
+
+
+def has_preempted(stage: Stage, old: Balancer) -> bool:
+    """Return whether a server that may preempt has taken the VIP back after its fault was healed."""
+    healed_at = min((event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED), default=math.inf)
+    return may_preempt(stage, old) and takeover_time(stage, old, healed_at) < math.inf
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class VipFailover:
+    """What the timeline shows of a failover of the VIP."""
+
+    events: tuple[Event, ...]
+    window: tuple[float, float]  # the start and end of the scenario
+    moves: int  # of the VIP, without an expected preemption
+    took: float  # seconds from the fault until the other balancer held the VIP
+    old_holder: str
+    slow_host: str  # the balancer that contributed more to that time
+
+
+def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
+    window = (stage.started, clock.now())
+    events = tuple(stage.timeline.events)
+    moves = stage.count_vip_moves()
+    if has_preempted(stage, old_holder):  # it is reported as a risk, and the clients' limits still apply to it
+        moves -= 1
+
+    injected_at = find_event(stage.events, EventKind.FAULT_INJECTED).at
+    new_holder = stage.vip.other(old_holder)
+    return VipFailover(
+        events=events,
+        window=window,
+        moves=moves,
+        took=takeover_time(stage, new_holder, injected_at) - injected_at,
+        old_holder=old_holder.service,
+        slow_host=find_slow_balancer(stage.events, stage.vip.address, old_holder.service, new_holder.service),
+    )
+
+
+def count_interruptions(stage: Stage, window: tuple[float, float]) -> int:
+    return interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))

@@ -56,7 +56,7 @@ def make_cut(world: World, heal: Callable[[], object] | None = None) -> Fault:
 # setup
 
 
-def test_a_scenario_has_a_vhost_of_its_own_for_as_long_as_it_lasts(world: World, stack: FakeStack) -> None:
+def test_scenario_has_its_own_vhost_until_it_ends(world: World, stack: FakeStack) -> None:
     with open_lease(stack) as stage:
         assert stage.cluster.vhost == VHOST
         assert stack.cluster.vhost == "/"
@@ -152,7 +152,7 @@ def test_dead_load_client_is_a_harness_error_with_a_dump(stack: FakeStack, clien
     assert "ToolFailed: the load client is gone" in stack.dumps[-1]
 
 
-def test_without_a_client_nothing_is_reset(world: World) -> None:
+def test_load_client_is_not_reset_if_there_is_none(world: World) -> None:
     with open_lease(FakeStack(world)):
         pass
 
@@ -169,7 +169,7 @@ def test_dead_watcher_is_a_harness_error_with_a_dump(world: World, stack: FakeSt
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
-def test_a_vhost_that_cannot_be_deleted_hides_nothing(world: World, stack: FakeStack) -> None:
+def test_failed_vhost_deletion_does_not_hide_the_result(world: World, stack: FakeStack) -> None:
     with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after"), open_lease(stack):
         for api in world.apis:
             api.mute = True
@@ -195,7 +195,7 @@ def test_any_scenario_error_causes_a_dump_and_a_heal(world: World, stack: FakeSt
 
 
 @pytest.mark.parametrize("interrupt", [KeyboardInterrupt("SIGTERM"), SystemExit(2)])
-def test_an_interrupt_heals_and_does_not_wait_for_a_stack_that_is_taken_down(
+def test_interrupt_heals_faults_without_waiting_for_steady_state(
     world: World, stack: FakeStack, client: FakeClient, fake_clock: FakeClock, interrupt: BaseException
 ) -> None:
     left_open = contextlib.ExitStack()
@@ -258,15 +258,15 @@ def test_interrupt_ends_the_wait_for_steady_state(world: World, stack: FakeStack
 def test_the_dump_is_taken_before_anything_is_healed(
     world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    seen: list[list[str]] = []
-    monkeypatch.setattr(stack, "dump", lambda name, error: seen.append(world.links.problems()))
+    problems_at_dump: list[list[str]] = []
+    monkeypatch.setattr(stack, "dump", lambda name, error: problems_at_dump.append(world.links.problems()))
     left_open = contextlib.ExitStack()
 
     with pytest.raises(InvariantNotUpheld), open_lease(stack) as stage:
         left_open.enter_context(stage.chaos.inject(make_cut(world)))
         raise InvariantNotUpheld("lost")
 
-    assert seen == [["the link from rmq1 to rmq2 is still cut or slowed"]]
+    assert problems_at_dump == [["the link from rmq1 to rmq2 is still cut or slowed"]]
     left_open.close()
 
 
@@ -294,7 +294,7 @@ def test_a_dump_that_fails_hides_no_verdict(world: World, stack: FakeStack) -> N
 # the stage
 
 
-def test_a_stage_without_a_vip_or_links_says_so(stack: FakeStack) -> None:
+def test_stage_reports_a_missing_vip_or_missing_links(stack: FakeStack) -> None:
     with open_lease(stack) as stage:
         assert (stage.vip, stage.links, stage.balancers) == (stack.vip, stack.links, stack.balancers)
         stack.vip, stack.links = None, None
@@ -315,7 +315,7 @@ def test_workload_uses_the_entry_point_and_the_scenarios_vhost(stack: FakeStack,
     assert (past.access.host, past.rate) == ("192.0.2.1", 5)
 
 
-def test_the_last_load_that_ended_is_the_stages_history(stack: FakeStack) -> None:
+def test_stage_history_is_that_of_the_last_finished_workload(stack: FakeStack) -> None:
     with open_lease(stack) as stage:
         first, second = stage.workload("q"), stage.workload("r")
         assert stage.history is None
@@ -327,7 +327,7 @@ def test_the_last_load_that_ended_is_the_stages_history(stack: FakeStack) -> Non
         assert stage.history is second.history
 
 
-def test_pending_counts_messages_and_one_for_an_unreachable_queue(world: World, stack: FakeStack) -> None:
+def test_unreachable_queue_counts_as_one_pending_message(world: World, stack: FakeStack) -> None:
     with open_lease(stack) as stage:
         world.has_queue("q", vhost=VHOST, node="rabbit@host1", state="running", messages=4)
         world.has_queue("new", vhost=VHOST, node="rabbit@host1", state="running")
@@ -343,7 +343,7 @@ def test_pending_counts_messages_and_one_for_an_unreachable_queue(world: World, 
             api.mute = False
 
 
-def test_a_mirrored_queue_is_a_policy_for_its_exact_name_and_is_awaited_in_sync(world: World, stack: FakeStack) -> None:
+def test_mirrored_queue_gets_its_own_policy_and_is_synchronised(world: World, stack: FakeStack) -> None:
     with open_lease(stack) as stage:
         world.has_queue(
             "a.b",
@@ -376,7 +376,7 @@ def test_a_quorum_queue_is_awaited_on_every_node(world: World, stack: FakeStack)
     assert world.apis[0].wrote[3] == ("queue", VHOST, "q", {"x-queue-type": "quorum"}, None)
 
 
-def test_the_clusters_name_is_asked_at_the_vip(world: World, stack: FakeStack) -> None:
+def test_cluster_name_is_read_through_the_vip(world: World, stack: FakeStack) -> None:
     with open_lease(stack) as stage:
         assert stage.name_through_the_vip() == "rabbit@fake"
 
@@ -390,7 +390,7 @@ def test_the_entry_point_is_the_vip_or_else_the_proxies_or_else_the_brokers(worl
         assert stage.entry_addresses == tuple(node.address for node in world.nodes)
 
 
-def test_a_proxy_on_a_brokers_host_is_told_apart_from_that_broker(world: World, stack: FakeStack) -> None:
+def test_proxy_is_distinguished_from_the_broker_on_its_host(world: World, stack: FakeStack) -> None:
     stack.front, stack.wire = world.nodes[0].address, FakeClient()
     with open_lease(stack) as stage:
         entry = stage.workload().access.host
@@ -469,14 +469,14 @@ def test_undeletable_vhost_requires_a_rebuild_after_a_failed_scenario(
 
 def fail_vhost_deletions(world: World, monkeypatch: pytest.MonkeyPatch, times: int) -> None:
     """Make the first attempts to delete a vhost fail, on any node."""
-    left = [None] * times
+    remaining_failures = [None] * times
 
     for api in world.apis:
         delete = api.delete_vhost
 
         def tries(vhost: str, delete: Callable[[str], None] = delete) -> None:
-            if left:
-                left.pop()
+            if remaining_failures:
+                remaining_failures.pop()
                 raise ToolFailed("delete")
             delete(vhost)
 

@@ -40,7 +40,7 @@ def test_monitor_measures_the_engine_from_the_start_of_the_stack(engine):
 
 
 @pytest.mark.parametrize(("before", "during", "expected"), [(0, 0, []), (60, 0, []), (0, 60, [Outcome.UNDECIDED])])
-def test_step_during_a_lease_leaves_it_undecided(engine, before, during, expected):
+def test_clock_step_during_a_lease_leaves_it_undecided(engine, before, during, expected):
     offsets = [5000]
 
     def read():

@@ -31,25 +31,25 @@ def report(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     return attachments
 
 
-class Kept:
+class DumpingStack:
     """A stack that writes the files of a dump, as far as ``policy`` allows."""
 
     def __init__(self, folder: Path, *services: str, policy: str = "on-failure") -> None:
         self.folder, self.names, self.policy = folder, services, policy
         self.dumped: list[tuple[str, str, bool]] = []
-        self.known: tuple[str, ...] = ()
-        self.asked: list[tuple[float, float | None]] = []
+        self.known_defects: tuple[str, ...] = ()
+        self.searched_windows: list[tuple[float, float | None]] = []
 
     @property
-    def engine(self) -> Kept:
+    def engine(self) -> DumpingStack:
         return self
 
     def services(self) -> tuple[str, ...]:
         return self.names
 
     def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]:
-        self.asked.append((since, until))
-        return self.known
+        self.searched_windows.append((since, until))
+        return self.known_defects
 
     def dump(self, name: str, error: str, *, logs_only: bool = False) -> None:
         self.dumped.append((name, error, logs_only))
@@ -90,7 +90,7 @@ def test_long_log_is_cut_to_its_end_and_names_the_full_file() -> None:
 
 
 def test_failure_after_a_completed_experiment_is_dumped_once(tmp_path: Path, report: dict[str, str]) -> None:
-    stack = Kept(tmp_path, "rmq1")
+    stack = DumpingStack(tmp_path, "rmq1")
     for _ in range(2):
         save_for_experiment(stack, tmp_path, "p", AssertionError("3 messages are lost"), 0.0)
     [(name, error, logs_only)] = stack.dumped
@@ -100,19 +100,20 @@ def test_failure_after_a_completed_experiment_is_dumped_once(tmp_path: Path, rep
 
 
 def test_known_defects_in_the_logs_are_reported_unless_already_named(tmp_path: Path) -> None:
-    stack = Kept(tmp_path, "rmq1")
+    stack = DumpingStack(tmp_path, "rmq1")
     assert save_for_experiment(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == ()
 
-    stack.known = ("rmq1: a hang", "rmq3: no leader")
-    assert save_for_experiment(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == stack.known
+    stack.known_defects = ("rmq1: a hang", "rmq3: no leader")
+    assert save_for_experiment(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == stack.known_defects
     assert (
-        save_for_experiment(stack, tmp_path, "p", blame_version(InvariantNotUpheld("x"), stack.known), 7.0, 9.0) == ()
+        save_for_experiment(stack, tmp_path, "p", blame_version(InvariantNotUpheld("x"), stack.known_defects), 7.0, 9.0)
+        == ()
     )
-    assert stack.asked == [(7.0, 9.0)] * 2
+    assert stack.searched_windows == [(7.0, 9.0)] * 2
 
 
 def test_nothing_is_attached_if_evidence_is_disabled(tmp_path: Path, report: dict[str, str]) -> None:
-    save_for_experiment(Kept(tmp_path, "rmq1", policy="never"), tmp_path, "p", AssertionError("x"), 0.0)
+    save_for_experiment(DumpingStack(tmp_path, "rmq1", policy="never"), tmp_path, "p", AssertionError("x"), 0.0)
     assert report == {}
 
 
@@ -120,19 +121,19 @@ def test_nothing_is_attached_if_evidence_is_disabled(tmp_path: Path, report: dic
     ("error", "logs_only"), [(ValueError("x"), False), (KeyboardInterrupt("SIGTERM"), True), (SystemExit(1), True)]
 )
 def test_interrupted_bring_up_keeps_only_logs(tmp_path: Path, error: BaseException, logs_only: bool) -> None:
-    stack = Kept(tmp_path, "rmq1")
+    stack = DumpingStack(tmp_path, "rmq1")
     save_for_start_up(stack, tmp_path, error)
     assert stack.dumped == [("bring-up", f"{type(error).__name__}: {error}\n", logs_only)]
 
 
-def test_before_there_are_containers_there_is_nothing_to_keep(tmp_path: Path) -> None:
-    stack = Kept(tmp_path)
+def test_no_evidence_is_kept_before_containers_exist(tmp_path: Path) -> None:
+    stack = DumpingStack(tmp_path)
     save_for_start_up(stack, tmp_path, KeyboardInterrupt())
     assert stack.dumped == []
 
 
 def test_failure_to_collect_evidence_does_not_hide_the_error(tmp_path: Path) -> None:
-    class Gone(Kept):
+    class Gone(DumpingStack):
         def services(self) -> tuple[str, ...]:
             raise OSError("the engine is gone")
 

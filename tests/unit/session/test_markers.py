@@ -15,7 +15,7 @@ from pytest_rmqha.session.collecting import get_user_scenarios
 from pytest_rmqha.session.markers import MARKERS, Marks, read
 
 
-class Carrier:
+class FakeItem:
     """A minimal pytest item, with the innermost marker first."""
 
     nodeid = "test_it.py::test_it"
@@ -28,9 +28,9 @@ class Carrier:
 
 
 def marks_of(*marks: pytest.MarkDecorator) -> Marks:
-    found, wrong = read(Carrier(*marks))  # type: ignore[arg-type]
-    assert not wrong
-    return found
+    parsed, errors = read(FakeItem(*marks))  # type: ignore[arg-type]
+    assert not errors
+    return parsed
 
 
 def test_ids_of_several_markers_add_up_outermost_first() -> None:
@@ -54,7 +54,7 @@ def test_inner_markers_win_and_budgets_merge() -> None:
     assert (marks.budgets, marks.profile, marks.variant) == ({"publishing": 5, "delivery": 20}, "gate", "ignore")
 
 
-def test_a_stated_kind_settles_mixed_ids() -> None:
+def test_explicit_kind_resolves_ids_of_different_kinds() -> None:
     assert marks_of(pytest.mark.rmq_scenario("N5", "N15", kind="promise")).kind == "promise"
     assert marks_of(pytest.mark.rmq_scenario("V12", kind="demonstration")).kind == "demonstration"
     assert marks_of(pytest.mark.rmq_scenario("N8")).kind == "demonstration"
@@ -77,13 +77,19 @@ def test_each_marker_documents_its_signature(name: str) -> None:
 
 def test_catalogue_is_complete() -> None:
     assert len({scenario.id for scenario in catalogue.SHIPPED}) == len(catalogue.SHIPPED)
-    assert [one.id for one in catalogue.SHIPPED if not (one.title and 0 < len(one.situation) <= 45)] == []
+    assert [
+        scenario.id for scenario in catalogue.SHIPPED if not (scenario.title and 0 < len(scenario.situation) <= 45)
+    ] == []
     assert {scenario.chapter for scenario in catalogue.CATALOGUE.values()} == set(catalogue.CHAPTERS)
 
 
 def test_a_reserved_id_keeps_its_chapter_and_kind() -> None:
-    found = [catalogue.find(name) for name in ("N9", "N13", "L10")]
-    assert [(one.chapter, one.kind) for one in found] == [(1, "promise"), (1, "demonstration"), (9, "promise")]
+    scenarios = [catalogue.find(name) for name in ("N9", "N13", "L10")]
+    assert [(scenario.chapter, scenario.kind) for scenario in scenarios] == [
+        (1, "promise"),
+        (1, "demonstration"),
+        (9, "promise"),
+    ]
 
 
 def make_topology(*node_types: str) -> Topology:
@@ -138,7 +144,7 @@ def test_two_brokers_have_no_majority_when_one_dies() -> None:
     )
 
 
-def test_every_capability_answers_on_every_topology() -> None:
+def test_every_capability_can_be_checked_on_every_topology() -> None:
     for topology in (make_topology("disc"), make_topology("disc", "ram", "ram")):
         assert all(isinstance(lack(topology, "3.10"), str) for lack in CAPABILITIES.values())
 
@@ -177,6 +183,6 @@ def test_a_shipped_id_keeps_its_traits_and_expectation_when_a_hook_describes_it(
     ],
 )
 def test_an_invalid_declaration_is_refused(ids: list[str], description: dict[str, Any], problem: str) -> None:
-    _, (error,) = read(Carrier(pytest.mark.rmq_scenario(*ids, **description)))  # type: ignore[arg-type]
+    _, (error,) = read(FakeItem(pytest.mark.rmq_scenario(*ids, **description)))  # type: ignore[arg-type]
 
     assert problem in error

@@ -26,7 +26,7 @@ THREE = Topology("three", (), (), None, "10.0.0.0/24", "10.0.0.1", "stack")
 TAGS = {"rmq1": "rmqha/broker:3.10-0123456789ab", "lb1": "mine:latest"}
 IDS = {"rmq1": "sha256:a", "lb1": "sha256:c"}
 STACK = {"rabbitmq": "3.10.8", "haproxy": "2.6.12", "run": "one", "engine": "20"}
-STOOD = {"images": IDS, "image_tags": TAGS, "stack": STACK, "made_of": {"compose": "d1"}}
+STACK_FACTS = {"images": IDS, "image_tags": TAGS, "stack": STACK, "made_of": {"compose": "d1"}}
 
 
 def manifest(run: str, **more: Any) -> Manifest:
@@ -36,7 +36,7 @@ def manifest(run: str, **more: Any) -> Manifest:
 def session(earlier: Manifest | None, **facts: Any) -> Any:
     stash = pytest.Stash()
     stash[EARLIER] = earlier
-    stash[RUN] = Run("two", Path("two"), 0.0, "", {"config_digest": "abc", **STOOD, **facts})
+    stash[RUN] = Run("two", Path("two"), 0.0, "", {"config_digest": "abc", **STACK_FACTS, **facts})
     return SimpleNamespace(stash=stash)
 
 
@@ -45,7 +45,7 @@ def refused(config: Any) -> str:
         UserInputError, match="--rmq-resume: got one; expected a run whose stack had the same"
     ) as caught:
         refuse_another_stack(config)
-    assert config.stash[RUN].facts.keys().isdisjoint(STOOD), "nothing was judged on this stack"
+    assert config.stash[RUN].facts.keys().isdisjoint(STACK_FACTS), "nothing was judged on this stack"
     return str(caught.value)
 
 
@@ -58,29 +58,31 @@ def refused(config: Any) -> str:
         ({"made_of": {"compose": "d2"}}, "the compose file with what it includes was d1, here d2"),
     ],
 )
-def test_a_stack_of_other_images_or_programs_is_refused(here: dict[str, Any], message: str) -> None:
-    assert message in refused(session(manifest("one", **STOOD), **here))
+def test_stack_with_different_images_or_programs_is_refused(here: dict[str, Any], message: str) -> None:
+    assert message in refused(session(manifest("one", **STACK_FACTS), **here))
 
 
 def test_identical_stack_is_accepted() -> None:
     """A rebuilt image, the run's name and the engine do not affect a verdict."""
     config = session(
-        manifest("one", **STOOD), images={**IDS, "rmq1": "sha256:b"}, stack={**STACK, "run": "two", "engine": "21"}
+        manifest("one", **STACK_FACTS),
+        images={**IDS, "rmq1": "sha256:b"},
+        stack={**STACK, "run": "two", "engine": "21"},
     )
     refuse_another_stack(config)
     assert config.stash[RUN].facts["images"]["rmq1"] == "sha256:b"
 
 
-def test_without_an_earlier_run_or_a_stack_of_it_nothing_is_compared() -> None:
+def test_nothing_is_compared_without_an_earlier_stack() -> None:
     refuse_another_stack(session(None))
     refuse_another_stack(session(manifest("one")))
 
 
-@pytest.mark.parametrize("own", [{}, STOOD, {"images": {**IDS, "lb1": "sha256:d"}, "image_tags": TAGS}])
-def test_stack_facts_are_inherited_through_a_chain_of_runs(own: dict[str, Any]) -> None:
+@pytest.mark.parametrize("second_facts", [{}, STACK_FACTS, {"images": {**IDS, "lb1": "sha256:d"}, "image_tags": TAGS}])
+def test_stack_facts_are_inherited_through_a_chain_of_runs(second_facts: dict[str, Any]) -> None:
     """The second run never started a stack, so its inherited results come from the first run's stack."""
-    first = identity.inherited_stack(manifest("zero", **STOOD))
-    second = manifest("one", settled_on=first, **own)
+    first = identity.inherited_stack(manifest("zero", **STACK_FACTS))
+    second = manifest("one", settled_on=first, **second_facts)
     assert identity.inherited_stack(second) == first
     assert "the image id of lb1 was sha256:c, here sha256:e" in refused(
         session(second, images={**IDS, "lb1": "sha256:e"})

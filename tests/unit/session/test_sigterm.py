@@ -47,16 +47,16 @@ def test_signal_interrupts_at_once_without_a_stack(stop: CleanStop, number: sign
 @pytest.mark.parametrize("number", NUMBERS)
 def test_signal_waits_for_the_next_poll_while_a_stack_runs(stop: CleanStop, number: signal.Signals) -> None:
     stop.defers = True
-    done: list[str] = []
+    steps: list[str] = []
 
     def ask() -> bool:
         send_signal(number)
-        done.append("what was begun is done")
+        steps.append("what was begun is done")
         return False
 
     with pytest.raises(KeyboardInterrupt, match=number.name):
         await_match(ask, bool, what="it", within=seconds(WAIT_TIMEOUT), every=0.01)
-    assert done == ["what was begun is done"]
+    assert steps == ["what was begun is done"]
 
 
 def test_signal_interrupts_after_the_grace_period_without_a_poll(impatient: CleanStop) -> None:
@@ -82,7 +82,7 @@ def test_signal_interrupts_once_and_the_teardown_may_poll(impatient: CleanStop) 
             timer.join()  # the first one's grace is over, and interrupts nothing more
 
 
-def test_a_second_ctrl_c_breaks_the_teardown_too(stop: CleanStop) -> None:
+def test_second_ctrl_c_interrupts_the_teardown(stop: CleanStop) -> None:
     stop.defers = True
     send_signal(signal.SIGINT)
     with pytest.raises(KeyboardInterrupt):

@@ -14,12 +14,12 @@ from pytest_rmqha.session.own_lease import CALL_ENDS_LEASE, STAGE, end_lease_if_
 from tests.support.fakes import FakeStack, World
 
 
-class Leased:
+class FakeLease:
     def __init__(self) -> None:
-        self.left: list[tuple[Any, Any]] = []
+        self.exits: list[tuple[Any, Any]] = []
 
     def __exit__(self, kind: Any, error: Any, _where: Any) -> None:
-        self.left.append((kind, error))
+        self.exits.append((kind, error))
 
 
 def make_request(signals: int | None) -> Any:
@@ -35,26 +35,26 @@ def make_request(signals: int | None) -> Any:
 
 @pytest.mark.parametrize("signals", [0, None])
 def test_lease_ends_normally_if_another_fixture_fails(signals: int | None) -> None:
-    request, leased = make_request(signals), Leased()
+    request, leased = make_request(signals), FakeLease()
     end_lease_if_uncalled(request, leased)
-    assert leased.left == [(None, None)]
+    assert leased.exits == [(None, None)]
     assert request.node.stash[STAGE].is_broken_off
 
 
 def test_session_end_releases_the_lease_like_an_interrupt() -> None:
-    leased = Leased()
+    leased = FakeLease()
     end_lease_if_uncalled(make_request(1), leased)
-    [(kind, error)] = leased.left
+    [(kind, error)] = leased.exits
     assert kind is KeyboardInterrupt
     assert isinstance(error, KeyboardInterrupt)
 
 
 @pytest.mark.parametrize("signals", [0, 1])
 def test_lease_is_not_released_twice(signals: int) -> None:
-    request, leased = make_request(signals), Leased()
+    request, leased = make_request(signals), FakeLease()
     request.node.stash[CALL_ENDS_LEASE] = True
     end_lease_if_uncalled(request, leased)
-    assert leased.left == []
+    assert leased.exits == []
 
 
 def test_session_end_does_not_wait_for_steady_state() -> None:

@@ -56,7 +56,7 @@ def test_run_without_the_gate_releases_it_with_a_warning(tmp_path):
         pytest.param([*STEPS, replace(GATE, outcome="undecided")], "not SAFE", id="undecided gate"),
     ],
 )
-def test_any_other_run_leaves_a_refusal(tmp_path, records, reason):
+def test_script_refuses_to_run_after_any_other_result(tmp_path, records, reason):
     assert reason in complete(tmp_path, [*records, WHOLE_UPGRADE]).splitlines()[0]
 
 

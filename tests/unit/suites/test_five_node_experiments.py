@@ -33,7 +33,7 @@ def suite(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
     return importlib.import_module
 
 
-def stage_of(world: World, line: str = "3.10") -> Any:
+def stage_of(world: World, version: str = "3.10") -> Any:
     """Return a stage whose workload is always served. Faults are only listed, by title, in ``struck``."""
     struck: list[str] = []
 
@@ -48,7 +48,7 @@ def stage_of(world: World, line: str = "3.10") -> Any:
         is_disposable=True,
         cluster=world.cluster,
         links=world.links,
-        series=Series(line),
+        series=Series(version),
         balancers=(),
         started=1.0,
         services=SimpleNamespace(management_at_vip=None),
@@ -65,13 +65,13 @@ def stage_of(world: World, line: str = "3.10") -> Any:
 
 
 @pytest.fixture
-def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[list[str], str]]:
+def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[list[str], str]]:
     """Run a cluster restart. Return what was done to the brokers, in order, and the fault's title."""
 
-    def run(name: str, world: World, line: str) -> tuple[list[str], str]:
+    def run(name: str, world: World, version: str) -> tuple[list[str], str]:
         is_test = name.startswith("test_")
         experiments = suite("test_4_whole_cluster" if is_test else "experiments.restart.whole_cluster")
-        done, titles = world.containers.done, []
+        actions, titles = world.containers.done, []
 
         def through(_stage: Any, fault: Fault) -> Any:
             titles.append(fault.title)
@@ -82,7 +82,7 @@ def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[lis
         monkeypatch.setattr(experiments, "restart_under_load", through)
 
         def watch(node: Any, *_: Any) -> Any:
-            done.append(f"watch {node}")
+            actions.append(f"watch {node}")
             return MagicMock()
 
         monkeypatch.setattr(suite("experiments.restart.whole_cluster"), "watch_solo_start", watch)
@@ -99,18 +99,18 @@ def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[lis
                 "build_checkers",
             ):
                 monkeypatch.setattr(experiments, checking, MagicMock())
-            getattr(experiments, name)(stage_of(world, line), MagicMock(), MagicMock())
+            getattr(experiments, name)(stage_of(world, version), MagicMock(), MagicMock())
         else:
             monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
-            getattr(experiments, name)(stage_of(world, line))
-        return [what.replace(" rmq", " ") for what in done], titles[0]
+            getattr(experiments, name)(stage_of(world, version))
+        return [what.replace(" rmq", " ") for what in actions], titles[0]
 
     return run
 
 
-def strategy(name: str, asked: list[str]) -> Callable[[str, tuple[str, ...]], Answer]:
+def strategy(name: str, queried_services: list[str]) -> Callable[[str, tuple[str, ...]], Answer]:
     def respond(service: str, _command: tuple[str, ...]) -> Answer:
-        asked.append(service)
+        queried_services.append(service)
         return Answer(out=name + EVALUATED)
 
     return respond
@@ -120,7 +120,7 @@ STOPPED = [f"stop {n}" for n in range(1, 6)]
 
 
 @pytest.mark.parametrize(
-    ("size", "line", "handling", "started"),
+    ("size", "version", "handling", "started"),
     [
         (3, "3.10", "pause_minority", "start 3, watch 3, start 2, start 1"),
         (3, "4.3", "pause_minority", "start 3, start 2, start 1"),
@@ -131,42 +131,44 @@ STOPPED = [f"stop {n}" for n in range(1, 6)]
     ],
 )
 def test_last_stopped_broker_is_up_before_the_others_start(
-    cold: Any, size: int, line: str, handling: str, started: str
+    restart_cluster: Any, size: int, version: str, handling: str, started: str
 ) -> None:
-    world, asked = World(size=size), []
-    world.containers.says = strategy(handling, asked)
+    world, queried_services = World(size=size), []
+    world.containers.says = strategy(handling, queried_services)
 
-    done, title = cold("restart_cluster_in_reverse_order", world, line)
+    actions, title = restart_cluster("restart_cluster_in_reverse_order", world, version)
 
-    assert done == [*STOPPED[:size], *started.split(", ")]
+    assert actions == [*STOPPED[:size], *started.split(", ")]
     assert title == f"whole cluster stopped in the order {'12345'[:size]} started {'54321'[-size:]}"
-    assert bool(asked) == (size > 3), "three brokers are asked nothing more"
+    assert bool(queried_services) == (size > 3), "three brokers are asked nothing more"
 
 
 @pytest.mark.parametrize(
-    ("size", "line", "then", "started"),
+    ("size", "version", "then", "started"),
     [
         (3, "3.10", "3 and 2", "start 3, watch 3, start 2"),
         (3, "4.3", "3 and 2", "start 3, start 2"),
         (5, "3.10", "5, 4, 3 and 2", "start 5, start 4, watch 5, start 3, start 2"),
     ],
 )
-def test_first_stopped_broker_waits_alone_and_the_last_one_is_up_before_the_rest_start(cold, size, line, then, started):
+def test_first_stopped_broker_waits_alone_and_the_last_one_is_up_before_the_rest_start(
+    restart_cluster, size, version, then, started
+):
     world = World(size=size)
     world.containers.says = strategy("pause_minority", [])
 
-    done, title = cold("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", world, line)
+    actions, title = restart_cluster("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", world, version)
 
-    assert done == [*STOPPED[:size], "start 1", "watch 1", *started.split(", ")]
+    assert actions == [*STOPPED[:size], "start 1", "watch 1", *started.split(", ")]
     assert title == f"cluster stopped in the order {', '.join('12345'[:size])}; node 1 started alone, then {then}"
 
 
 def test_five_brokers_and_the_vip_report_the_same_cluster_name(suite: Any) -> None:
     def outcome(names: int) -> Outcome:
-        seen = SimpleNamespace(
+        observation = SimpleNamespace(
             set_to="n", reported=("n",) * (names - 1), configured=(), management_at_the_vip=True, brokers=5
         )
-        return suite("test_5_membership").check_cluster_name(seen).outcome
+        return suite("test_5_membership").check_cluster_name(observation).outcome
 
     assert (outcome(1 + 5 + 1), outcome(1 + 4)) == (Outcome.HELD, Outcome.BROKEN)
 
@@ -177,9 +179,9 @@ def test_five_brokers_and_the_vip_report_the_same_cluster_name(suite: Any) -> No
 @pytest.mark.parametrize(("size", "back", "slow"), [(2, 180, 15), (3, 180, 15), (5, 300, 40)])
 def test_budgets_for_boot_and_links_grow_with_the_cluster(size: int, back: int, slow: int) -> None:
     world = World(size=size)
-    whole = (killed_whole(world.cluster), stopped_whole(world.cluster, stop=world.nodes, start=world.nodes))
+    faults = (killed_whole(world.cluster), stopped_whole(world.cluster, stop=world.nodes, start=world.nodes))
 
-    assert [fault.gone_within for fault in whole] == [seconds(back)] * 2
+    assert [fault.gone_within for fault in faults] == [seconds(back)] * 2
     assert slowed(world.cluster, world.links.all, milliseconds=200).within == seconds(slow)
 
 

@@ -34,18 +34,18 @@ def survivors(leads: str) -> Any:
     )
 
 
-@pytest.mark.parametrize(("version", "done"), [("3.10", "was promoted"), ("4.3", "was elected")])
-def test_verdict_says_how_the_series_keeps_the_promise(suite: Any, version: str, done: str) -> None:
+@pytest.mark.parametrize(("version", "wording"), [("3.10", "was promoted"), ("4.3", "was elected")])
+def test_verdict_says_how_the_series_keeps_the_promise(suite: Any, version: str, wording: str) -> None:
     took_over, elected = suite("experiments.node_failure.failover").check_new_leaders(
         survivors("rabbit@rmq2"), Series(version)
     )
 
     assert (took_over.outcome, elected.outcome) == (Outcome.HELD, Outcome.HELD)
-    assert done in took_over.reason
+    assert wording in took_over.reason
 
 
 @pytest.mark.parametrize("version", ["3.10", "4.3"])
-def test_an_expectation_excuses_nothing(suite: Any, version: str) -> None:
+def test_expected_behaviour_does_not_excuse_a_failure(suite: Any, version: str) -> None:
     took_over, _ = suite("experiments.node_failure.failover").check_new_leaders(
         survivors("rabbit@rmq3"), Series(version)
     )
@@ -78,7 +78,7 @@ def test_unavailable_queue_needs_a_named_refusal_or_an_allowed_timeout(
     ("output", "strategy"),
     [("pause_minority\n", "pause_minority"), ("{pause_if_all_down,[rabbit@a],ignore}\n", "pause_if_all_down")],
 )
-def test_the_partition_strategy_is_read_as_erlang_writes_it(output: str, strategy: str) -> None:
+def test_partition_strategy_is_parsed_from_erlang_output(output: str, strategy: str) -> None:
     assert read_partition_strategy(lambda _: output) == strategy
 
 

@@ -23,7 +23,7 @@ class Screen:
         os.set_blocking(self._read, False)
         self.text = ""
 
-    def seen(self) -> str:
+    def read_text(self) -> str:
         try:
             while part := os.read(self._read, 65536):
                 self.text += part.decode()
@@ -32,7 +32,7 @@ class Screen:
         return self.text
 
     def until(self, true: Callable[[str], object]) -> str:
-        wait_until(lambda: true(self.seen()), "the right text on the screen")
+        wait_until(lambda: true(self.read_text()), "the right text on the screen")
         return self.text
 
 
@@ -72,12 +72,12 @@ def test_plain_lines_are_written_without_a_terminal(open_display: Shown) -> None
 def test_nothing_is_shown_outside_of_a_tests_phases(open_display: Shown) -> None:
     display, screen = open_display(terminal=False)
     time.sleep(0.1)
-    assert screen.seen() == ""
+    assert screen.read_text() == ""
     with display.showing():
         screen.until(bool)
-    before = len(screen.seen())
+    before = len(screen.read_text())
     time.sleep(0.1)
-    assert len(screen.seen()) == before
+    assert len(screen.read_text()) == before
 
 
 def test_terminal_shows_one_line_that_is_erased(open_display: Shown) -> None:
@@ -87,7 +87,7 @@ def test_terminal_shows_one_line_that_is_erased(open_display: Shown) -> None:
     text = screen.until(lambda text: text.endswith(WIPE))
     drawn = text.removesuffix(WIPE).split("\x1bD\x1b[A")[1:]
     # the cursor is saved, a line further down is written, and the cursor is where it was
-    assert all(one.startswith("\x1b7\r") and one.endswith("\x1b[K\x1b8") for one in drawn)
+    assert all(frame.startswith("\x1b7\r") and frame.endswith("\x1b[K\x1b8") for frame in drawn)
 
 
 def test_a_long_line_is_cut_to_the_width(open_display: Shown) -> None:
@@ -105,7 +105,7 @@ def test_nothing_is_shown_while_debugging(open_display: Shown) -> None:
         display.pytest_enter_pdb()
         before = len(screen.until(lambda text: text.endswith(WIPE)))
         time.sleep(0.1)
-        assert len(screen.seen()) == before
+        assert len(screen.read_text()) == before
         display.pytest_leave_pdb()
         screen.until(lambda text: len(text) > before)
 

@@ -25,18 +25,18 @@ def status(fake_clock: ManualClock, wait: ActiveWait | None = None, **more: obje
     return Status(STEPS, 45, awaits=lambda: wait, clock=fake_clock, **more)  # type: ignore[arg-type]
 
 
-def send_event(one: Status, fake_clock: ManualClock, kind: str, subject: str = "x") -> None:
-    one.on_event(Event(fake_clock.at, kind, subject))
+def send_event(shown: Status, fake_clock: ManualClock, kind: str, subject: str = "x") -> None:
+    shown.on_event(Event(fake_clock.at, kind, subject))
 
 
 def test_status_shows_the_phase_of_the_scenario() -> None:
     fake_clock = ManualClock()
-    one = status(fake_clock)
-    assert one.line() == "[3 tests] bring-up | session: about 2 min left"
+    shown = status(fake_clock)
+    assert shown.line() == "[3 tests] bring-up | session: about 2 min left"
 
-    one.begin("a")
-    send_event(one, fake_clock, "wait.begin", "bring-up: link proxies")
-    assert "[1/3 N1] bring-up: link proxies |" in one.line()
+    shown.begin("a")
+    send_event(shown, fake_clock, "wait.begin", "bring-up: link proxies")
+    assert "[1/3 N1] bring-up: link proxies |" in shown.line()
     for kind, expected in (
         ("scenario.begin", "no fault yet"),
         ("fault.injected", "fault injected: kill rmq3"),
@@ -46,80 +46,80 @@ def test_status_shows_the_phase_of_the_scenario() -> None:
         ("client", "fault gone: kill rmq3"),
         ("wait.begin", "fault gone: kill rmq3"),
     ):
-        send_event(one, fake_clock, kind, "kill rmq3")
-        assert f"[1/3 N1] {expected} |" in one.line()
-    send_event(one, fake_clock, "wait.begin", "steady state afterwards")
-    assert "[1/3 N1] steady state afterwards |" in one.line()
-    send_event(one, fake_clock, "scenario.end")
-    assert "scenario finished" in one.line()
+        send_event(shown, fake_clock, kind, "kill rmq3")
+        assert f"[1/3 N1] {expected} |" in shown.line()
+    send_event(shown, fake_clock, "wait.begin", "steady state afterwards")
+    assert "[1/3 N1] steady state afterwards |" in shown.line()
+    send_event(shown, fake_clock, "scenario.end")
+    assert "scenario finished" in shown.line()
 
-    one.end("a")
-    assert one.line().startswith("[3 tests] between scenarios")
-    one.begin("not one of ours")
-    assert one.line().startswith("[3 tests] between scenarios")
+    shown.end("a")
+    assert shown.line().startswith("[3 tests] between scenarios")
+    shown.begin("not one of ours")
+    assert shown.line().startswith("[3 tests] between scenarios")
 
 
 def test_status_shows_the_current_wait_and_its_remaining_time() -> None:
     fake_clock = ManualClock()
-    one = status(fake_clock, ActiveWait("every broker\nlistening", fake_clock.at + 12, fake_clock))
-    assert "| awaiting every broker listening, 12 s left |" in one.line()
+    shown = status(fake_clock, ActiveWait("every broker\nlistening", fake_clock.at + 12, fake_clock))
+    assert "| awaiting every broker listening, 12 s left |" in shown.line()
     fake_clock.at += 20
-    assert "listening, 0 s left" in one.line()
+    assert "listening, 0 s left" in shown.line()
 
 
-def test_a_narrow_terminal_cuts_words_and_no_number() -> None:
+def test_narrow_terminal_truncates_text_but_keeps_numbers() -> None:
     fake_clock = ManualClock()
     wait = ActiveWait("messages that a dead session holds", fake_clock.at + 52, fake_clock)
-    one = status(fake_clock, wait, rates=lambda: MessageRates(298, 301))
-    one.begin("a")
-    send_event(one, fake_clock, "fault.gone", "keepalived stopped on the balancer lb1")
+    shown = status(fake_clock, wait, rates=lambda: MessageRates(298, 301))
+    shown.begin("a")
+    send_event(shown, fake_clock, "fault.gone", "keepalived stopped on the balancer lb1")
 
-    whole = one.line()
-    assert one.line(len(whole)) == whole
-    for width in (79, 100, len(whole) - 1):
-        cut = one.line(width)
+    full_line = shown.line()
+    assert shown.line(len(full_line)) == full_line
+    for width in (79, 100, len(full_line) - 1):
+        cut = shown.line(width)
         assert len(cut) <= width
         assert all(part in cut for part in ("[1/3 N1] fault gon", ", 52 s left", "298/s, 301/s", "2 min left")), cut
 
 
 def test_status_shows_the_remaining_time_of_the_session() -> None:
     fake_clock = ManualClock()
-    one = status(fake_clock)
-    assert one.left() == 45 + 90
-    one.begin("a")
+    shown = status(fake_clock)
+    assert shown.left() == 45 + 90
+    shown.begin("a")
     fake_clock.at += 20
-    assert one.left() == 25 + 90
+    assert shown.left() == 25 + 90
 
-    send_event(one, fake_clock, "scenario.begin")
-    assert one.left() == 90
+    send_event(shown, fake_clock, "scenario.begin")
+    assert shown.left() == 90
     fake_clock.at += 10
-    assert one.left() == 80
+    assert shown.left() == 80
     fake_clock.at += 1000
-    assert one.left() == 60
-    one.end("a")
-    one.begin("b")  # the same experiment is counted once
-    assert one.left() == 60
-    one.end("b")
-    one.begin("c")
+    assert shown.left() == 60
+    shown.end("a")
+    shown.begin("b")  # the same experiment is counted once
+    assert shown.left() == 60
+    shown.end("b")
+    shown.begin("c")
     fake_clock.at += 59
-    assert one.line().endswith("session: about 1 s left")
+    assert shown.line().endswith("session: about 1 s left")
 
 
 def test_only_recent_rates_are_shown() -> None:
     fake_clock = ManualClock()
     rates = LoadRates(fake_clock)
-    one = status(fake_clock, rates=rates)
-    assert "/s" not in one.line()
+    shown = status(fake_clock, rates=rates)
+    assert "/s" not in shown.line()
     rates.record(1000, 100, 90)
     rates.record(1000.2, 900, 900)  # too soon to make a rate of
     rates.record(1002, 700, 690)
     fake_clock.at = 1003
-    assert "300/s confirmed, 300/s delivered" in one.line()
+    assert "300/s confirmed, 300/s delivered" in shown.line()
     fake_clock.at = 1013
-    assert "/s" not in one.line()
+    assert "/s" not in shown.line()
 
 
-def test_a_new_load_begins_from_its_own_totals() -> None:
+def test_rates_of_a_new_workload_ignore_earlier_totals() -> None:
     fake_clock = ManualClock()
     rates = LoadRates(fake_clock)
     rates.record(1000, 500, 500)
@@ -132,9 +132,9 @@ def test_a_new_load_begins_from_its_own_totals() -> None:
 
 def test_rate_errors_and_control_characters_are_tolerated() -> None:
     fake_clock = ManualClock()
-    one = status(fake_clock, rates=lambda: MessageRates(1 / 0, 0))
-    send_event(one, fake_clock, "fault.seen", "\x1b[31mred\r\nfault")
-    assert "fault in effect: [31mred fault |" in one.line()
+    shown = status(fake_clock, rates=lambda: MessageRates(1 / 0, 0))
+    send_event(shown, fake_clock, "fault.seen", "\x1b[31mred\r\nfault")
+    assert "fault in effect: [31mred fault |" in shown.line()
 
 
 # where it comes from: the timeline and the polling loop
@@ -160,10 +160,10 @@ def test_failing_listener_is_dropped_and_the_event_is_kept() -> None:
 
 
 def test_a_listener_may_read_the_timeline() -> None:
-    timeline, seen = Timeline(), list[int]()
-    timeline.subscribe(lambda _event: seen.append(len(timeline.events)))
+    timeline, event_counts = Timeline(), list[int]()
+    timeline.subscribe(lambda _event: event_counts.append(len(timeline.events)))
     timeline.add("note", "one")
-    assert seen == [1]
+    assert event_counts == [1]
 
 
 def test_innermost_wait_is_shown() -> None:
@@ -193,9 +193,9 @@ def test_innermost_wait_is_shown() -> None:
 
 def test_an_overdue_experiment_makes_the_remaining_time_a_lower_bound():
     fake_clock = ManualClock()
-    one = status(fake_clock)
-    one.begin("a")
-    send_event(one, fake_clock, "scenario.begin")
+    shown = status(fake_clock)
+    shown.begin("a")
+    send_event(shown, fake_clock, "scenario.begin")
     fake_clock.at += 1000
 
-    assert one.line().endswith("session: at least 60 s left")
+    assert shown.line().endswith("session: at least 60 s left")

@@ -32,7 +32,7 @@ def test_cores_and_memory_limit_the_stacks(series: str, cores: int, gibibytes: i
         ("", ""),
     ],
 )
-def test_paths_are_those_of_the_other_machine(word: str, translated: str) -> None:
+def test_paths_are_translated_for_a_remote_worker(word: str, translated: str) -> None:
     assert translate(word, {Path("/srv/shop"): "/opt/ci", Path("/srv/shop/.venv/data"): "/opt/data"}) == translated
 
 
@@ -54,7 +54,7 @@ def build_worker(run: str, outcome: str = "", **fields: Any) -> Manifest:
 
 
 @pytest.mark.parametrize(
-    ("one", "other", "merged"),
+    ("first", "second", "merged"),
     [
         ("passed", "", []),
         ("failed", "", ["failed"]),
@@ -62,8 +62,8 @@ def build_worker(run: str, outcome: str = "", **fields: Any) -> Manifest:
         ("passed", "passed", ["passed"]),
     ],
 )
-def test_a_check_of_every_stack_passes_only_on_all(one: str, other: str, merged: list[str]) -> None:
-    records, _, _ = merge_workers([build_worker("w1", one), build_worker("w2", other)])
+def test_check_of_every_stack_must_pass_on_all_workers(first: str, second: str, merged: list[str]) -> None:
+    records, _, _ = merge_workers([build_worker("w1", first), build_worker("w2", second)])
 
     assert [record.outcome for record in records] == merged
 

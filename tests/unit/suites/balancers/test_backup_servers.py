@@ -34,9 +34,11 @@ def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
         files[name] = [file("haproxy.cfg", f"listen amqp\n bind :5672\n{servers}")]
         world.pages[name].servers = {f"amqp/rmq{n}": "UP" for n in (1, 2, 3)}
     stack = SimpleNamespace(config_files=files, vip=world.vip)
-    made = SimpleNamespace(cluster=world.cluster, balancers=world.balancers, vip=world.vip, stack=stack, world=world)
-    made.find_serving_balancers = lambda: Stage.find_serving_balancers(made)
-    return made
+    fake_stage = SimpleNamespace(
+        cluster=world.cluster, balancers=world.balancers, vip=world.vip, stack=stack, world=world
+    )
+    fake_stage.find_serving_balancers = lambda: Stage.find_serving_balancers(fake_stage)
+    return fake_stage
 
 
 @pytest.mark.parametrize(
@@ -102,4 +104,4 @@ def test_connections_are_spread_over_the_active_servers(
 
     reported = peace.describe_imbalance(67)
     assert len(reported) == len(unfair)
-    assert all(one.startswith(begins) for one, begins in zip(reported, unfair, strict=True)), reported
+    assert all(message.startswith(begins) for message, begins in zip(reported, unfair, strict=True)), reported

@@ -45,7 +45,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
         (["garp_master_refresh 60", "no_preempt_delay 50", "preempt_delays 50"], 12),
     ],
 )
-def test_a_return_is_due_within_the_delays_that_the_files_state(experiment: Any, lines: list[str], due: float) -> None:
+def test_preemption_window_follows_the_configured_delays(experiment: Any, lines: list[str], due: float) -> None:
     assert experiment("baseline.balancer_failover").preemption_window(lines) == pytest.approx(due)
 
 
@@ -63,7 +63,9 @@ def stage_of(experiment: Any, folder: Path, timeline: Timeline) -> Any:
 
 
 @pytest.mark.parametrize(("change", "due"), [(None, 12), ("K08b", 22), ("K06", 47), ("K27", 12)])
-def test_the_files_of_every_balancer_count(experiment: Any, change: str | None, due: float, tmp_path: Path) -> None:
+def test_preemption_window_covers_the_files_of_every_balancer(
+    experiment: Any, change: str | None, due: float, tmp_path: Path
+) -> None:
     folder = BY_ID[change].write(tmp_path / "config") if change else REFERENCE
 
     assert (
@@ -75,25 +77,25 @@ def test_the_files_of_every_balancer_count(experiment: Any, change: str | None, 
 @pytest.fixture
 def timeline() -> Timeline:
     """Both answer; lb2 held the VIP, lb1 took it back, was killed at 100 and came back at 110."""
-    made = Timeline()
+    timeline = Timeline()
     for at, member, held in ((1, "lb1", False), (1, "lb2", True), (50, "lb2", False), (50, "lb1", True)):
-        made.add("vip", VIP, at=at, member=member, held=held)
-    made.add("fault.injected", "lb1 killed (whole host)", at=100.0, targets=("lb1",))
-    made.add("vip", VIP, at=100.5, member="lb1", held=False)
-    made.add("vip", VIP, at=103.5, member="lb2", held=True)
-    made.add("fault.gone", "lb1 killed (whole host)", at=110.0, targets=("lb1",))
-    return made
+        timeline.add("vip", VIP, at=at, member=member, held=held)
+    timeline.add("fault.injected", "lb1 killed (whole host)", at=100.0, targets=("lb1",))
+    timeline.add("vip", VIP, at=100.5, member="lb1", held=False)
+    timeline.add("vip", VIP, at=103.5, member="lb2", held=True)
+    timeline.add("fault.gone", "lb1 killed (whole host)", at=110.0, targets=("lb1",))
+    return timeline
 
 
 @pytest.fixture
 def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """The experiment's clock, at the moment of the return."""
-    found, module = FakeClock(), experiment("baseline.balancer_failover")
-    found.at = 110.0
-    found.hold(monkeypatch, "waiting")
+    fake_clock, module = FakeClock(), experiment("baseline.balancer_failover")
+    fake_clock.at = 110.0
+    fake_clock.hold(monkeypatch, "waiting")
     monkeypatch.setattr(module, "await_match", importlib.import_module("pytest_rmqha.base.waiting").await_match)
-    monkeypatch.setattr(module, "clock", SimpleNamespace(now=found.now))
-    return found
+    monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
+    return fake_clock
 
 
 @pytest.mark.parametrize("name", ["rabbit", ""])
@@ -114,8 +116,8 @@ def counted(experiment: Any, fake_clock: FakeClock, timeline: Timeline) -> Count
         turn = SimpleNamespace(failed="lb1", successor="lb2", taken_after=taken_after)
         stage = stage_of(experiment, REFERENCE, timeline)
         stage.timeline = SimpleNamespace(events=timeline.events, waiting=Timeline().waiting)
-        found: tuple[int, str | None] = experiment("baseline.balancer_failover")._watch_return(stage, turn, watched)
-        return found
+        result: tuple[int, str | None] = experiment("baseline.balancer_failover")._watch_return(stage, turn, watched)
+        return result
 
     return count
 
@@ -142,7 +144,7 @@ def test_unobserved_return_does_not_count_as_uninterrupted(counted: Counted, tim
     assert unseen.startswith(f"the holder of {VIP} after the restart is unknown: lb1 for 0.5 s")
 
 
-def test_a_return_that_is_due_too_late_is_not_watched(counted: Counted, fake_clock: FakeClock) -> None:
+def test_preemption_beyond_the_longest_watch_is_not_awaited(counted: Counted, fake_clock: FakeClock) -> None:
     count, unseen = counted(watched=312.0)
 
     assert (count, unseen) == (0, "keepalived may preempt up to 312 s after a restart; the watch ends at 90 s")
@@ -157,7 +159,7 @@ def test_without_a_takeover_there_is_no_return_to_judge(counted: Counted) -> Non
     ("targets", "within", "begins"),
     [(("lb1",), 12.0, 122.0), (("rmq1",), 12.0, 111.0), (("rmq1",), 200.0, 111.0), (("rmq1",), 55.0, 115.0)],
 )
-def test_a_balancer_that_came_back_just_now_settles_first(
+def test_recently_restarted_balancer_is_given_time_to_settle(
     experiment: Any, fake_clock: FakeClock, targets: tuple[str, ...], within: float, begins: float
 ) -> None:
     events = Timeline()

@@ -9,7 +9,7 @@ from pytest_rmqha.faults.vip import haproxy_killed
 
 
 @pytest.mark.parametrize(("pid_afterwards", "was_killed"), [(43, True), (42, False)])
-def test_only_a_new_process_confirms_the_kill_of_an_haproxy_that_answers(
+def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(
     monkeypatch, pytestconfig, pid_afterwards, was_killed
 ):
     monkeypatch.syspath_prepend(pytestconfig.rootpath / "suites")

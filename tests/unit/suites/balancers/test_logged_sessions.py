@@ -103,7 +103,7 @@ def test_lines_must_be_in_the_order_in_which_sessions_ended(experiment: Any) -> 
     assert experiment.find_out_of_order(lines, 990.0) == ()
 
 
-def test_a_line_that_comes_too_late_is_named(experiment: Any) -> None:
+def test_late_log_line_is_reported(experiment: Any) -> None:
     lines = experiment.parse_sessions([line(1000, lasted=9.0), line(1000.5, lasted=0.7), line(1010)])
 
     assert experiment.find_out_of_order(lines, 990.0) == (
@@ -140,5 +140,5 @@ def test_log_line_may_lag_only_up_to_a_limit(
     assert (result.made, result.missing) == (1, missing)
 
 
-def test_a_line_in_another_format_is_no_session(experiment: Any) -> None:
+def test_log_line_in_another_format_is_ignored(experiment: Any) -> None:
     assert experiment.parse_sessions(["192.0.2.60:1 [today] amqp amqp_brokers/rmq1 1/0/50 900 -- 9/8/7/3/0 0/0"]) == ()

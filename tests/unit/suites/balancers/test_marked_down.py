@@ -57,9 +57,9 @@ def test_management_down_does_not_count_while_amqp_is_up(experiment: Any) -> Non
     world, experiments = World(), experiment("test_7_balancers")
     both = balancers(world, "UP", "DOWN")
 
-    seen = experiments.await_down({b: experiments.amqp_servers(b, world.nodes[2]) for b in both}, since=98.0)
+    down_after = experiments.await_down({b: experiments.amqp_servers(b, world.nodes[2]) for b in both}, since=98.0)
 
-    assert seen == {"lb1": math.inf, "lb2": math.inf}
+    assert down_after == {"lb1": math.inf, "lb2": math.inf}
 
 
 def test_broker_without_a_haproxy_server_is_undecided(experiment: Any) -> None:
@@ -87,16 +87,16 @@ def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(
 ) -> None:
     stage = SimpleNamespace(events=(Event(100, "fault.injected", "killed", "", {}), *downs))
 
-    seen = experiment("experiments.node_failure.leader_killed").await_marked_down(
+    down_after = experiment("experiments.node_failure.leader_killed").await_marked_down(
         stage, {"lb1": frozenset({"rabbit/n3", "web/n3"})}
     )
 
-    assert seen == {"lb1": after}
+    assert down_after == {"lb1": after}
 
 
 def test_only_the_victims_own_servers_may_be_down(experiment: Any) -> None:
-    own = {"lb1": frozenset({"rabbit/n3"})}
+    victim_servers = {"lb1": frozenset({"rabbit/n3"})}
     experiments = experiment("experiments.node_failure.leader_killed")
 
-    assert experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n3"),)), own)
-    assert not experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n1"),)), own)
+    assert experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n3"),)), victim_servers)
+    assert not experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n1"),)), victim_servers)

@@ -28,7 +28,7 @@ def fake_clock() -> FakeClock:
 
 @pytest.fixture
 def suite(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Callable[[str], Any]:
-    """A module of the suites whose waits pass on ``hands``."""
+    """A module of the suites whose waits pass on ``fake_clock``."""
     monkeypatch.syspath_prepend(str(SUITES))
 
     def imported(name: str) -> Any:
@@ -202,13 +202,13 @@ def test_late_page_is_recorded_and_not_raised(
 
 def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> None:
     views, world = suite("experiments.balancers.balancer_logs"), World()
-    asked: list[tuple[str, ...]] = []
+    commands: list[tuple[str, ...]] = []
 
     def respond(_: str, command: tuple[str, ...]) -> Answer:
-        asked.append(command)
+        commands.append(command)
         return Answer(code=1)
 
     world.containers.says = respond
 
     assert views.read_notices(world.balancers[0], 0.0) == ()
-    assert asked == [("test", "-e", "/var/log/keepalived/notify.log")]
+    assert commands == [("test", "-e", "/var/log/keepalived/notify.log")]

@@ -99,7 +99,7 @@ def test_a_reload_is_in_effect_only_with_a_new_process():
     assert fault.in_effect()
 
 
-def test_an_outage_that_clients_did_not_feel_is_undecided(suite, monkeypatch):
+def test_outage_that_did_not_affect_clients_is_undecided(suite, monkeypatch):
     stage = MagicMock(entry_proxies=(Mock(shares_host=False), Mock(shares_host=False)))
     stage.workload().shorten_heartbeats().count_confirms_within.return_value = 3
     monkeypatch.setattr(suite, "start_and_time_confirm", lambda *_: 1)

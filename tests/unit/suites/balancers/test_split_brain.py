@@ -37,35 +37,35 @@ def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 class Split:
-    """A stage with a split brain. ``left`` holds the VIP afterwards, and ``cached`` is the client's ARP entry."""
+    """A stage with a split brain. ``final_holders`` have the VIP afterwards; ``cached`` is the client's ARP entry."""
 
     is_disposable = True
 
-    def __init__(self, left: list[str], cached: str, served: bool = True) -> None:
-        self.world, self.left, self.cached, self.served = World(), left, cached, served
+    def __init__(self, final_holders: list[str], cached: str, served: bool = True) -> None:
+        self.world, self.final_holders, self.cached, self.served = World(), final_holders, cached, served
         self.vip, self.chaos, self.timeline = self.world.vip, self, SimpleNamespace(events=())
-        hosts = [HostSpec(one.hostname, one.address, "ens192") for one in self.world.balancers]
-        client = SimpleNamespace(try_run=lambda *command: self.says("client", command))
+        hosts = [HostSpec(balancer.hostname, balancer.address, "ens192") for balancer in self.world.balancers]
+        client = SimpleNamespace(try_run=lambda *command: self.respond("client", command))
         self.stack = SimpleNamespace(topology=SimpleNamespace(hosts=hosts), client=client)
         self.cluster, self.expect_two_holders = self.world.cluster, lambda fault: fault
         self.workload_led_by = self.shorten_heartbeats = lambda *_: self
         self.events = (Event(HEALED, "fault.healed", "split", "", {"took": 2.0}),)
         spans = ((HEALED - 9, HEALED - 1), (HEALED - 3, HEALED + 2), (HEALED + 0.4, HEALED + 49.4))
         self.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
-        self.said, self.world.containers.says = self.world.containers.says, self.says
+        self.default_response, self.world.containers.says = self.world.containers.says, self.respond
 
-    def says(self, service: str, command: tuple[str, ...]) -> Answer:
+    def respond(self, service: str, command: tuple[str, ...]) -> Answer:
         if command == ("cat", "/sys/class/net/ens192/address"):
             return Answer(out=f"{LINK}\n")
         if command[:2] == ("ip", "neigh"):
             return Answer(out=f"192.0.2.100 dev eth0 lladdr {self.cached} REACHABLE\n")
-        return self.said(service, command)
+        return self.default_response(service, command)
 
     @contextlib.contextmanager
     def inject(self, _: Any) -> Iterator[None]:
         self.world.holders.append("lb2")
         yield
-        self.world.holders[:] = self.left
+        self.world.holders[:] = self.final_holders
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:

@@ -48,7 +48,7 @@ def closed_port() -> Iterator[int]:
         yield reserved.getsockname()[1]
 
 
-def test_a_path_without_an_answer_hides_no_open_page(
+def test_unanswered_path_does_not_hide_an_open_page(
     port: int, closed_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.syspath_prepend(str(SUITES))

@@ -128,26 +128,31 @@ def probe_brokers(suite: Any, logins: tuple[str, ...], open_api: str = "") -> An
 
 
 def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
-    found, answered, guest = probe_brokers(suite, ("out", "unknown", "in"), "http://198.18.0.2:8080/api/whoami")
+    open_endpoints, answered, guest = probe_brokers(
+        suite, ("out", "unknown", "in"), "http://198.18.0.2:8080/api/whoami"
+    )
 
-    assert [message.rpartition(" ")[2] for message in found] == ["http://198.18.0.2:8080/api/whoami", "198.18.0.3:5672"]
+    assert [message.rpartition(" ")[2] for message in open_endpoints] == [
+        "http://198.18.0.2:8080/api/whoami",
+        "198.18.0.3:5672",
+    ]
     assert (answered, guest) == (8, "in")
 
 
 @pytest.mark.parametrize("last", ["out", "unknown"])
 def test_guest_is_locked_out_only_if_every_broker_refuses_it(suite: Any, last: str) -> None:
-    found, _, guest = probe_brokers(suite, ("out", "out", last))
+    open_endpoints, _, guest = probe_brokers(suite, ("out", "out", last))
 
-    assert (found, guest) == ((), last)
+    assert (open_endpoints, guest) == ((), last)
 
 
-def test_without_haproxy_no_broker_is_awaited_to_be_marked_down(suite: Any) -> None:
+def test_down_state_is_not_awaited_without_haproxy(suite: Any) -> None:
     stage = SimpleNamespace(events=[Event(1.0, "fault.injected", "kill", "", {})])
 
     assert suite("experiments.node_failure.leader_killed").await_marked_down(stage, {}) == {}
 
 
-def test_without_a_vip_there_is_undecided_that_it_stayed(suite: Any) -> None:
+def test_vip_check_gives_no_verdict_without_a_vip(suite: Any) -> None:
     check = suite("limits").check_vip_stays
     stage = SimpleNamespace(stack=SimpleNamespace(vip=None))
 

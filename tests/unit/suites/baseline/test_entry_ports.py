@@ -103,7 +103,7 @@ def run(checks, stage):
     scenario = importlib.import_module("test_0_promises").test_every_amqp_port_serves_clients_while_each_broker_is_down
     notes = []
     with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
-        scenario(lambda experiment: experiment(stage), lambda *given: notes.extend(given))
+        scenario(lambda experiment: experiment(stage), lambda *new_notes: notes.extend(new_notes))
     (verdict,) = verdicts
     return verdict, [note.names[0] for note in notes if note.kind == "not_tested"]
 
@@ -128,10 +128,12 @@ def test_port_that_leads_to_one_broker_fails(checks, host, name, broker):
 
 
 def test_starvation_excuses_a_port_only_if_no_other_served(checks):
-    one = {(VIP, 5671): BROKERS[:1]}
-    every = {(host, port): BROKERS[:1] for host in (VIP, STANDBY) for port in (5671, 5672)}
+    single_port = {(VIP, 5671): BROKERS[:1]}
+    all_ports = {(host, port): BROKERS[:1] for host in (VIP, STANDBY) for port in (5671, 5672)}
 
-    verdicts = [run(checks, Simulation(MAIN + TLS.format(""), backends=backends))[0] for backends in (one, every)]
+    verdicts = [
+        run(checks, Simulation(MAIN + TLS.format(""), backends=backends))[0] for backends in (single_port, all_ports)
+    ]
 
     assert [(v.outcome, v.depends_on_timing) for v in verdicts] == [(Outcome.BROKEN, False), (Outcome.BROKEN, True)]
 
@@ -164,7 +166,7 @@ def test_broker_is_killed_if_health_checks_miss_its_closed_ports(checks):
     assert [title for title in stage.faults if "killed" in title] == ["rmq2 killed (SIGKILL)"]
 
 
-def test_ports_that_stay_open_are_no_fault(monkeypatch):
+def test_fault_is_not_confirmed_if_ports_stay_open(monkeypatch):
     monkeypatch.setattr(dialling, "probe", lambda *_: "open")
     node = Member(service="rmq1", address="", services=DEFAULT_SERVICES, evaluate=str, answers=lambda: True)
 

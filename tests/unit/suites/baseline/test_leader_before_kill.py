@@ -39,6 +39,6 @@ def test_silent_broker_leaves_the_experiment_undecided(require_leader):
         require_leader(TIMEOUT)
 
 
-def test_first_answer_stands(require_leader):
+def test_answered_request_is_not_repeated(require_leader):
     with pytest.raises(NoVerdict, match="no longer leads orders"):
         require_leader([Mock(leader="rabbit@other"), LED_BY_VICTIM])

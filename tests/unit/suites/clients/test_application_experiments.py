@@ -34,7 +34,7 @@ def build_stage(profile):
 
 def build_publishers(*nodes):
     connections = tuple(Connection(node, "shop", node, "198.18.0.2", 5) for node in nodes)
-    counters = tuple(Counter(one, one.id, PUBLISH, ("vhost", ""), 9) for one in connections)
+    counters = tuple(Counter(connection, connection.id, PUBLISH, ("vhost", ""), 9) for connection in connections)
     return Profile({Duty("shop", PUBLISH): 0}, activity=Activity(connections, counters))
 
 
@@ -66,7 +66,7 @@ def test_the_broker_of_each_working_connection_is_killed(experiments, monkeypatc
     monkeypatch.setattr(experiments, "killed", lambda cluster, node: victims.append(node.name))
 
     notes = []
-    experiments.test_application_recovers_when_its_broker_is_killed(stage, lambda *given: notes.extend(given))
+    experiments.test_application_recovers_when_its_broker_is_killed(stage, lambda *new_notes: notes.extend(new_notes))
 
     assert (victims, [note.names for note in notes]) == (nodes[:3], missed)
 

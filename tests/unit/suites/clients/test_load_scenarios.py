@@ -41,7 +41,7 @@ def test_a_late_return_fails_unless_the_machine_is_slow(load_module, connected_a
         "lb2", back_after, seconds(10), listed=at_brokers, baseline=connected_after, error=""
     )
 
-    assert [one.word for one in verdicts] == outcomes
+    assert [verdict.word for verdict in verdicts] == outcomes
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
@@ -56,7 +56,7 @@ def test_only_established_sessions_to_the_vip_are_counted(load_module):
             assert count_sessions(stage, balancer) == 1
 
 
-def test_clients_that_a_limit_keeps_out_name_its_line(load_module, monkeypatch, tmp_path):
+def test_error_names_the_line_that_limits_the_clients(load_module, monkeypatch, tmp_path):
     storm = load_module("experiments.clients.storm")
     folder, line = write_limited_folder(tmp_path, 500)
     limits = read_client_limits(open_workspace(tmp_path / "copy", "--config", folder, "--version", "4.3").files)

@@ -22,7 +22,7 @@ def fake_clock():
 
 @pytest.fixture
 def suite(monkeypatch, fake_clock):
-    """Import a module of the suites, whose waits pass on ``hands``."""
+    """Import a module of the suites, whose waits pass on ``fake_clock``."""
     monkeypatch.syspath_prepend(str(SUITES))
 
     def load(name):
@@ -37,37 +37,37 @@ def suite(monkeypatch, fake_clock):
 
 
 def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, fake_clock: FakeClock) -> None:
-    ways, world = suite("experiments.clients.reconnection"), World()
+    reconnection, world = suite("experiments.clients.reconnection"), World()
     stage, began = SimpleNamespace(balancers=world.balancers), fake_clock.at
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
 
-    assert ways._await_down(stage, world.nodes[1]) is False
+    assert reconnection._await_down(stage, world.nodes[1]) is False
     assert fake_clock.at - began == pytest.approx(8.0)
 
     world.pages["lb2"].servers = None
-    assert ways._await_down(stage, world.nodes[1]) is False, "a page that does not answer says nothing"
+    assert reconnection._await_down(stage, world.nodes[1]) is False, "a page that does not answer says nothing"
 
     world.pages["lb2"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
-    assert ways._await_down(stage, world.nodes[1]) is True
+    assert reconnection._await_down(stage, world.nodes[1]) is True
 
 
 def test_client_that_does_not_reconnect_has_no_recovery_time(suite: Any) -> None:
-    ways, event = (
+    reconnection, event = (
         suite("experiments.clients.reconnection"),
         SimpleNamespace(kind="client", text="first_confirm", subject="a", at=5.0),
     )
 
-    found = ways._await_events(SimpleNamespace(events=(event,)), "first_confirm", ("a", "b"), 1.0)
+    times = reconnection._await_events(SimpleNamespace(events=(event,)), "first_confirm", ("a", "b"), 1.0)
 
-    assert found == {"a": 5.0, "b": math.inf}
+    assert times == {"a": 5.0, "b": math.inf}
 
 
-@pytest.mark.parametrize(("consumers", "seen"), [(3, 3), (4, 4)])
-def test_consumers_of_every_kind_are_counted(suite: Any, consumers: int, seen: int) -> None:
-    ways, world = suite("experiments.clients.reconnection"), World()
-    world.has_queue(ways.QUEUE, consumers=consumers)
+@pytest.mark.parametrize(("consumers", "expected"), [(3, 3), (4, 4)])
+def test_consumers_of_every_kind_are_counted(suite: Any, consumers: int, expected: int) -> None:
+    reconnection, world = suite("experiments.clients.reconnection"), World()
+    world.has_queue(reconnection.QUEUE, consumers=consumers)
 
-    assert ways._await_consumers(world.cluster, 3) == seen
+    assert reconnection._await_consumers(world.cluster, 3) == expected
 
 
 # subscriptions that a VIP leaves behind
@@ -86,8 +86,8 @@ def test_stale_consumer_is_awaited_for_its_heartbeat_timeout(
 
     fake_clock.then = passes
 
-    seen = left_behind.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1)
-    assert seen == count
+    subscriptions = left_behind.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1)
+    assert subscriptions == count
     assert fake_clock.at - began == pytest.approx(took, abs=0.6)
 
 

@@ -30,14 +30,14 @@ def test_each_api_response_is_described(answer: Any, refused: bool, monkeypatch:
             raise answer
         return answer
 
-    made: list[str] = []
-    api = SimpleNamespace(ask=ask, put_exchange=lambda _vhost, name: made.append(name))
+    exchanges: list[str] = []
+    api = SimpleNamespace(ask=ask, put_exchange=lambda _vhost, name: exchanges.append(name))
     cluster = SimpleNamespace(vhost="s", any_answering=lambda: SimpleNamespace(api=api))
     monkeypatch.syspath_prepend(str(SUITES))
     experiment = importlib.import_module("experiments.clients.unsafe_clients")
 
     responses = experiment.publish_and_get(cluster)
 
-    assert made == ["my-new-exchange"]
+    assert exchanges == ["my-new-exchange"]
     assert responses.published == {"routed": False}
     assert experiment.is_not_found(responses.got) is refused

@@ -40,8 +40,8 @@ def history(module: Callable[[str], Any], *, delivered: int = 2000) -> History:
             name, experiment.OLD, confirmed, confirmed=Bitmap.first(confirmed), delivered=Bitmap.first(arrived)
         )
 
-    own = (stream(f"p.{experiment.OLD}", 300, 300), stream(f"p.{experiment.NEW}", 100, 100))
-    return History((stream(experiment.BACKLOG, 2000, delivered), *own), window=(0.0, 10.0))
+    load_streams = (stream(f"p.{experiment.OLD}", 300, 300), stream(f"p.{experiment.NEW}", 100, 100))
+    return History((stream(experiment.BACKLOG, 2000, delivered), *load_streams), window=(0.0, 10.0))
 
 
 def run_migration(module: Callable[[str], Any], **changed: Any) -> Any:
@@ -104,21 +104,21 @@ def test_migration_without_messages_is_undecided(module: Any) -> None:
             run_migration(module, **changed)
 
 
-def test_the_queue_itself_is_asked_how_many_messages_it_has(module: Any) -> None:
-    world, asked, answers = World(), list[str](), iter(["12\n", "{error,not_found}"])
+def test_message_count_is_read_from_the_queue_itself(module: Any) -> None:
+    world, requests, answers = World(), list[str](), iter(["12\n", "{error,not_found}"])
 
     def original(_service: str, command: tuple[str, ...]) -> Answer:
         if command[0] != "rabbitmqctl":
             return Answer(127)
-        asked.append(command[-1])
+        requests.append(command[-1])
         return Answer(out=next(answers))
 
     world.containers.says = original
     count = module("test_6_migration").count_messages
 
     assert count(world.cluster, "ab") == 12
-    assert "queue, <<97,98>>" in asked[0]
-    assert "VHOST" not in asked[0]
+    assert "queue, <<97,98>>" in requests[0]
+    assert "VHOST" not in requests[0]
     with pytest.raises(ToolFailed, match="not_found"):
         count(world.cluster, "ab")
 
@@ -128,10 +128,10 @@ class Plugins:
 
     def __init__(self, world: World, *running: str) -> None:
         self.running = set(running)
-        self.asked: list[str] = []
-        world.containers.says = self.says
+        self.requests: list[str] = []
+        world.containers.says = self.respond
 
-    def says(self, service: str, command: tuple[str, ...]) -> Answer:
+    def respond(self, service: str, command: tuple[str, ...]) -> Answer:
         if command[:2] == ("rabbitmqctl", "eval"):
             reported = {"os:getpid": '"17"', "get_env": '"/etc/rabbitmq/enabled_plugins"'}
             runs = str(service in self.running).lower()
@@ -142,7 +142,7 @@ class Plugins:
             self.running.discard(service)
         elif command[0] != "cp":
             return Answer(127)
-        self.asked.append(f"{service}: {command[0]} {command[-1]}")
+        self.requests.append(f"{service}: {command[0]} {command[-1]}")
         return Answer()
 
 
@@ -153,19 +153,19 @@ def test_plugin_is_enabled_where_needed_and_disabled_again(module: Any) -> None:
 
     with module("test_6_migration").shovel_plugin_enabled(world.cluster) as switched_on:
         assert switched_on == {"rmq1": True, "rmq3": True}
-        assert plugins.asked == [
+        assert plugins.requests == [
             f"{node}: {output}"
             for node in ("rmq1", "rmq3")
             for output in (f"cp {file}.kept", "rabbitmq-plugins rabbitmq_shovel")
         ]
     assert plugins.running == {"rmq2"}
-    assert sorted(plugins.asked[4:]) == [f"rmq1: sh {file}", f"rmq3: sh {file}"]
+    assert sorted(plugins.requests[4:]) == [f"rmq1: sh {file}", f"rmq3: sh {file}"]
 
 
 def test_failure_to_enable_the_plugin_is_rolled_back_on_all_brokers(module: Any) -> None:
     world = World()
     plugins = Plugins(world)
-    original = plugins.says
+    original = plugins.respond
     world.containers.says = lambda service, command: (
         Answer(70, err="no") if (service, command[0]) == ("rmq2", "rabbitmq-plugins") else original(service, command)
     )
@@ -180,10 +180,10 @@ def test_failure_to_enable_the_plugin_is_rolled_back_on_all_brokers(module: Any)
 
 def test_the_old_queue_is_deleted_only_if_it_is_empty_and_its_policy_with_it(module: Any) -> None:
     there = {"queues/my%2Fshop/orders.mirrored", "policies/my%2Fshop/for-orders.mirrored"}
-    asked: list[str] = []
+    requests: list[str] = []
 
     def ask(method: str, path: str, **_how: object) -> None:
-        asked.append(f"{method} {path}")
+        requests.append(f"{method} {path}")
         there.remove(path.partition("?")[0])
 
     def get(path: str) -> str:
@@ -195,7 +195,7 @@ def test_the_old_queue_is_deleted_only_if_it_is_empty_and_its_policy_with_it(mod
     cluster = SimpleNamespace(vhost="my/shop", nodes=(node,), any_answering=lambda: node)
 
     assert module("test_6_migration").delete_old_queue(cluster) == ()
-    assert asked == [
+    assert requests == [
         "DELETE queues/my%2Fshop/orders.mirrored?if-empty=true",
         "DELETE policies/my%2Fshop/for-orders.mirrored",
     ]

@@ -52,7 +52,7 @@ def test_upgrade_does_not_continue_while_a_queue_lags(module: Any, monkeypatch: 
         experiment.await_healthy(stage)
 
     queue["online"] = names
-    world.apis[0].exported = {"users": [{"name": "told otherwise by this version"}]}
+    world.apis[0].exported = {"users": [{"name": "exported differently by this version"}]}
     experiment.await_healthy(stage)
 
 

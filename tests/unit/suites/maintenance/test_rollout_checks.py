@@ -122,7 +122,7 @@ def test_the_queues_that_can_keep_a_backlog_are_filled(traffic):
     }
     plan = make_plan(Inventory([queue(policy, name) for name, policy in policies.items()]))
 
-    assert [one.queue.name for one in traffic.choose_filled(plan.kinds)] == ["rejecting", "day"]
+    assert [target.queue.name for target in traffic.choose_filled(plan.kinds)] == ["rejecting", "day"]
 
 
 def test_a_rejected_part_of_the_large_backlog_is_undecided(experiment):
@@ -155,15 +155,15 @@ def test_the_end_state_passes_only_if_it_was_compared(checks, states, restarted,
 
 @pytest.mark.parametrize("removed", [(), ("/etc/haproxy/conf.d/new.cfg",)])
 @pytest.mark.parametrize("state", ["exited", "restarting"])
-def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment, monkeypatch, state, removed):
+def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monkeypatch, state, removed):
     reference, world = shipped.compose_folder() / "reference", World()
     topology = reader.from_compose(read_project([shipped.topology_file("3node")]), "3node")
-    old, done = Release(read_configuration(topology, [reference], reference), {}), world.containers.done
+    old, actions = Release(read_configuration(topology, [reference], reference), {}), world.containers.done
     stack = Mock(config_files={"lb1": []}, engine=Mock(state=world.containers.state))
-    stack.project.replace.side_effect = lambda member: done.append(f"recreate {member}")
+    stack.project.replace.side_effect = lambda member: actions.append(f"recreate {member}")
     monkeypatch.setattr("pytest_rmqha.backends.containers.adaptation.equip_clients", lambda _stack: None)
     monkeypatch.setattr(
-        "pytest_rmqha.backends.containers.bring_up.copy_files", lambda _stack, only: done.append(f"copy {only[0]}")
+        "pytest_rmqha.backends.containers.bring_up.copy_files", lambda _stack, only: actions.append(f"copy {only[0]}")
     )
     monkeypatch.setattr(experiment, "_time_reaction", lambda *_: 0.0)
     monkeypatch.setattr(experiment, "read_state", Mock())
@@ -181,6 +181,6 @@ def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment
         stage, Mock(), [RolloutStep(PROXIES, "lb1", (), removed=removed, reloads=("haproxy",))], old
     )
 
-    assert done == ["stop lb1", *(["recreate lb1"] if removed else []), "copy lb1", "start lb1"]
+    assert actions == ["stop lb1", *(["recreate lb1"] if removed else []), "copy lb1", "start lb1"]
     assert stack.config_files["lb1"] == old.configuration.members["lb1"]
     assert not run.results[0].problem and not run.results[0].step.reloads

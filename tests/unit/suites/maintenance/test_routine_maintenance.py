@@ -40,7 +40,7 @@ def test_each_broker_must_lead_one_queue(suite, last, outcome):
 @pytest.mark.parametrize(
     ("mark", "in_effect", "is_gone"), [("true", True, False), ("false", False, True), ("", False, False)]
 )
-def test_a_drain_is_confirmed_by_the_brokers_own_mark(mark, in_effect, is_gone):
+def test_drain_is_confirmed_by_the_brokers_maintenance_status(mark, in_effect, is_gone):
     node = Mock(**{"evaluate.return_value": f"{mark}\n", "answers.return_value": True})
     fault = drained(node)
 

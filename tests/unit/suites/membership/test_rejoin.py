@@ -27,20 +27,20 @@ class Watched:
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
         self.experiment = importlib.import_module("experiments.restart.start_alone")
-        self.hands = FakeClock()
+        self.clock = FakeClock()
         self.ports: list[tuple[float, frozenset[int] | None]] = [(0, CLUSTER)]
         self.waits = float("inf")
         patch.setattr(
             self.experiment,
             "matches_in_time",
-            functools.partial(matches_in_time, clock=self.hands.now, sleep=self.hands.sleep),
+            functools.partial(matches_in_time, clock=self.clock.now, sleep=self.clock.sleep),
         )
-        patch.setattr(self.experiment, "clock", SimpleNamespace(now=self.hands.now))
+        patch.setattr(self.experiment, "clock", SimpleNamespace(now=self.clock.now))
         patch.setattr(self.experiment, "listening_ports", lambda _node: self.listens())
         patch.setattr(self.experiment, "reports_waiting", lambda *_: self.since_start() >= self.waits)
 
     def since_start(self) -> float:
-        return self.hands.at - 100
+        return self.clock.at - 100
 
     def listens(self) -> frozenset[int]:
         ports = [ports for at, ports in self.ports if self.since_start() >= at][-1]

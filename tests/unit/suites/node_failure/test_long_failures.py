@@ -25,11 +25,11 @@ def minority(attempted, confirmed, is_paused=False):
 
 
 @pytest.mark.parametrize(
-    ("seen", "outcome"),
+    ("observation", "outcome"),
     [(minority(300, 0), Outcome.HELD), (minority(0, 0, True), Outcome.HELD), (minority(300, 1), Outcome.BROKEN)],
 )
-def test_a_minority_must_confirm_nothing(suite, seen, outcome):
-    assert suite.check_minority(*seen).outcome is outcome
+def test_a_minority_must_confirm_nothing(suite, observation, outcome):
+    assert suite.check_minority(*observation).outcome is outcome
 
 
 def test_a_serving_survivor_without_load_is_undecided(suite):
@@ -37,7 +37,7 @@ def test_a_serving_survivor_without_load_is_undecided(suite):
         suite.check_minority(*minority(0, 0))
 
 
-def test_a_kill_of_several_brokers_spares_the_others_and_needs_each_to_be_dead():
+def test_kill_of_several_brokers_stops_exactly_those_brokers():
     cluster = World().cluster
     fault = killed_at_once(cluster, cluster.nodes[1:])
 

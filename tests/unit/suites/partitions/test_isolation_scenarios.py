@@ -40,13 +40,13 @@ def no_diagnosis(_symptom):
     return None
 
 
-def make_stage(world, output, line="3.10"):
+def make_stage(world, output, version="3.10"):
     """Return a stage whose brokers print ``output``. Faults are only listed, in ``injected``."""
     world.containers.says = lambda _service, _command: Answer(out=output)
     workload = MagicMock(history=History(streams=()))
     workload.running.return_value = contextlib.nullcontext()
     workload.count_messages.return_value = (0, 0)
-    stage = MagicMock(cluster=world.cluster, links=world.links, series=Series(line), balancers=(), injected=[])
+    stage = MagicMock(cluster=world.cluster, links=world.links, series=Series(version), balancers=(), injected=[])
     stage.events = [SimpleNamespace(kind=kind, at=-100.0, data={}) for kind in ("fault.injected", "fault.healed")]
     stage.workload.return_value = stage.workload_led_by.return_value = workload
     stage.chaos.inject = lambda fault: contextlib.nullcontext(stage.injected.append(fault.title))

@@ -42,7 +42,7 @@ def test_recovery_is_immediate_without_a_stall_after_the_heal() -> None:
     assert measure_stall_after(History(streams=()), HEALED) == 0
 
 
-def test_the_pinned_publisher_and_its_consumer_are_no_clients_of_the_vip(partitions: Any) -> None:
+def test_pinned_publisher_and_its_consumer_do_not_count_as_vip_clients(partitions: Any) -> None:
     gaps = (
         TrafficGap("pinned", "publish", 1, 9),
         TrafficGap("c.pinned", "deliver", 2, 40),

@@ -23,7 +23,7 @@ OUTPUT = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
         ({**FRESH, "effective_policy_definition": {}}, OUTPUT, {}),
         ({"vhost": "v", "name": "qü"}, OUTPUT, {}),
     ],
-    ids=["fresh", "no answer", "not known there", "told already", "its replicas lag, too"],
+    ids=["fresh", "no answer", "not known there", "already reported", "its replicas lag, too"],
 )
 def test_only_a_lagging_policy_is_added(monkeypatch, queue, output, added):
     monkeypatch.syspath_prepend(str(SUITES))

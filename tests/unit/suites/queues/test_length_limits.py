@@ -65,9 +65,9 @@ def quoted(verdict):
     ],
 )
 def test_fill_exceeds_a_limit_within_reach(settings, fills):
-    found = plan_fills(make_plan(inventory(queue("q", **settings))))
+    planned = plan_fills(make_plan(inventory(queue("q", **settings))))
 
-    assert [(fill.count - EXCESS, fill.size) for fill in found] == fills
+    assert [(fill.count - EXCESS, fill.size) for fill in planned] == fills
 
 
 def test_shortest_queue_of_a_kind_is_filled():

@@ -69,9 +69,9 @@ def test_every_binding_and_alternate_exchange_has_a_route():
         *(bind("front", "inner", "b.#", to="exchange"), bind("inner", "q", "b.c")),
     )
 
-    found = {(route.exchange, route.key) for route in build_routers(inventory(*entries))["shop"].list_routes()}
+    routes = {(route.exchange, route.key) for route in build_routers(inventory(*entries))["shop"].list_routes()}
 
-    assert found == {
+    assert routes == {
         *(("front", key) for key in ("a.rmqha", "b.rmqha", "b.c", "rmqha-unbound")),
         *(("hash", "1"), ("idle", "rmqha-unbound"), ("", "log")),
     }
@@ -86,7 +86,7 @@ def test_missing_plugin_fails_naming_the_brokers_file(publish):
 
     assert (routes.outcome, types.outcome) == (Outcome.BROKEN, Outcome.BROKEN)
     assert f'exchange e in vhost shop with key "1" failed through rmq3: 400 exchange type {HASH}' in routes.reason
-    assert [one.position for one in types.locations] == ["rmq3/enabled_plugins:2"]
+    assert [location.position for location in types.locations] == ["rmq3/enabled_plugins:2"]
 
 
 def test_missing_plugin_of_an_internal_exchange_is_found(publish):

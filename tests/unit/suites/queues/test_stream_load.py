@@ -16,7 +16,7 @@ from tests.mutation.scenarios import SUITES
 from tests.support.definitions import inventory, queue
 
 PLAN = make_plan(inventory(queue("log", "stream", max_length_bytes=1000), queue("orders")))
-LOG, ORDERS = sorted(PLAN.targets, key=lambda one: one.queue.name)
+LOG, ORDERS = sorted(PLAN.targets, key=lambda target: target.queue.name)
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def list_consumers(load):
     return [(call.args[0], call.kwargs.get("hold", False), call.kwargs.get("resume", False)) for call in calls]
 
 
-def test_stream_is_a_kind_of_its_own_whose_retention_is_out_of_reach(module):
+def test_stream_is_a_separate_kind_and_never_reaches_its_retention_limit(module):
     assert (len(PLAN.kinds), LOG.queue.type) == (2, "stream")
     assert not limits_in_reach(LOG.queue, 300)
     assert (module.keeps_all(LOG.queue), module.keeps_all(ORDERS.queue)) == (False, True)

@@ -54,7 +54,7 @@ def test_queue_that_is_not_running_after_30_s_is_reported(
     assert fake_clock.at == pytest.approx(130, abs=0.3)
 
 
-def test_a_queue_that_answers_runs_though_the_statistics_are_late(
+def test_responding_queue_counts_as_running_despite_late_statistics(
     experiment: Any, fake_clock: FakeClock, world: World
 ) -> None:
     world.has_queue("late", node="rabbit@host1")

@@ -53,7 +53,7 @@ def test_transient_queue_is_not_declared_if_the_series_refuses_it(suite: Any) ->
     assert [q["name"] for q in world.apis[0].queues("/")] == ["durable.queue"]
 
 
-def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
+def test_bindings_are_named_by_source_and_destination(suite: Any) -> None:
     kinds = suite("experiments.restart.durability")
     node = ScriptedNode(
         {

@@ -44,7 +44,7 @@ def world() -> World:
     return world
 
 
-def test_a_broker_that_waited_and_says_why_its_boot_failed_has_given_up(experiment: Any, world: World) -> None:
+def test_broker_that_logs_a_failed_boot_after_waiting_has_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS, WAITS, *FAILED, WAITS]
 
     observation = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
@@ -62,7 +62,7 @@ def test_a_broker_that_goes_on_waiting_has_not_given_up(experiment: Any, world: 
     assert observation.lasted == pytest.approx(90, abs=1)
 
 
-def test_a_broker_whose_container_ended_with_it_is_judged_by_its_log(experiment: Any, world: World) -> None:
+def test_broker_whose_container_has_exited_is_judged_by_its_log(experiment: Any, world: World) -> None:
     world.containers.states["rmq1"] = "exited"
     world.containers.lines["rmq1"] = [WAITS, *FAILED]
 

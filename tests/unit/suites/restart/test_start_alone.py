@@ -112,7 +112,7 @@ def test_ports_are_watched_for_longer_if_the_log_is_silent(experiment: Any, fake
     assert experiment.extend_by_watch_time(seconds(120), observation).seconds == pytest.approx(148, abs=1)
 
 
-def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, fake_clock: FakeClock) -> None:
+def test_broker_that_starts_alone_is_detected_as_serving(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
     script_ports(world, fake_clock, (3, CLUSTER_PORTS), (52, {*CLUSTER_PORTS, 5672}))
 
@@ -157,7 +157,7 @@ def test_broker_in_a_restart_loop_is_not_waiting(experiment: Any, fake_clock: Fa
     assert observation.lasted == pytest.approx(90, abs=1)
 
 
-def test_a_broker_that_does_not_run_does_not_wait(experiment: Any, fake_clock: FakeClock) -> None:
+def test_stopped_broker_does_not_count_as_waiting(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
     world.containers.states["rmq1"] = "exited"
 

@@ -213,7 +213,7 @@ def test_old_error_does_not_hide_another_with_the_same_preamble(watch, broker, p
         "closing AMQP connection <0.7.0> (198.18.0.2:4711 -> 198.18.0.11:5672 - NAME):\nmissed heartbeats",
     ],
 )
-def test_names_and_numbers_make_no_new_kind(watch, broker, template):
+def test_errors_that_differ_in_names_or_numbers_are_one_kind(watch, broker, template):
     broker.log(template.replace("NAME", "orders"))
     later_error = template.replace("NAME", "eu.invoices").replace("7", "93")
 

@@ -15,7 +15,7 @@ from pytest_rmqha.testing import Budgets, Outcome, check
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.mutation.scenarios import SUITES
 
-LINE = Location("definitions.json", 7, fix="Remove it.")
+LOCATION = Location("definitions.json", 7, fix="Remove it.")
 TEN = Bitmap.first(10)
 LOAD = Stream("load", "load", 10, confirmed=TEN, delivered=TEN)
 
@@ -68,7 +68,9 @@ def test_interrupted_step_is_undecided_despite_its_passed_checks(suite, rehearsa
     ],
 )
 def test_blocking_finding_fails_its_step_even_if_unreached(suite, rehearsal, is_complete, impact, failures):
-    record = replace(rehearsal.records[1], is_complete=is_complete, findings=[UpgradeFinding(impact, "refused", LINE)])
+    record = replace(
+        rehearsal.records[1], is_complete=is_complete, findings=[UpgradeFinding(impact, "refused", LOCATION)]
+    )
 
     assert list_failures(suite.check_step(rehearsal, record, Budgets())) == failures
 

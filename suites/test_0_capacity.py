@@ -19,7 +19,7 @@ pytestmark = pytest.mark.rmq_safety_checks
     traits=["capacity"],
 )
 @pytest.mark.rmq_on_servers
-@experiment(seconds=1)
+@experiment(seconds=1, faults=[])
 def test_limits_allow_the_agreed_connections(request: pytest.FixtureRequest, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. With any one broker down, they must admit the connections of the agreement's load."""
     verdict = check_agreed_connections(request.node)

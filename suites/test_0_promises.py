@@ -134,7 +134,7 @@ def resources(
     traits=["before_faults", "every_shard", "no_fault"],
 )
 @pytest.mark.rmq_on_servers
-@experiment(seconds=1)
+@experiment(seconds=1, faults=[])
 def test_declared_objects_exist_on_every_node(resources, idle_clients, rmq_diagnose):
     """Before any fault, each node must see all its peers and have every permanent object in the definitions files."""
     judge_resources(resources, rmq_diagnose)
@@ -244,7 +244,7 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
 @pytest.mark.rmq_scenario(
     "G15", title="every route works through every broker", situation="no fault", traits=["no_fault"]
 )
-@experiment(seconds=2)
+@experiment(seconds=2, faults=[])
 def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     """One message is published on each of the user's bindings through each broker. The brokers must route it alike.
     Each shovel within the cluster must deliver the messages that are published to its source."""
@@ -283,7 +283,7 @@ def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq
     title="a full queue behaves as defined, and its length limit outlasts a failover",
     situation="queues filled to their length limit",
 )
-@experiment(seconds=2)
+@experiment(seconds=2, faults=[])
 def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, rmq_note):
     """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so."""
     failover = rmq_budget.objectives(BROKER_KILL, "delivery")
@@ -483,7 +483,7 @@ def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose
     runs_with="balancers",
 )
 @pytest.mark.rmq_requires("proxy_amqp", "no_vip_pair")
-@experiment(seconds=14, under_load=True)
+@experiment(seconds=14, faults=[proxy_killed], under_load=True)
 def test_the_entry_point_has_no_single_point_of_failure(rmq_stage, rmq_diagnose):
     """The host of each proxy is killed in turn. Running and new publishers must be served without it."""
     queue = rmq_stage.quorum("quorum.entry", home=rmq_stage.cluster.nodes[0])
@@ -571,7 +571,7 @@ def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone
     traits=["idle_clients"],
 )
 @pytest.mark.rmq_on_servers
-@experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
+@experiment(seconds=1, faults=[], symptoms=[Symptom.IDLE_CLIENT])
 def test_an_idle_client_survives_ninety_seconds(idle_clients, rmq_diagnose):
     """Clients that send only heartbeats through the entry point must stay connected for 90 s without a fault."""
     verdict = idle_clients.measure_survival(IDLE_FOR)
@@ -586,7 +586,7 @@ def test_an_idle_client_survives_ninety_seconds(idle_clients, rmq_diagnose):
     traits=["idle_clients"],
 )
 @pytest.mark.rmq_on_servers
-@experiment(seconds=4, symptoms=[Symptom.SILENT_CLIENT])
+@experiment(seconds=4, faults=[], symptoms=[Symptom.SILENT_CLIENT])
 def test_a_client_that_falls_silent_is_noticed(idle_clients, rmq_budget, rmq_diagnose):
     """A client that keeps its socket open but sends nothing, not even heartbeats, must be disconnected in time."""
     verdict = idle_clients.measure_detection(rmq_budget.of(SILENT_CLIENT, "noticed"))
@@ -601,7 +601,7 @@ def test_a_client_that_falls_silent_is_noticed(idle_clients, rmq_budget, rmq_dia
     traits=["after_faults", "every_shard", "no_fault"],
 )
 @pytest.mark.rmq_on_servers
-@experiment(seconds=1)
+@experiment(seconds=1, faults=[])
 def test_declared_objects_remain_on_every_node_after_the_faults(resources, rmq_stack, rmq_diagnose):
     """After the faults, each node must see all its peers and have every permanent object in the definitions files."""
     faults = find_faults_since_build(rmq_stack.timeline.events)

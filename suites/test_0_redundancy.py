@@ -19,7 +19,7 @@ pytestmark = pytest.mark.rmq_safety_checks
     traits=["redundancy"],
 )
 @pytest.mark.rmq_on_servers
-@experiment(seconds=1)
+@experiment(seconds=1, faults=[])
 def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. Losing any host must leave brokers that do not pause and have any needed majority."""
     judge_brokers(pytestconfig, rmq_note)
@@ -32,7 +32,7 @@ def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq
     traits=["pods"],
 )
 @pytest.mark.rmq_requires("kubernetes")
-@experiment(seconds=1)
+@experiment(seconds=1, faults=[])
 def test_pods_keep_their_data_and_start_again(pytestconfig: pytest.Config) -> None:
     """Only the resources are read. The data must outlive a pod, and no pod may wait for one that waits for it."""
     judge_pods(pytestconfig)

@@ -61,7 +61,7 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("app")]
     runs_with="clients",
 )
 @pytest.mark.rmq_requires("majority")
-@experiment(seconds=40)
+@experiment(seconds=40, faults=[killed])
 def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     """Each broker to which the user's application has a working connection gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
@@ -87,7 +87,7 @@ def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     runs_with="clients",
 )
 @pytest.mark.rmq_requires("majority")
-@experiment(seconds=30)
+@experiment(seconds=30, faults=[killed])
 def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
     """Each node that leads a queue of the user's application gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
@@ -109,7 +109,7 @@ def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage
     runs_with="clients",
 )
 @pytest.mark.rmq_requires("majority", "links")
-@experiment(seconds=50)
+@experiment(seconds=50, faults=[isolated])
 def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rmq_note):
     """Each broker that the user's application works through loses all peer traffic in turn, without a TCP reset.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
@@ -131,7 +131,7 @@ def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rm
     runs_with="balancers",
 )
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
-@experiment(seconds=20)
+@experiment(seconds=20, faults=[balancer_host_killed])
 def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note):
     """The user's application must resume in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
@@ -159,7 +159,7 @@ def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note)
 )
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[stopped_at_once])
 def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note):
     """All brokers get SIGTERM at once under the user's application, and are started together 3 s after they exit.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
@@ -181,7 +181,7 @@ def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note)
     situation="application blocked by a memory alarm",
     runs_with="clients",
 )
-@experiment(seconds=25)
+@experiment(seconds=25, faults=[memory_alarm])
 def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
     The application must then resume in time, leak no connection and lose nothing it logged as sent."""
@@ -221,7 +221,7 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
 )
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
-@experiment(seconds=45)
+@experiment(seconds=45, faults=[stopped_at_once])
 def test_application_can_start_while_the_brokers_are_down(rmq_stage, rmq_note):
     """A first instance shows what the application does. A second starts while all brokers are stopped (SIGTERM).
     Once they are back, it must publish and consume in time, leak no connection and lose nothing it logged as sent."""

@@ -57,7 +57,7 @@ WATCH_ON_MNESIA = seconds(8)  # a resumed node that has not rejoined by then is 
     situation="majority of the brokers killed",
     expects="majority_lost",
 )
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[killed_at_once])
 def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, rmq_budget, rmq_diagnose):
     """A majority of the nodes gets SIGKILL under a publisher on a survivor. Clients must resume when they return.
     Only quorum queues are loaded: a mirrored queue needs no majority, and can stay stopped after a pause."""
@@ -109,13 +109,29 @@ def check_minority(survivor: str, attempted: int, confirmed: int, is_paused: boo
     return check("a_minority_confirms_nothing", not confirmed, reason, count=Count(confirmed, "messages"))
 
 
+def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fault:
+    """Return a freeze that is in effect once every peer reports the node down, and gone as soon as the node runs."""
+    freeze = frozen(cluster, node)
+
+    def is_given_up() -> bool:
+        return freeze.in_effect() and all(node.name not in peer.running_peers() for peer in cluster.others(node))
+
+    return dataclasses.replace(
+        freeze,
+        title=f"{node} frozen beyond the tick time of {tick_time:g} s",
+        in_effect=is_given_up,
+        is_gone=freeze.undone,
+        within=detection_budget(tick_time),
+    )
+
+
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario(
     "N11",
     title="a quorum queue survives a freeze beyond the tick time, and the broker rejoins (on Mnesia, after a restart)",
     situation="queue leader frozen beyond the tick time",
 )
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[_freeze_until_given_up, killed, frozen])
 def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage, rmq_budget, rmq_diagnose):
     """Freeze the leader's node until its peers give it up, as a suspended virtual machine would, and resume it.
 
@@ -155,19 +171,3 @@ def check_rejoin(victim: str, after: float, limit: Budget, was_restarted: bool) 
         return check_time("a_frozen_broker_rejoins", after, limit, victim, "rejoin after the freeze")
     split = f"it was still separate {WATCH_ON_MNESIA} after the freeze, which on Mnesia needs an operator to restart it"
     return check_time("a_frozen_broker_rejoins", after, limit, victim, "rejoin after its restart", detail=split)
-
-
-def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fault:
-    """Return a freeze that is in effect once every peer reports the node down, and gone as soon as the node runs."""
-    freeze = frozen(cluster, node)
-
-    def is_given_up() -> bool:
-        return freeze.in_effect() and all(node.name not in peer.running_peers() for peer in cluster.others(node))
-
-    return dataclasses.replace(
-        freeze,
-        title=f"{node} frozen beyond the tick time of {tick_time:g} s",
-        in_effect=is_given_up,
-        is_gone=freeze.undone,
-        within=detection_budget(tick_time),
-    )

@@ -97,7 +97,7 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
-@experiment(seconds=18, under_load=True)
+@experiment(seconds=18, faults=[stopped], under_load=True)
 def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_budget, rmq_diagnose):
     """The leaders' node gets SIGTERM under load. A synchronised mirror and a quorum queue follower must take over."""
     victim = rmq_stage.cluster.nodes[-1]
@@ -117,7 +117,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-@experiment(seconds=19)
+@experiment(seconds=19, faults=[host_killed])
 def test_leader_is_replaced_when_its_host_is_killed(rmq_stage, rmq_budget, rmq_diagnose):
     """The host of both queue leaders is killed, so peers, balancers and clients time out instead of being refused."""
     victim = choose_host_to_kill(rmq_stage)
@@ -340,7 +340,7 @@ def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-@experiment(seconds=6)
+@experiment(seconds=6, faults=[frozen])
 def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rmq_stage, rmq_budget, rmq_diagnose):
     """Freeze the leader's node, as a paused virtual machine would, and resume it before its peers can give it up."""
     cluster = rmq_stage.cluster
@@ -505,7 +505,7 @@ def test_unreplicated_queue_keeps_persistent_messages(rmq_observe, rmq_budget, r
 @pytest.mark.rmq_scenario("N15")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-@experiment(seconds=18)
+@experiment(seconds=18, faults=[stopped])
 def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage, rmq_budget, rmq_diagnose):
     """The node of two classic queues gets SIGTERM. The durable one must be unavailable meanwhile and keep only its
     persistent messages. The non-durable one, where allowed, must vanish and be declarable on another node."""
@@ -533,7 +533,7 @@ def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage
 )
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=40)
+@experiment(seconds=40, faults=[killed])
 def test_cancel_on_ha_failover_notifies_consumer_which_resubscribes(rmq_stage, rmq_budget, rmq_diagnose):
     """Kill a mirrored queue's leader under two consumers on another node. The cancelled one subscribes again."""
     keeper, victim, _ = rmq_stage.cluster.nodes
@@ -587,7 +587,7 @@ def check_cancellations(
 )
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=45)
+@experiment(seconds=45, faults=[frozen, killed])
 def test_auto_ack_loses_messages_when_the_leader_is_killed(rmq_stage):
     """A mirrored queue's leader gets SIGKILL while a consumer on its node drains a backlog; some of it must be lost.
     The node is frozen briefly first, so that the mirrors and the consumer process everything that it sent."""

@@ -36,7 +36,7 @@ START = {"x-stream-offset": "first"}
     situation="stream leader killed",
 )
 @pytest.mark.rmq_requires("majority", "streams", "all_disc")
-@experiment(seconds=30)
+@experiment(seconds=30, faults=[killed])
 def test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(rmq_stage, rmq_budget, rmq_diagnose):
     """One consumer connects through the entry point. The other starts on the killed broker, and must resume on another.
 

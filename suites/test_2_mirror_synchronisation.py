@@ -56,7 +56,7 @@ class ManualSyncRestarts:
     history_of_synced: History
 
 
-@experiment(seconds=29)
+@experiment(seconds=29, faults=[stopped])
 def two_restarts_with_and_without_a_sync_between(stage: Stage) -> ManualSyncRestarts:
     """Restart the only two nodes of a queue in turn, under manual synchronisation and unconditional promotion.
 
@@ -191,7 +191,7 @@ def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
-@experiment(seconds=38)
+@experiment(seconds=38, faults=[stopped])
 def test_two_restarts_with_automatic_sync_keep_all_messages(rmq_stage, rmq_budget, rmq_diagnose):
     """A queue on two nodes has ``ha-sync-mode: automatic``, and ``always`` promotes on both shutdown and failure.
     Each node in turn gets SIGTERM and restarts. The first must catch up by itself, then deliver everything."""
@@ -256,7 +256,7 @@ FRESH_QUEUE = "mirrored.born-under"  # the prefix of the queues that are declare
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=16)
+@experiment(seconds=16, faults=[])
 def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq_stage, rmq_budget, rmq_diagnose):
     """No fault is injected, because removing replicas, including the leader's, is the risk under test."""
     cluster = rmq_stage.cluster

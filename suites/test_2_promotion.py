@@ -88,12 +88,12 @@ class Unsynced:
     stream: Stream
 
 
-@experiment(seconds=45)
+@experiment(seconds=45, faults=[killed, narrowed])
 def the_master_is_killed(stage: Stage) -> dict[str, Unsynced]:
     return fail_leader(stage, KILL_POLICIES, killed)
 
 
-@experiment(seconds=55)
+@experiment(seconds=55, faults=[stopped, narrowed])
 def the_master_is_stopped(stage: Stage) -> dict[str, Unsynced]:
     return fail_leader(stage, STOP_POLICIES, stopped)
 
@@ -215,7 +215,7 @@ def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(rmq_observ
     situation="leader killed during synchronisation",
 )
 @pytest.mark.rmq_requires("links")
-@experiment(seconds=75)
+@experiment(seconds=75, faults=[killed, narrowed])
 def test_leader_killed_during_sync_leaves_an_empty_mirror(rmq_stage):
     """The leader gets SIGKILL during a sync that links of 100 kB/s prolong. With ``ha-promote-on-failure: always``,
     every message must be lost. With ``when-synced``, the queue must be unavailable, then return with all of them."""

@@ -129,7 +129,7 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
     expects="pause_minority",
 )
 @pytest.mark.rmq_on_servers
-@experiment(seconds=14, under_load=True)
+@experiment(seconds=14, faults=[isolated], under_load=True)
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage, rmq_budget, rmq_diagnose):
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
     require_no_lasting_split(rmq_stage)
@@ -220,7 +220,7 @@ def check_no_loss(name: str, channel: str, stream: Stream) -> Verdict:
 @pytest.mark.rmq_scenario("P3", kind="demonstration")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=29)
+@experiment(seconds=29, faults=[isolated])
 def test_new_channel_on_isolated_mirrored_leader_loses_confirmed_messages(rmq_stage):
     """Channels are opened on a broker whose silent isolation has not been detected yet.
 
@@ -320,7 +320,7 @@ def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
     expects="partial_partition",
 )
 @pytest.mark.rmq_on_servers(several_members=True)
-@experiment(seconds=15, symptoms=[Symptom.PARTITION], under_load=True)
+@experiment(seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION], under_load=True)
 def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diagnose):
     """The link between two followers is closed. Under ``pause_minority`` both must pause; on Khepri, neither may.
     Only a quorum queue is loaded: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
@@ -334,7 +334,7 @@ def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diag
 @pytest.mark.rmq_scenario("P7")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=15, symptoms=[Symptom.PARTITION])
+@experiment(seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION])
 def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_stage, rmq_budget, rmq_diagnose):
     """The connections between two mirrors' nodes (``ha-mode: all``) are closed; both still reach the leader's node.
     Those two, and no other, must pause, and clients must be served in time once the link is restored."""
@@ -349,7 +349,7 @@ def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_
     situation="broker links slow or one-way",
 )
 @pytest.mark.rmq_profile("nightly")
-@experiment(seconds=23, symptoms=[Symptom.PARTITION])
+@experiment(seconds=23, faults=[slowed], symptoms=[Symptom.PARTITION])
 def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(rmq_stage, rmq_budget, rmq_diagnose):
     """The latency outlasts the tick time. No broker may report a missing peer, and the queues keep their leaders."""
     cluster = rmq_stage.cluster
@@ -502,7 +502,7 @@ def measure_median_confirm(history: History, start: float, end: float) -> float:
 
 @pytest.mark.rmq_scenario("P14")
 @pytest.mark.rmq_profile("nightly")
-@experiment(seconds=25, symptoms=[Symptom.PARTITION])
+@experiment(seconds=25, faults=[one_way_cut], symptoms=[Symptom.PARTITION])
 def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diagnose):
     """The traffic from one broker to another is dropped. These two may pause, but no other broker."""
     cluster = rmq_stage.cluster
@@ -617,7 +617,7 @@ def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(rmq_ob
 @pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_scenario("P16")
 @pytest.mark.rmq_on_servers
-@experiment(seconds=13, under_load=True)
+@experiment(seconds=13, faults=[isolated], under_load=True)
 def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
     """A Khepri follower's node has its connections to all peers closed, and new ones refused. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
@@ -630,7 +630,7 @@ def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(rmq_sta
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("P16")
 @pytest.mark.rmq_on_servers
-@experiment(seconds=13, under_load=True)
+@experiment(seconds=13, faults=[isolated], under_load=True)
 def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
     """The Khepri leader's node has its connections to all peers closed, and new ones refused. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
@@ -643,35 +643,13 @@ def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(rmq_sta
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("P16")
 @pytest.mark.rmq_on_servers
-@experiment(seconds=13, under_load=True)
+@experiment(seconds=13, faults=[isolated], under_load=True)
 def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
     """All traffic between a Khepri follower's node and its peers is dropped with no TCP reset. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     isolation = isolate_backend(rmq_stage, "follower", silently=True)
 
     judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
-
-
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_requires("quorum")
-@pytest.mark.rmq_scenario(
-    "P17",
-    title="the cluster recovers by itself after a broker's inter-node connections are closed",
-    situation="inter-node connections closed",
-)
-@experiment(seconds=45)
-def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rmq_budget, rmq_diagnose):
-    """The connections between a replicated queue's leader and its peers are closed; new ones are allowed at once."""
-    keeper, victim, *_ = rmq_stage.cluster.nodes
-    workload = rmq_stage.workload_led_by(victim, quorum_home=keeper)
-
-    with workload.running():
-        with rmq_stage.chaos.inject(drop_peer_connections(rmq_stage, victim)):
-            pass  # the fault is over as soon as it has been injected
-        workload.await_progress(within=seconds(30))
-
-    served = new_connections_are_served_within(rmq_budget.of(CLEAN_PARTITION, "connecting"))
-    verify(workload.history, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served)
 
 
 def drop_peer_connections(stage: Stage, victim: Node) -> Fault:
@@ -697,3 +675,25 @@ def drop_peer_connections(stage: Stage, victim: Node) -> Fault:
     return dataclasses.replace(
         cut, title=f"a momentary disconnection between {victim} and its peers", inject=inject, in_effect=is_logged
     )
+
+
+@pytest.mark.rmq_profile("weekly")
+@pytest.mark.rmq_requires("quorum")
+@pytest.mark.rmq_scenario(
+    "P17",
+    title="the cluster recovers by itself after a broker's inter-node connections are closed",
+    situation="inter-node connections closed",
+)
+@experiment(seconds=45, faults=[drop_peer_connections, isolated])
+def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rmq_budget, rmq_diagnose):
+    """The connections between a replicated queue's leader and its peers are closed; new ones are allowed at once."""
+    keeper, victim, *_ = rmq_stage.cluster.nodes
+    workload = rmq_stage.workload_led_by(victim, quorum_home=keeper)
+
+    with workload.running():
+        with rmq_stage.chaos.inject(drop_peer_connections(rmq_stage, victim)):
+            pass  # the fault is over as soon as it has been injected
+        workload.await_progress(within=seconds(30))
+
+    served = new_connections_are_served_within(rmq_budget.of(CLEAN_PARTITION, "connecting"))
+    verify(workload.history, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served)

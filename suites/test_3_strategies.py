@@ -107,7 +107,7 @@ def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
     expects="ignore",
 )
 @pytest.mark.rmq_variant("ignore")
-@experiment(seconds=90)
+@experiment(seconds=90, faults=[isolated])
 def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage):
     """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
     The split must outlast the cut, and ``stop_app`` and ``start_app`` on that node must lose confirmed messages."""
@@ -138,7 +138,7 @@ def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage)
     expects="autoheal",
 )
 @pytest.mark.rmq_variant("autoheal")
-@experiment(seconds=90)
+@experiment(seconds=90, faults=[isolated])
 def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
     """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
     The other two nodes have more clients, so ``autoheal`` restarts the isolated one when the links are restored."""
@@ -158,7 +158,7 @@ def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
     expects="autoheal",
 )
 @pytest.mark.rmq_variant("autoheal")
-@experiment(seconds=90)
+@experiment(seconds=90, faults=[isolated])
 def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
     """The node with most clients has its peer connections closed, and promotes its mirror of a queue led elsewhere.
     When the links are restored, ``autoheal`` restarts the other two, which must lose messages that they confirmed."""
@@ -177,7 +177,7 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
     situation="only pause_if_all_down node killed",
 )
 @pytest.mark.rmq_variant("pause-if-all-down")
-@experiment(seconds=80)
+@experiment(seconds=80, faults=[killed])
 def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(rmq_stage):
     """``pause_if_all_down`` lists only the last broker, which gets SIGKILL."""
     cluster = rmq_stage.cluster

@@ -54,7 +54,7 @@ pytestmark = [
     runs_with="partitions",
     traits=["power_cut"],
 )
-@experiment(seconds=20, symptoms=[Symptom.CLUSTER_FORMATION], under_load=True)
+@experiment(seconds=20, faults=[power_cut], symptoms=[Symptom.CLUSTER_FORMATION], under_load=True)
 def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """The host that leads the user's queues loses power under load. It must boot and rejoin by itself."""
     with user_queues(rmq_stage) as declared:
@@ -86,7 +86,13 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
     runs_with="whole_cluster",
     traits=["restarts_cluster", "power_cut"],
 )
-@experiment(seconds=25, symptoms=[Symptom.CLUSTER_FORMATION], under_load=True, companion=CLUSTER_KILL)
+@experiment(
+    seconds=25,
+    faults=[power_cut_everywhere],
+    symptoms=[Symptom.CLUSTER_FORMATION],
+    under_load=True,
+    companion=CLUSTER_KILL,
+)
 def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Every host loses power at once under load, the proxies' too. The stack must boot by itself,
     with its definitions."""
@@ -112,7 +118,7 @@ def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget
     situation="power cut on all hosts",
 )
 @pytest.mark.rmq_requires("unsynced_classic_queues")
-@experiment(seconds=20)
+@experiment(seconds=20, faults=[power_cut_everywhere])
 def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):
     """A durable classic queue confirms persistent messages before they reach the disk, so a power cut loses them."""
     home = rmq_stage.cluster.nodes[0]

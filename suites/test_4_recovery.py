@@ -95,7 +95,7 @@ MAX_ATTEMPTS = 3
 )
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @pytest.mark.rmq_variant("short-wait")
-@experiment(seconds=120)
+@experiment(seconds=120, faults=[stopped_whole])
 def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage):
     """All nodes get SIGTERM in turn. Only the last has the latest state, so the first, started alone, waits for it.
     Its boot must fail after 2 tries of 5 s (by default, ten of 30 s). No persistent message may be lost."""
@@ -129,7 +129,7 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
     situation="cluster restarted in stop order",
 )
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
-@experiment(seconds=145, symptoms=[Symptom.CLUSTER_FORMATION])
+@experiment(seconds=145, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])
 def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budget, rmq_diagnose):
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
     first, second, third = rmq_stage.cluster.nodes
@@ -173,7 +173,7 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
     situation="first-stopped broker forced to boot",
 )
 @pytest.mark.rmq_requires("three_nodes", "mnesia", "disposable")
-@experiment(seconds=75)
+@experiment(seconds=75, faults=[stopped, stopped_whole])
 def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
     """``force_boot`` starts the broker that stopped first, and loses what was declared and confirmed after its stop."""
     cluster = rmq_stage.cluster
@@ -224,13 +224,30 @@ def describe_boot(broker: str, start: SoloStart) -> str:
     return f"{broker} {outcome} without its peers"
 
 
+def interrupt_boot(
+    cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], ports_at_kills: list[Ports]
+) -> Fault:
+    """Kill a broker, then start it and kill it again at each of the given stages of its boot.
+
+    The client ports that were open at each kill are added to ``ports_at_kills``.
+    """
+
+    def inject() -> None:
+        node.kill()
+        for has_reached in boot_stages:
+            ports_at_kills.append(_start_and_kill(node, has_reached))
+
+    title = f"{node} killed, and {len(boot_stages)} times again while it boots"
+    return replace(killed(cluster, node), title=title, inject=inject)
+
+
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "B10",
     title="a broker killed while booting joins the cluster on its next start",
     situation="broker killed while booting",
 )
-@experiment(seconds=55)
+@experiment(seconds=55, faults=[interrupt_boot, killed])
 def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage, rmq_budget, rmq_diagnose):
     """A broker is killed, and twice more while it boots, as a service manager with a short start timeout would do."""
     keeper, victim, *_ = rmq_stage.cluster.nodes
@@ -251,23 +268,6 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
     recovery = rmq_budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", healthy_after, recovery, str(victim), "rejoin the cluster"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
-
-
-def interrupt_boot(
-    cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], ports_at_kills: list[Ports]
-) -> Fault:
-    """Kill a broker, then start it and kill it again at each of the given stages of its boot.
-
-    The client ports that were open at each kill are added to ``ports_at_kills``.
-    """
-
-    def inject() -> None:
-        node.kill()
-        for has_reached in boot_stages:
-            ports_at_kills.append(_start_and_kill(node, has_reached))
-
-    title = f"{node} killed, and {len(boot_stages)} times again while it boots"
-    return replace(killed(cluster, node), title=title, inject=inject)
 
 
 def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:

@@ -18,6 +18,7 @@ from pytest_rmqha.testing import (
     app_stopped,
     build_checkers,
     check,
+    experiment,
     format_names,
     judge,
     killed,
@@ -36,24 +37,28 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("single", 
     situation="single broker restarted",
     traits=["single_broker"],
 )
+@experiment(faults=[stopped])
 def test_single_broker_keeps_only_durable_data_after_stop(rmq_stage, rmq_budget, rmq_diagnose):
     """The node gets SIGTERM under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
     run_restart(rmq_stage, stopped, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_scenario("B13")
+@experiment(faults=[killed])
 def test_single_broker_keeps_only_durable_data_after_kill(rmq_stage, rmq_budget, rmq_diagnose):
     """The node gets SIGKILL under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
     run_restart(rmq_stage, killed, rmq_budget, rmq_diagnose, sudden=True)
 
 
 @pytest.mark.rmq_scenario("B13")
+@experiment(faults=[app_stopped])
 def test_single_broker_keeps_only_durable_data_after_app_stop(rmq_stage, rmq_budget, rmq_diagnose):
     """``start_app`` follows, under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
     run_restart(rmq_stage, app_stopped, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_scenario("B13")
+@experiment(faults=[restarted])
 def test_single_broker_keeps_only_durable_data_after_restart(rmq_stage, rmq_budget, rmq_diagnose):
     """A start follows SIGTERM at once. A quorum queue must keep transient messages too, and Khepri every exchange."""
     run_restart(rmq_stage, restarted, rmq_budget, rmq_diagnose)

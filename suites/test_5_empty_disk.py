@@ -65,7 +65,7 @@ OTHER_PROTOCOLS = "HAProxy sends their clients to a broker that has returned wit
     reason="a broker that its peers reject may fail to boot, and then gets no clients",
 )
 @pytest.mark.parametrize("position", ["first", "last"])
-@experiment(seconds=45, symptoms=[Symptom.SECOND_CLUSTER])
+@experiment(seconds=45, faults=[returned_empty], symptoms=[Symptom.SECOND_CLUSTER])
 def test_broker_with_an_empty_disk_rejoins_or_gets_no_clients(rmq_stage, rmq_diagnose, rmq_note, position):
     """A broker is killed, loses its data directory and is started again. New clients then publish.
     No confirmed message may go to a second cluster, and a broker that rejoins must regain its replicas."""

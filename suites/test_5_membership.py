@@ -147,7 +147,7 @@ def check_cluster_name(renaming: ClusterName) -> Verdict:
     "C4", title="a broker can leave the cluster by reset and rejoin under load", situation="broker reset and rejoined"
 )
 @pytest.mark.rmq_requires("three_nodes", "links", "all_disc", "disposable")
-@experiment(seconds=31)
+@experiment(seconds=31, faults=[left_by_reset])
 def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, rmq_budget, rmq_diagnose):
     """A broker is reset and joined with ``join_cluster``. Members and replicas must be as they were before."""
     cluster = rmq_stage.cluster
@@ -252,7 +252,7 @@ def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
     situation="broker restarted with another cookie",
 )
 @pytest.mark.rmq_requires("disposable")
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[another_cookie])
 def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stage, rmq_budget, rmq_diagnose):
     """A broker restarts with another Erlang cookie. It must serve no client, and a peer must log the refusal."""
     keeper, *others, outsider = rmq_stage.cluster.nodes
@@ -377,7 +377,7 @@ MESSAGES = 100  # in each of these two queues
     situation="broker reset",
 )
 @pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc", "disposable")
-@experiment(seconds=45)
+@experiment(seconds=45, faults=[left_by_reset])
 def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
     """``rabbitmqctl reset`` deletes a queue that only that broker hosts. A replicated queue keeps its messages."""
     cluster = rmq_stage.cluster
@@ -438,13 +438,45 @@ PARKED_CONSUMER = "c.other-vhost"  # the consumer that reads them back
 DOOMED_PUBLISHER = "other-vhost.doomed"  # the publisher that is connected when that vhost is deleted
 
 
+def revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
+    """Revoke the load user's permissions in the other vhost."""
+
+    def is_allowed() -> bool:
+        return any(permission["user"] == LOAD_USER for permission in api.get(f"vhosts/{vhost}/permissions"))
+
+    return Fault(
+        title=f"permissions of {LOAD_USER} in {vhost} revoked",
+        inject=lambda: api.ask("DELETE", f"permissions/{vhost}/{LOAD_USER}", timeout=15),
+        heal=lambda: api.put_permissions(vhost, LOAD_USER),
+        in_effect=lambda: not is_allowed(),
+        is_gone=is_allowed,
+        targets=(vhost,),
+    )
+
+
+def delete_vhost(api: BrokerApi, vhost: str) -> Fault:
+    """Delete the other vhost. The heal recreates it with an empty queue."""
+
+    def exists() -> bool:
+        return vhost in {str(listed["name"]) for listed in api.get("vhosts")}
+
+    return Fault(
+        title=f"vhost {vhost} deleted",
+        inject=lambda: api.delete_vhost(vhost),
+        heal=lambda: _create_vhost(api, vhost),
+        in_effect=lambda: not exists(),
+        is_gone=exists,
+        targets=(vhost,),
+    )
+
+
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario(
     "C11",
     title="faults in one virtual host do not affect clients of another",
     situation="faults in another virtual host",
 )
-@experiment(seconds=4)
+@experiment(seconds=4, faults=[revoke_permissions, delete_vhost])
 def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_diagnose):
     """A second vhost is filled, has its permissions revoked and is deleted, while the first carries the load.
 
@@ -544,38 +576,6 @@ def using_vhost(workload: Workload, vhost: str) -> Iterator[None]:
         yield
     finally:
         workload.open()
-
-
-def revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
-    """Revoke the load user's permissions in the other vhost."""
-
-    def is_allowed() -> bool:
-        return any(permission["user"] == LOAD_USER for permission in api.get(f"vhosts/{vhost}/permissions"))
-
-    return Fault(
-        title=f"permissions of {LOAD_USER} in {vhost} revoked",
-        inject=lambda: api.ask("DELETE", f"permissions/{vhost}/{LOAD_USER}", timeout=15),
-        heal=lambda: api.put_permissions(vhost, LOAD_USER),
-        in_effect=lambda: not is_allowed(),
-        is_gone=is_allowed,
-        targets=(vhost,),
-    )
-
-
-def delete_vhost(api: BrokerApi, vhost: str) -> Fault:
-    """Delete the other vhost. The heal recreates it with an empty queue."""
-
-    def exists() -> bool:
-        return vhost in {str(listed["name"]) for listed in api.get("vhosts")}
-
-    return Fault(
-        title=f"vhost {vhost} deleted",
-        inject=lambda: api.delete_vhost(vhost),
-        heal=lambda: _create_vhost(api, vhost),
-        in_effect=lambda: not exists(),
-        is_gone=exists,
-        targets=(vhost,),
-    )
 
 
 def declare_passively(workload: Workload) -> str:

@@ -81,7 +81,7 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
         pytest.param("two_discs", marks=[pytest.mark.rmq_scenario("C3"), pytest.mark.rmq_requires("two_discs")]),
     ],
 )
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[killed])
 def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, rmq_budget, rmq_diagnose, _disc_nodes):
     """A disc node is killed, and a RAM node receives declarations. Once it is back, every node must export them."""
     cluster = rmq_stage.cluster
@@ -232,7 +232,7 @@ def test_node_type_change_deletes_its_unreplicated_queues(rmq_observe):
     situation="queue's RAM node restarted",
 )
 @pytest.mark.rmq_requires("two_rams")
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[stopped])
 def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_budget, rmq_diagnose):
     """One RAM node serves the load, while another, which hosts an unreplicated durable queue, is restarted."""
     cluster = rmq_stage.cluster
@@ -272,7 +272,7 @@ def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_bud
     situation="last disc node asked to leave",
 )
 @pytest.mark.rmq_requires("links", "one_disc", "two_rams")
-@experiment(seconds=60)
+@experiment(seconds=60, faults=[app_stopped, left_by_reset])
 def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(rmq_stage):
     """The last disc node can neither be reset nor become a RAM node. A reset node can join through a RAM node."""
     cluster = rmq_stage.cluster

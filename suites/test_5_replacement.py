@@ -51,7 +51,7 @@ MESSAGES = 500
     situation="dead broker replaced by a blank one",
 )
 @pytest.mark.rmq_requires("three_nodes", "links", "quorum", "all_disc", "disposable")
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[killed])
 def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rmq_stage, rmq_budget, rmq_diagnose):
     """A killed broker is forgotten, a blank one starts under its name, and the quorum queues are grown onto it."""
     cluster = rmq_stage.cluster

@@ -69,7 +69,7 @@ COUNT_MESSAGES = (
     title="a shovel migrates a mirrored queue to a quorum queue under load without message loss",
     situation="queue migrated to a quorum queue",
 )
-@experiment(seconds=90)
+@experiment(seconds=90, faults=[])
 def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """Consumers move first, a shovel forwards the backlog, publishers follow, and the old queue is deleted."""
     cluster = rmq_stage.cluster

@@ -43,7 +43,7 @@ DIRECT = "direct"  # a publisher that connects to the drained broker itself
     "R1", title="a rolling restart under load loses no messages", situation="brokers restarted one by one"
 )
 @pytest.mark.rmq_requires("all_disc")
-@experiment(seconds=55)
+@experiment(seconds=55, faults=[stopped])
 def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """Each broker in turn gets SIGTERM and is started again, once the stack is healthy. The VIP must not move.
     A backlog stays queued, so every replica must catch up."""
@@ -74,7 +74,7 @@ def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     title="a drained broker hands over its clients and quorum queue leaders, and serves again when revived",
     situation="broker drained and revived",
 )
-@experiment(seconds=15)
+@experiment(seconds=15, faults=[drained])
 def test_drained_broker_hands_over_clients_and_leaders(rmq_stage, rmq_budget, rmq_diagnose):
     """The leaders' broker enters maintenance mode. Only quorum queues must move: mirrored leaders stay in place."""
     cluster = rmq_stage.cluster
@@ -116,7 +116,7 @@ def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict
     title="a rebalance under load spreads the quorum queue leaders without message loss",
     situation="queue leaders rebalanced",
 )
-@experiment(seconds=10)
+@experiment(seconds=10, faults=[rebalanced])
 def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """One node leads a quorum queue per broker. ``rabbitmq-queues rebalance`` under load must leave one on each."""
     cluster = rmq_stage.cluster

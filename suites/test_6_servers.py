@@ -70,7 +70,7 @@ VRRP_WATCH = seconds(8)
     "H2", title="each host serves again by itself after a reboot", situation="each host rebooted in turn"
 )
 @pytest.mark.rmq_requires("two_nodes", "reboots")
-@experiment(seconds=170)
+@experiment(seconds=170, faults=[rebooted])
 def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagnose):
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
     manager = rmq_stage.manager
@@ -109,7 +109,7 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
     situation="each program killed in turn",
 )
 @pytest.mark.rmq_requires("two_nodes")
-@experiment(seconds=100)
+@experiment(seconds=100, faults=[crashed])
 def test_service_manager_restarts_each_killed_program(rmq_stage, rmq_budget, rmq_diagnose):
     """Each broker, HAProxy and keepalived gets SIGKILL in turn, under load. Its unit must start it again.
     It follows H2, so that systemd has loaded the units that are on the disk."""
@@ -150,7 +150,7 @@ def crash_and_judge(stage: Stage, service: str, program: str, limit: Budget) -> 
     runs_with="end",
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[keepalived_stopped])
 def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """keepalived is stopped on each balancer in turn, the holder first. Another must take the VIP and serve clients.
     When keepalived starts again, that holder's advertisements must get through the firewall.

@@ -105,7 +105,7 @@ STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 ×
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
-@experiment(seconds=14, under_load=True)
+@experiment(seconds=14, faults=[keepalived_stopped], under_load=True)
 def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """keepalived gets SIGTERM on the VIP's holder, so it advertises priority 0. The VIP must move once, in time."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
@@ -120,7 +120,7 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
     "V2", title="the VIP fails over exactly once when its host is killed", situation="VIP holder's host killed"
 )
 @REQUIRES_KEEPALIVED
-@experiment(seconds=8, under_load=True)
+@experiment(seconds=8, faults=[balancer_host_killed], under_load=True)
 def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_diagnose):
     """The holder's host dies under load and boots again. Its peer must take over in time and keep the VIP."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
@@ -135,7 +135,7 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
-@experiment(seconds=6, under_load=True)
+@experiment(seconds=6, faults=[haproxy_killed], under_load=True)
 def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
@@ -316,6 +316,31 @@ def check_healthy_brokers_stay_up(stayed_up: bool, diagnose: Diagnoser) -> Verdi
     return check("no_other_is_marked_down", stayed_up, reason, diagnose(Symptom.MARKED_DOWN), timed=True)
 
 
+def freeze_broker(stage: Stage, victim: Node) -> Fault:
+    """Freeze a broker, and restart it if it resumes as a separate partition.
+
+    With slow health checks it stays frozen until its peers consider it down. With Mnesia it then remains partitioned
+    under any strategy (docs/known-behaviour.md). Do not query the peers during the freeze: their management API would
+    block and prolong it.
+    """
+    fault = frozen(stage.cluster, victim)
+    peers = stage.cluster.others(victim)
+    restarted = False
+
+    def is_gone() -> bool:
+        nonlocal restarted
+        if fault.is_gone():
+            return True
+        if not restarted and any(reports_partition(peer) for peer in peers):
+            restarted = True
+            stage.timeline.add(EventKind.NOTE, str(victim), "restarted because it resumed as a separate partition")
+            victim.kill()
+            victim.start()
+        return False
+
+    return dataclasses.replace(fault, is_gone=is_gone)
+
+
 @pytest.mark.rmq_scenario(
     "V12",
     title="HAProxy marks a frozen broker down, and its clients move to other brokers",
@@ -324,7 +349,7 @@ def check_healthy_brokers_stay_up(stayed_up: bool, diagnose: Diagnoser) -> Verdi
 )
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
-@experiment(seconds=10, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
+@experiment(seconds=10, faults=[freeze_broker, frozen], symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
 def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budget, rmq_diagnose):
     """A frozen broker closes no connection, so HAProxy must notice the freeze and disconnect the broker's clients."""
     keeper, *_, victim = rmq_stage.cluster.nodes
@@ -407,31 +432,6 @@ def check_healthy_servers_stay_up(down: set[str], diagnose: Diagnoser) -> Verdic
     balancers = {server.partition("/")[0] for server in down}
     diagnosis = diagnose(Symptom.MARKED_DOWN, host=balancers)
     return check("no_other_is_marked_down", not down, reason, diagnosis, Count(len(down), "servers"), timed=True)
-
-
-def freeze_broker(stage: Stage, victim: Node) -> Fault:
-    """Freeze a broker, and restart it if it resumes as a separate partition.
-
-    With slow health checks it stays frozen until its peers consider it down. With Mnesia it then remains partitioned
-    under any strategy (docs/known-behaviour.md). Do not query the peers during the freeze: their management API would
-    block and prolong it.
-    """
-    fault = frozen(stage.cluster, victim)
-    peers = stage.cluster.others(victim)
-    restarted = False
-
-    def is_gone() -> bool:
-        nonlocal restarted
-        if fault.is_gone():
-            return True
-        if not restarted and any(reports_partition(peer) for peer in peers):
-            restarted = True
-            stage.timeline.add(EventKind.NOTE, str(victim), "restarted because it resumed as a separate partition")
-            victim.kill()
-            victim.start()
-        return False
-
-    return dataclasses.replace(fault, is_gone=is_gone)
 
 
 def reports_partition(node: Node) -> bool:
@@ -545,7 +545,7 @@ def test_vip_returns_to_one_holder_after_keepalived_restarts(rmq_observe, rmq_bu
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
-@experiment(seconds=18)
+@experiment(seconds=18, faults=[haproxy_frozen])
 def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """After SIGSTOP the process still exists, so keepalived's check notices only if it asks HAProxy for an answer."""
     holder = rmq_stage.vip.holder()
@@ -566,7 +566,7 @@ def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq
 @pytest.mark.rmq_variant("killall-check")
 @pytest.mark.rmq_scenario("V5", kind="demonstration")
 @REQUIRES_KEEPALIVED
-@experiment(seconds=53)
+@experiment(seconds=53, faults=[haproxy_frozen])
 def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagnose):
     """``killall -0`` only checks that a process exists, so the VIP stays on a balancer that serves no client."""
     holder = rmq_stage.vip.holder()
@@ -597,7 +597,7 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagn
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("reference")
-@experiment(seconds=14)
+@experiment(seconds=14, faults=[keepalived_stopped, balancer_host_killed])
 def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_budget, rmq_diagnose):
     """The host of the balancer with the higher VRRP priority is killed while it holds the VIP, and is booted again."""
     master = find_master(rmq_stage.balancers)
@@ -630,7 +630,7 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_bu
         pytest.param(True, id="delayed", marks=pytest.mark.rmq_variant("preempt-delay")),
     ],
 )
-@experiment(seconds=60, variant_seconds={"preempt-delay": 73})
+@experiment(seconds=60, variant_seconds={"preempt-delay": 73}, faults=[keepalived_stopped, balancer_host_killed])
 def test_restarted_master_preempts_and_interrupts_clients_again(rmq_stage, rmq_budget, rmq_diagnose, is_delayed):
     """Without ``nopreempt``, one failure moves the VIP twice. ``preempt_delay`` only postpones the second move."""
     master = find_master(rmq_stage.balancers)

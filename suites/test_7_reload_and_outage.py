@@ -83,7 +83,7 @@ def check_sessions(reload: Reload, diagnose: Diagnoser) -> Verdict:
     title="clients return without message loss when one proxy starts after all were down",
     situation="all proxies killed, one started again",
 )
-@experiment(seconds=28)
+@experiment(seconds=28, faults=[together, proxy_killed])
 def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_budget, rmq_diagnose):
     """Kill every proxy's host. Start the former standby first, because it must claim the VIP without a peer."""
     proxies = rmq_stage.entry_proxies

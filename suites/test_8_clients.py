@@ -169,7 +169,7 @@ def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budge
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("K4")
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
-@experiment(seconds=43)
+@experiment(seconds=43, faults=[keepalived_stopped])
 def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(rmq_stage, rmq_budget, rmq_diagnose):
     """The VIP moves away from a running HAProxy, whose sessions stay on the brokers until their heartbeats expire."""
     cluster = rmq_stage.cluster

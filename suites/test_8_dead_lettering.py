@@ -55,7 +55,7 @@ DELAYED = (
     situation="dead-lettering queue's leader isolated",
 )
 @pytest.mark.rmq_requires("majority", "links", "quorum", "safe_dead_lettering")
-@experiment(seconds=22)
+@experiment(seconds=22, faults=[isolated])
 def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage, rmq_note):
     """Messages expire from one quorum queue into another, while the broker that leads both is isolated.
 

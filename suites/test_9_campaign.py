@@ -3,7 +3,7 @@
 import pytest
 from experiments.campaign import create_episodes, list_campaign_numbers, replay_schedule, run_campaign
 
-from pytest_rmqha.testing import ALLOW_FAILED_BOOT
+from pytest_rmqha.testing import ALLOW_FAILED_BOOT, experiment
 
 pytestmark = pytest.mark.rmq_safety_checks
 
@@ -32,6 +32,7 @@ def episodes(request, rmq_stack):
     situation="random combinations of faults",
 )
 @pytest.mark.rmq_requires("campaign")
+@experiment(faults=[])  # the schedules name them
 def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settings, rmq_random, pytestconfig):
     """Random schedules of overlapping faults run under load until the time is up. After each, the stack must recover
     with no confirmed message lost; the VIP must have one holder, and clients be served wherever the faults allow."""
@@ -46,6 +47,7 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
     situation="replay of a schedule",
 )
 @pytest.mark.rmq_requires("replay")
+@experiment(faults=[])  # the schedules name them
 def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
     """The faults in a schedule file run under load. The stack must recover in time with no confirmed message lost.
     With ``--rmq-shrink``, a failing schedule is reduced to the shortest one found that fails the same check."""

@@ -53,7 +53,7 @@ SELF_RECOVERY = seconds(25)  # a broker that has not recovered by then is restar
     title="when a backlog fills a disk, the alarm blocks publishers before it is full",
     situation="disk filling up",
 )
-@experiment(seconds=35)
+@experiment(seconds=35, faults=[disk_filled])
 def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_diagnose):
     """A leader's disk has 40 MiB more than its ``disk_free_limit``, and a backlog of up to 250 MiB uses them up."""
     leader = rmq_stage.cluster.nodes[0]
@@ -97,7 +97,7 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
 @pytest.mark.rmq_allows_log(
     r"the broker ended with \d+ by itself|[Cc]rash dump is being written", reason="a broker may crash on a full disk"
 )
-@experiment(seconds=65)
+@experiment(seconds=65, faults=[disk_filled, killed])
 def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Another program fills a leader's disk for 15 s under load, so that writes fail with ENOSPC. Then it is freed.
     RabbitMQ gives up on a log that it cannot write, whatever its settings: the broker may then need one restart."""
@@ -135,7 +135,7 @@ def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_
     title="a leader's stalled disk loses no confirmed message, and clients resume afterwards",
     situation="disk stalled for 30 s",
 )
-@experiment(seconds=40)
+@experiment(seconds=40, faults=[disk_stalled])
 def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose):
     """No write to the leader's disk returns for 30 s. Clients may wait meanwhile, but must resume soon afterwards."""
     leader = rmq_stage.cluster.nodes[0]

@@ -50,7 +50,7 @@ LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')  # {<<"Last Log Index">>,102003
     situation="leader kill and restart with a large backlog",
 )
 @pytest.mark.rmq_requires("all_disc")
-@experiment(seconds=85)
+@experiment(seconds=85, faults=[killed, stopped_at_once])
 def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage, rmq_budget, rmq_diagnose):
     """The leader of 100,000 messages gets SIGKILL and must catch up on its return; then all nodes get SIGTERM at once.
     A quorum queue is used on every release series, because filling a mirrored one takes twice as long."""
@@ -150,7 +150,7 @@ def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
     "L6", title="1,000 clients reconnect in time after the VIP moves", situation="VIP holder killed under 1,000 clients"
 )
 @pytest.mark.rmq_requires("vip", "vip_amqp", "two_balancers")
-@experiment(seconds=30)
+@experiment(seconds=30, faults=[balancer_host_killed])
 def test_a_thousand_clients_reconnect_after_the_vip_moves(pytestconfig, rmq_stage, rmq_budget, rmq_diagnose):
     """Kill the VIP holder's host, so that all its clients reconnect at once."""
     holder = rmq_stage.vip.holder()

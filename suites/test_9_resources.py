@@ -58,7 +58,7 @@ QUIET_PERIOD = 1.5  # seconds without a confirm after which no message is in fli
     situation="memory alarm on one broker",
     traits=["alarm_checks"],
 )
-@experiment(seconds=11)
+@experiment(seconds=11, faults=[memory_alarm])
 def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budget, rmq_diagnose):
     """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed.
     It is part of the gate if a proxy's health check may see alarms, and lasts until that check would have reacted."""
@@ -111,7 +111,7 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
     situation="queue leader killed during a disk alarm",
 )
 @pytest.mark.rmq_requires("all_disc")
-@experiment(seconds=28)
+@experiment(seconds=28, faults=[disk_alarm, killed])
 def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_budget, rmq_diagnose):
     """One node's ``disk_free_limit`` is raised to a petabyte. The leader, on another node, gets SIGKILL and restarts.
     Only a quorum queue is loaded, because a mirror does not synchronise during an alarm."""

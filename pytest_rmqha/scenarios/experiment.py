@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.faults.fault import Fault
 
 _Function = TypeVar("_Function", bound=Callable[..., object])
@@ -35,6 +37,8 @@ class Declaration:
     symptoms: frozenset[str] = frozenset()
     under_load: bool = False
     companion: Companion | None = None
+    faults: tuple[Callable[..., Fault], ...] | None = None
+    """None if they are not declared, so that the code must be searched."""
 
     def get_seconds(self, variant: str | None) -> float | None:
         """Return the declared duration of the variant, or else that of the experiment."""
@@ -48,6 +52,7 @@ def experiment(
     symptoms: Iterable[str] = (),
     under_load: bool = False,
     companion: Companion | None = None,
+    faults: Iterable[Callable[..., Fault]] | None = None,
 ) -> Callable[[_Function], _Function]:
     """Describe an experiment, or a test that uses none, for planning. The decorator is optional.
 
@@ -55,8 +60,14 @@ def experiment(
     duration is used to plan, order and shard a run. It is not a time limit. ``symptoms`` are the ``Symptom`` values
     that its tests diagnose: under ``--rmq-config-base`` it runs first if a changed line can cause one of them. With
     ``under_load``, ``rmq_observe`` runs it under the load that the agreement states, if any. A ``companion`` is
-    another experiment that may observe its fault.
+    another experiment that may observe its fault. ``faults`` are the functions that make its faults, such as
+    ``killed``, or ``[]`` if it injects none. Without that argument, its code is searched for them.
     """
+    factories = None if faults is None else tuple(faults)
+    for factory in factories or ():
+        if not inspect.isfunction(factory):
+            expected = "functions that return a Fault"
+            raise UserInputError("faults of @experiment", repr(factory), expected, "write it as in faults=[killed]")
 
     def declare(function: _Function) -> _Function:
         declaration = Declaration(
@@ -65,6 +76,7 @@ def experiment(
             symptoms=frozenset(symptoms),
             under_load=under_load,
             companion=companion,
+            faults=factories,
         )
         setattr(function, _ATTRIBUTE, declaration)
         return function

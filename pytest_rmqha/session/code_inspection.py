@@ -1,8 +1,8 @@
-"""Finds the experiments that a test observes and the faults that they inject, by inspecting code without running it.
+"""Finds the experiments that a test observes and the faults that they inject, without running any of them.
 
-A test names its experiments with ``@observes``, as every shipped one does, or has them as parameters. In a user's test
-without the decorator, they are sought among the names used by the test, its nested functions and its helpers. One that
-is looked up dynamically (``getattr``, a registry) is then not found; such a test counts as an experiment of its own.
+Every shipped test declares both, with ``@observes`` and ``@experiment(faults=...)``. What a user's test does not
+declare is sought among the names used by the test, its nested functions and its helpers. An experiment that is looked
+up dynamically (``getattr``, a registry) is then not found; such a test counts as an experiment of its own.
 """
 
 from __future__ import annotations
@@ -17,30 +17,43 @@ from types import CodeType, FunctionType, ModuleType
 import pytest
 
 from pytest_rmqha.config.source.shipped import suites_folder
-from pytest_rmqha.scenarios.experiment import Declaration, get_observed
+from pytest_rmqha.scenarios.experiment import Declaration, get_declaration, get_observed
 
 
 def find_experiments(item: pytest.Item) -> list[FunctionType]:
     """Return the experiments that a test may observe, in the order in which it names them."""
     function = get_test_function(item)
-    fixtures = getattr(item, "fixturenames", ())
-    # A test with a lease of its own observes nothing. The functions to which it passes its stage are helpers.
-    has_only_own_lease = "rmq_stage" in fixtures and "rmq_observe" not in fixtures
-    if function is None or has_only_own_lease:
+    if function is None or _observes_nothing(item, function):
         return []
 
     declared = get_observed(getattr(item, "function", None))
-    if declared is None:
-        experiments = [named for named in _find_reachable(function) if is_experiment(named)]
-    else:
-        experiments = list(_select_functions(declared))
+    experiments = search_experiments(function) if declared is None else list(_select_functions(declared))
     if hasattr(item, "callspec"):
         parameters = item.callspec.params.values()
         experiments += [value for value in parameters if isinstance(value, FunctionType) and is_experiment(value)]
     return list(dict.fromkeys(experiments))
 
 
+def _observes_nothing(item: pytest.Item, function: FunctionType) -> bool:
+    """Return whether the test is its own experiment. The functions to which it passes its stage are then helpers."""
+    fixtures = getattr(item, "fixturenames", ())
+    if "rmq_observe" in fixtures:
+        return False
+    return "rmq_stage" in fixtures or get_declaration(function).faults is not None
+
+
 def find_faults(function: FunctionType) -> list[FunctionType]:
+    """Return the ``Fault`` factories of an experiment, or of a test that observes none."""
+    declared = get_declaration(function).faults
+    return search_faults(function) if declared is None else list(_select_functions(declared))
+
+
+def search_experiments(function: FunctionType) -> list[FunctionType]:
+    """Return the experiments that a function names, directly or through helpers outside this package."""
+    return [reached for reached in _find_reachable(function) if is_experiment(reached)]
+
+
+def search_faults(function: FunctionType) -> list[FunctionType]:
     """Return the ``Fault`` factories that a function uses, directly or through helpers outside this package."""
     return [reached for reached in _find_reachable(function) if _returns_fault(reached)]
 

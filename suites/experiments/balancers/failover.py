@@ -162,13 +162,13 @@ class TwoHolders:
     recovery: tuple[float, float]  # from the end of the heal to the end of the experiment
 
 
-@experiment(seconds=19)
+@experiment(seconds=19, faults=[vrrp_dropped])
 def drop_vrrp_packets(stage: Stage) -> TwoHolders:
     """Drop VRRP advertisements, so that the standby takes the VIP as well."""
     return _run_split_brain(stage, vrrp_dropped)
 
 
-@experiment(seconds=15)
+@experiment(seconds=15, faults=[keepalived_killed])
 def kill_keepalived(stage: Stage) -> TwoHolders:
     """Kill keepalived on the holder, which leaves the VIP in place while the standby takes it as well."""
     return _run_split_brain(stage, keepalived_killed)

@@ -126,7 +126,11 @@ class SnapshotRecorder:
         return probe_login(self._stage, since)
 
 
-@experiment(seconds=25, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN])
+@experiment(
+    seconds=25,
+    faults=[node_faults.killed, haproxy_killed],
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN],
+)
 def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
     """Inject both faults under load, and take a snapshot of the monitoring interfaces at each step."""
     keeper, victim, *_ = stage.cluster.nodes

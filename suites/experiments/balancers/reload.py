@@ -72,7 +72,23 @@ class Reload:
         return risks
 
 
-@experiment(seconds=8, symptoms=[Symptom.RELOAD], under_load=True)
+def _make_reload(balancer: Balancer, hard_stop: float | None) -> Fault:
+    """Return the reload. Its heal brings a pending hard stop forward, or that would strike a later scenario."""
+    reload = haproxy_reloaded(balancer)
+    if hard_stop is None:
+        return reload
+    old_workers = set(list_haproxy_workers(balancer))
+
+    def stop_old_workers() -> None:
+        workers = set(list_haproxy_workers(balancer))
+        has_new_worker = bool(workers - old_workers)
+        if has_new_worker and workers & old_workers:
+            balancer.try_run("sh", "-c", 'kill -TERM "$@"', "sh", *(workers & old_workers))
+
+    return replace(reload, heal=stop_old_workers)
+
+
+@experiment(seconds=8, faults=[together, _make_reload, haproxy_reloaded], symptoms=[Symptom.RELOAD], under_load=True)
 def reload_haproxy(stage: Stage) -> Reload | None:
     """Reload HAProxy on each balancer that serves clients. Return None if one of them has no master process."""
     balancers = stage.find_serving_balancers()
@@ -130,22 +146,6 @@ def choose_watch(hard_stops: Sequence[float]) -> float:
     """Return the seconds for which the reload is watched. They include each hard stop that comes soon enough."""
     ends = [delay + WATCH_AFTER_HARD_STOP for delay in hard_stops if delay <= LATEST_AWAITED_HARD_STOP]
     return max([WATCH, *ends])
-
-
-def _make_reload(balancer: Balancer, hard_stop: float | None) -> Fault:
-    """Return the reload. Its heal brings a pending hard stop forward, or that would strike a later scenario."""
-    reload = haproxy_reloaded(balancer)
-    if hard_stop is None:
-        return reload
-    old_workers = set(list_haproxy_workers(balancer))
-
-    def stop_old_workers() -> None:
-        workers = set(list_haproxy_workers(balancer))
-        has_new_worker = bool(workers - old_workers)
-        if has_new_worker and workers & old_workers:
-            balancer.try_run("sh", "-c", 'kill -TERM "$@"', "sh", *(workers & old_workers))
-
-    return replace(reload, heal=stop_old_workers)
 
 
 def follow_sessions(connects: Sequence[Connect], reloaded_at: float, watched_until: float) -> Sessions:

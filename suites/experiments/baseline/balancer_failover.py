@@ -94,7 +94,12 @@ class Takeovers:
     watched: float  # seconds that the VIP was watched after the return
 
 
-@experiment(seconds=29, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER], under_load=True)
+@experiment(
+    seconds=29,
+    faults=[vip_faults.host_killed, vip_faults.haproxy_frozen],
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER],
+    under_load=True,
+)
 def fail_over_each_balancer(stage: Stage) -> Takeovers:
     """Kill the VIP's holder under load and watch its return, then freeze HAProxy on each holder in turn."""
     vip = stage.vip

@@ -41,7 +41,7 @@ class EntryPorts:
     plugins: PortSurvey
 
 
-@experiment(seconds=12, symptoms=[Symptom.CONNECTIONS_SERVED])
+@experiment(seconds=12, faults=[ports_closed, killed], symptoms=[Symptom.CONNECTIONS_SERVED])
 def try_ports_without_each_broker(stage: Stage) -> EntryPorts:
     """Try every port of the entry point without a fault, and then while each broker is down."""
     workload = stage.workload()

@@ -147,6 +147,7 @@ def _describe_imbalance(
 
 @experiment(
     seconds=6,
+    faults=[],
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN, Symptom.OPEN_ENDPOINTS],
 )
 def inspect_healthy_stack(stage: Stage) -> HealthyStack:

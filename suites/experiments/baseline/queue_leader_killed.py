@@ -127,6 +127,7 @@ class LeaderKills:
 
 @experiment(
     seconds=28,
+    faults=[killed],
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED],
     under_load=True,
     companion=LEADER_KILL,

@@ -61,7 +61,7 @@ class Reconnections:
     delivered_again_after: float
 
 
-@experiment(seconds=25)
+@experiment(seconds=25, faults=[killed])
 def kill_broker_of_clients(stage: Stage) -> Reconnections:
     """Kill a broker that serves a consumer, and a publisher for each method of connecting."""
     keeper, victim, third, *_ = stage.cluster.nodes

@@ -94,7 +94,7 @@ class UnsafeClients:
     unroutable: UnroutableResult
 
 
-@experiment(seconds=22)
+@experiment(seconds=22, faults=[frozen, killed])
 def kill_broker_of_unsafe_clients(stage: Stage) -> UnsafeClients:
     """Freeze the clients' broker until messages are in transit, then kill it, and count what arrives."""
     keeper, victim, *_ = stage.cluster.nodes

@@ -108,7 +108,27 @@ class RolloutAndRollback:
     restored: StateComparison | None
 
 
-@experiment(seconds=150, under_load=True)
+def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
+    """Keep a member that has exited from restarting while it gets its files, and heal by starting it."""
+    is_stopped = False
+
+    def keep_down() -> None:
+        nonlocal is_stopped
+        member.stop_service()
+        is_stopped = True
+
+    def is_down() -> bool:
+        return is_stopped and member.state() != ServiceState.RUNNING
+
+    title = f"{member} started after it had exited"
+    return replace(stop, title=title, inject=keep_down, in_effect=is_down)
+
+
+@experiment(
+    seconds=150,
+    faults=[drained_and_stopped, proxy_stopped, _kept_down, haproxy_reloaded, keepalived_reloaded, together],
+    under_load=True,
+)
 def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
     """Roll the tested files out under load, roll them back, and compare each end state with a fresh boot."""
     rollout = get_rollout(stage)
@@ -251,22 +271,6 @@ def _reload(stage: Stage, balancer: Balancer, programs: Sequence[str]) -> None:
             faults.append(keepalived_reloaded(balancer))
     with stage.chaos.inject(together(*faults)):
         pass  # a reload is complete once it is in effect
-
-
-def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
-    """Keep a member that has exited from restarting while it gets its files, and heal by starting it."""
-    is_stopped = False
-
-    def keep_down() -> None:
-        nonlocal is_stopped
-        member.stop_service()
-        is_stopped = True
-
-    def is_down() -> bool:
-        return is_stopped and member.state() != ServiceState.RUNNING
-
-    title = f"{member} started after it had exited"
-    return replace(stop, title=title, inject=keep_down, in_effect=is_down)
 
 
 def _import_definitions(stage: Stage, release: Release) -> None:

@@ -67,7 +67,7 @@ class RestartAfterDiscLoss:
     remaining: dict[str, int | None]  # messages by queue after the restart; None if the queue no longer exists
 
 
-@experiment(seconds=90)
+@experiment(seconds=90, faults=[killed, stopped_whole])
 def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
     """Kill a disc node and fill a new queue without it. Then stop the other nodes, and start a RAM node first."""
     cluster = stage.cluster
@@ -132,7 +132,7 @@ class TypeChange:
     remaining: dict[str, int | None]  # by queue, after it; None if the queue no longer exists
 
 
-@experiment(seconds=60)
+@experiment(seconds=60, faults=[type_changed])
 def change_ram_node_to_disc_and_back(stage: Stage) -> TypeChange:
     cluster = stage.cluster
     node = list_nodes_of_type(cluster, RAM)[0]

@@ -66,7 +66,39 @@ class RefusedJoins:
     misspelt: CommandResult  # join_cluster with that name
 
 
-@experiment(seconds=85)
+def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
+    """Make the cookie file readable by other users and kill the broker, so that it cannot restart."""
+
+    def read_owner_and_mode() -> list[str]:
+        return node.run("stat", "-c", "%u %a", COOKIE).split()
+
+    owner, _ = read_owner_and_mode()
+
+    def inject() -> None:
+        _set_cookie_permissions(node, owner, WORLD_READABLE)
+        node.run("pkill", "-KILL", "-x", "beam.smp")
+
+    def is_away() -> bool:
+        if read_owner_and_mode() != [owner, WORLD_READABLE]:
+            return False
+        return not any(node.name in peer.running_peers() for peer in cluster.others(node))
+
+    def is_back() -> bool:
+        all_nodes = {member.name for member in cluster.nodes}
+        return all(member.running_peers() == all_nodes for member in cluster.nodes)
+
+    return Fault(
+        title=f"the cookie file of {node} readable by others",
+        inject=inject,
+        heal=lambda: _set_cookie_permissions(node, owner, OWNER_ONLY),
+        in_effect=is_away,
+        is_gone=is_back,
+        within=seconds(20),
+        targets=(node.service,),
+    )
+
+
+@experiment(seconds=85, faults=[app_stopped, _expose_cookie_file])
 def misconfigure_cookie_and_host_names(stage: Stage) -> RefusedJoins:
     """Make each mistake in turn under load, and record the response."""
     keeper, third, *_, victim = stage.cluster.nodes
@@ -134,35 +166,3 @@ def _await_cookie_error(node: Node, since: float, why: str) -> str:
 def _set_cookie_permissions(node: Node, owner: str, mode: str) -> None:
     """Set the cookie file's owner and mode. It is restricted first, so both owners never have access at once."""
     node.run("sh", "-ec", f"chmod 400 {COOKIE}; chown {owner} {COOKIE}; chmod {mode} {COOKIE}", user="root")
-
-
-def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
-    """Make the cookie file readable by other users and kill the broker, so that it cannot restart."""
-
-    def read_owner_and_mode() -> list[str]:
-        return node.run("stat", "-c", "%u %a", COOKIE).split()
-
-    owner, _ = read_owner_and_mode()
-
-    def inject() -> None:
-        _set_cookie_permissions(node, owner, WORLD_READABLE)
-        node.run("pkill", "-KILL", "-x", "beam.smp")
-
-    def is_away() -> bool:
-        if read_owner_and_mode() != [owner, WORLD_READABLE]:
-            return False
-        return not any(node.name in peer.running_peers() for peer in cluster.others(node))
-
-    def is_back() -> bool:
-        all_nodes = {member.name for member in cluster.nodes}
-        return all(member.running_peers() == all_nodes for member in cluster.nodes)
-
-    return Fault(
-        title=f"the cookie file of {node} readable by others",
-        inject=inject,
-        heal=lambda: _set_cookie_permissions(node, owner, OWNER_ONLY),
-        in_effect=is_away,
-        is_gone=is_back,
-        within=seconds(20),
-        targets=(node.service,),
-    )

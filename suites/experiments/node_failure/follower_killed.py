@@ -59,7 +59,7 @@ class FollowerKilled:
     measurements: list[Throughput]
 
 
-@experiment(seconds=20)
+@experiment(seconds=20, faults=[killed])
 def a_followers_node_is_killed(stage: Stage) -> FollowerKilled:
     """Measure the throughput of each type of queue, then kill and restart a follower under load."""
     home, other, *_, victim = stage.cluster.nodes

@@ -124,7 +124,7 @@ def get_victim(cluster: Cluster) -> Node:
     return cluster.nodes[1]
 
 
-@experiment(seconds=34, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
+@experiment(seconds=34, faults=[killed], symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
 def kill_leader_node(stage: Stage) -> LeaderKilled:
     """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
     kill = killed(stage.cluster, get_victim(stage.cluster))

@@ -91,7 +91,30 @@ class KillRecord:
     down_at: float = dataclasses.field(init=False)
 
 
-@experiment(seconds=28)
+def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, kill: KillRecord) -> Fault:
+    """Publish one message to each of two queues, and kill the node as soon as both are confirmed.
+
+    The time at which the node was down is recorded in ``kill``.
+    """
+
+    def inject() -> None:
+        for queue in SINGLE_MESSAGE_QUEUES:
+            workload.publish(queue, stream=f"one.{queue}", limit=1)
+        await_match(
+            lambda: [read_counter(workload, f"one.{queue}", "confirmed") for queue in SINGLE_MESSAGE_QUEUES],
+            lambda confirmed: all(count == 1 for count in confirmed),
+            what="one confirm from each queue",
+            within=seconds(10),
+            every=0.005,
+        )
+        victim.kill()
+        kill.down_at = clock.now()
+
+    fault = killed(cluster, victim)
+    return dataclasses.replace(fault, title=f"{fault.title} right after a confirm", inject=inject)
+
+
+@experiment(seconds=28, faults=[_kill_after_confirm, killed])
 def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
     """Bring messages into each state, kill their queues' leader, and observe what the new leaders deliver."""
     cluster = stage.cluster
@@ -167,7 +190,7 @@ class AppStopped:
     unreplicated: UnreplicatedQueues
 
 
-@experiment(seconds=13)
+@experiment(seconds=13, faults=[app_stopped])
 def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
     """Run ``stop_app`` on the leader's node, which also hosts unreplicated queues and an unacknowledged batch."""
     cluster = stage.cluster
@@ -254,29 +277,6 @@ def _consume_remaining(workload: Workload) -> tuple[int, ...]:
         within=seconds(20),
         error=InvariantNotUpheld,
     )
-
-
-def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, kill: KillRecord) -> Fault:
-    """Publish one message to each of two queues, and kill the node as soon as both are confirmed.
-
-    The time at which the node was down is recorded in ``kill``.
-    """
-
-    def inject() -> None:
-        for queue in SINGLE_MESSAGE_QUEUES:
-            workload.publish(queue, stream=f"one.{queue}", limit=1)
-        await_match(
-            lambda: [read_counter(workload, f"one.{queue}", "confirmed") for queue in SINGLE_MESSAGE_QUEUES],
-            lambda confirmed: all(count == 1 for count in confirmed),
-            what="one confirm from each queue",
-            within=seconds(10),
-            every=0.005,
-        )
-        victim.kill()
-        kill.down_at = clock.now()
-
-    fault = killed(cluster, victim)
-    return dataclasses.replace(fault, title=f"{fault.title} right after a confirm", inject=inject)
 
 
 def _find_last_single_confirm(stage: Stage) -> float:

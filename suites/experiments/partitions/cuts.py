@@ -59,7 +59,7 @@ class Isolation:
         return self.history.without_waits_of("pinned", "c.pinned")
 
 
-@experiment(seconds=24, under_load=True)
+@experiment(seconds=24, faults=[isolated], under_load=True)
 def isolate_broker_silently(stage: Stage) -> Isolation:
     """Isolate a broker silently. Publishers wait for their confirms until the cut is detected (1.25 tick times).
 

@@ -72,7 +72,7 @@ class IsolatedBackend:
         return self.history.without_waits_of("pinned", "c.pinned")
 
 
-@experiment(seconds=13, under_load=True)
+@experiment(seconds=13, faults=[isolated], under_load=True)
 def isolate_metadata_leader_silently(stage: Stage) -> IsolatedBackend:
     return isolate_backend(stage, "leader", silently=True)
 

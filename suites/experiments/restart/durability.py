@@ -98,7 +98,7 @@ class Durability:
         return check(name, delivered == SURVIVING_MESSAGES, reason)
 
 
-@experiment(seconds=27, symptoms=[Symptom.CLUSTER_FORMATION])
+@experiment(seconds=27, faults=[stopped_at_once], symptoms=[Symptom.CLUSTER_FORMATION])
 def restart_all_nodes_at_once(stage: Stage) -> Durability:
     """Stop all brokers gracefully at the same moment, and start them again."""
     first = stage.cluster.nodes[0]

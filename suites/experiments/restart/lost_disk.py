@@ -53,37 +53,6 @@ class LostDisk:
     left_after: dict[str, int | None]  # messages by queue after a new broker has replaced the lost one
 
 
-@experiment(seconds=90)
-def lose_disk_of_last_stopped_node(stage: Stage) -> LostDisk:
-    """Fill a mirrored and an unreplicated queue on one broker, lose its disk, and count what is left."""
-    cluster = stage.cluster
-    first, second, lost = cluster.nodes
-    queues = stage.mirrored(MIRRORED, home=lost), cluster.declare(PLAIN, home=lost)
-    workload = stage.workload(*queues, quiet_clients=False)
-    workload.prepare()
-    stage.expect_loss(PLAIN, reason="their only replica was on the lost disk")
-    confirmed = stage.fill_queues(workload, queues, MESSAGES)
-    led_before = cluster.replicas(MIRRORED).leader
-    survivor_state = SurvivorState()
-
-    first.flush_metadata()
-    second.flush_metadata()
-    with stage.chaos.inject(_lose_last_broker(cluster, (first, second), lost, survivor_state)):
-        pass  # the heal is the recovery under test
-    cluster.await_synced(MIRRORED, copies=3)
-    left = {queue: cluster.count_remaining(queue, first) for queue in queues}
-    workload.read_back(left)
-    survivors = frozenset({first.name, second.name})
-    return LostDisk(
-        lost=lost.name,
-        survivors=survivors,
-        confirmed=confirmed,
-        led_before=led_before,
-        survivor_state=survivor_state,
-        left_after=left,
-    )
-
-
 def _lose_last_broker(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, state: SurvivorState) -> Fault:
     """Kill the brokers in turn and wipe the last one's disk.
 
@@ -122,6 +91,37 @@ def _lose_last_broker(cluster: Cluster, survivors: tuple[Node, Node], lost: Node
 
     title = f"every broker killed one after the other, and the disk of {lost} lost"
     return replace(killed_whole(cluster), title=title, inject=inject, heal=heal)
+
+
+@experiment(seconds=90, faults=[_lose_last_broker, killed_whole])
+def lose_disk_of_last_stopped_node(stage: Stage) -> LostDisk:
+    """Fill a mirrored and an unreplicated queue on one broker, lose its disk, and count what is left."""
+    cluster = stage.cluster
+    first, second, lost = cluster.nodes
+    queues = stage.mirrored(MIRRORED, home=lost), cluster.declare(PLAIN, home=lost)
+    workload = stage.workload(*queues, quiet_clients=False)
+    workload.prepare()
+    stage.expect_loss(PLAIN, reason="their only replica was on the lost disk")
+    confirmed = stage.fill_queues(workload, queues, MESSAGES)
+    led_before = cluster.replicas(MIRRORED).leader
+    survivor_state = SurvivorState()
+
+    first.flush_metadata()
+    second.flush_metadata()
+    with stage.chaos.inject(_lose_last_broker(cluster, (first, second), lost, survivor_state)):
+        pass  # the heal is the recovery under test
+    cluster.await_synced(MIRRORED, copies=3)
+    left = {queue: cluster.count_remaining(queue, first) for queue in queues}
+    workload.read_back(left)
+    survivors = frozenset({first.name, second.name})
+    return LostDisk(
+        lost=lost.name,
+        survivors=survivors,
+        confirmed=confirmed,
+        led_before=led_before,
+        survivor_state=survivor_state,
+        left_after=left,
+    )
 
 
 def _await_seen_down(node: Node, by: tuple[Node, ...]) -> None:

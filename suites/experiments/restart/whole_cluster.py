@@ -110,7 +110,7 @@ def _observe_restart(stage: Stage, *, transient: int, sudden: bool) -> Steps[Clu
     return ClusterRestart(history=workload.history, left=left, expected=expected, healthy_after=healthy_after)
 
 
-@experiment(seconds=21, symptoms=[Symptom.CLUSTER_FORMATION])
+@experiment(seconds=21, faults=[killed_whole], symptoms=[Symptom.CLUSTER_FORMATION])
 def kill_all_nodes(stage: Stage) -> ClusterRestart:
     """Kill every broker at once under load, and start them again."""
     return restart_under_load(stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True)
@@ -196,7 +196,7 @@ class OrderedRestart:
     name: ClusterName
 
 
-@experiment(seconds=41, symptoms=[Symptom.CLUSTER_FORMATION])
+@experiment(seconds=41, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])
 def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     """Restart in the documented order. If metadata needs a majority, do not wait for the first broker to run."""
     cluster = stage.cluster
@@ -300,7 +300,17 @@ class OneAlone:
     healthy_after: float
 
 
-@experiment(seconds=27, symptoms=[Symptom.CLUSTER_FORMATION])
+def _kill_all(cluster: Cluster, first: Node) -> Fault:
+    """Kill every broker. One is killed before the others, so it cannot start without them."""
+
+    def inject() -> None:
+        first.kill()
+        cluster.at_once(Node.kill, cluster.others(first))
+
+    return replace(killed_whole(cluster), title=f"every broker killed, {first} first", inject=inject)
+
+
+@experiment(seconds=27, faults=[_kill_all, killed_whole], symptoms=[Symptom.CLUSTER_FORMATION])
 def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
     """Kill every broker, and start the first one alone. The heal starts the others."""
     first, *others = stage.cluster.nodes
@@ -313,13 +323,3 @@ def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
             wait = watch_waiting(first, started_at, stage.series)
         healthy_after = seconds_since_heal(stage.events)
     return OneAlone(history=workload.history, peer_wait=wait, healthy_after=healthy_after)
-
-
-def _kill_all(cluster: Cluster, first: Node) -> Fault:
-    """Kill every broker. One is killed before the others, so it cannot start without them."""
-
-    def inject() -> None:
-        first.kill()
-        cluster.at_once(Node.kill, cluster.others(first))
-
-    return replace(killed_whole(cluster), title=f"every broker killed, {first} first", inject=inject)

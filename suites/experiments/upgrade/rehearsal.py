@@ -33,6 +33,7 @@ from pytest_rmqha.base.waiting import is_timeout
 from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.execution.failure_causes import add_diagnosis
 from pytest_rmqha.execution.overload import explain_overload
+from pytest_rmqha.faults.upgrade import changed_for_good
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.size import extend_for_queues
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
@@ -62,7 +63,7 @@ NO_RESTORE = "the way back: the rehearsal runs upgrade.sh without --full-backup 
 WORKED_AROUND = "where it could, the copy left out what stops the upgrade, in order to rehearse the later steps"
 
 
-@experiment(seconds=180)
+@experiment(seconds=180, faults=[changed_for_good])
 def rehearse_upgrade(stage: Stage) -> Rehearsal:
     """Upgrade the stack step by step, and ask each version what the applications will ask."""
     control = get_upgrade(stage)

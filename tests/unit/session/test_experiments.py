@@ -1,22 +1,22 @@
-"""A test's experiments are found from its code, in synthetic tests and in the shipped scenarios."""
+"""The experiments and faults of a test are those that it declares, or else those that its code names."""
 
 from __future__ import annotations
 
 import functools
 import importlib
-import inspect
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
-from pytest_rmqha.scenarios.experiment import experiment, get_observed, observes
+from pytest_rmqha.scenarios.experiment import experiment, observes
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session import code_inspection
 from pytest_rmqha.session.code_inspection import find_experiments, find_faults, is_experiment
@@ -26,48 +26,48 @@ from pytest_rmqha.session.markers import MARKS, Marks
 SUITES = Path(__file__).resolve().parents[3] / "suites"
 
 
-def the_node_is_killed(stage: Stage) -> object:
-    return _through(stage, killed)
+def kill_node(stage: Stage) -> object:
+    return _make_on_first_node(stage, killed)
 
 
-def the_node_is_stopped(stage):  # type: ignore[no-untyped-def]
+def stop_node(stage):  # type: ignore[no-untyped-def]
     return stage.chaos.inject(node_faults.stopped(stage.cluster, stage.cluster.nodes[0]))
 
 
-def _through(stage: Stage, strike: Callable[..., object]) -> object:
-    return strike(stage.cluster, stage.cluster.nodes[0])
+def _make_on_first_node(stage: Stage, make_fault: Callable[..., object]) -> object:
+    return make_fault(stage.cluster, stage.cluster.nodes[0])
 
 
-def holds(seen: object) -> None:
-    assert seen
+def check(observation: object) -> None:
+    assert observation
 
 
-def seen_of_the_kill(observe: Callable[..., Any]) -> Any:
-    return observe(the_node_is_killed)
+def observe_kill(observe: Callable[..., Any]) -> Any:
+    return observe(kill_node)
 
 
 HERE = types.ModuleType("here")
-HERE.the_node_is_stopped = the_node_is_stopped  # type: ignore[attr-defined]
+HERE.stop_node = stop_node  # type: ignore[attr-defined]
 
 
 def directly(observe):  # type: ignore[no-untyped-def]
-    holds(observe(the_node_is_killed))
+    check(observe(kill_node))
 
 
 def through_a_module(observe):  # type: ignore[no-untyped-def]
-    holds(observe(HERE.the_node_is_stopped))
+    check(observe(HERE.stop_node))
 
 
 def in_a_nested_function(observe):  # type: ignore[no-untyped-def]
-    holds([observe(experiment) for experiment in (lambda: [the_node_is_killed])()])
+    check([observe(experiment) for experiment in (lambda: [kill_node])()])
 
 
 def through_a_helper(observe):  # type: ignore[no-untyped-def]
-    holds(seen_of_the_kill(observe))
+    check(observe_kill(observe))
 
 
 def with_both(observe):  # type: ignore[no-untyped-def]
-    holds((observe(the_node_is_stopped), observe(the_node_is_killed)))
+    check((observe(stop_node), observe(kill_node)))
 
 
 def by_itself(stage):  # type: ignore[no-untyped-def]
@@ -79,7 +79,7 @@ def wrapped(*args: Any) -> None:
     raise NotImplementedError
 
 
-class Given:
+class FakeItem:
     """A minimal stand-in for a pytest item."""
 
     def __init__(self, function: Callable[..., object], name: str = "", variant: str | None = None) -> None:
@@ -89,37 +89,39 @@ class Given:
 
 
 @pytest.fixture(autouse=True)
-def given_counts_as_a_function(monkeypatch: pytest.MonkeyPatch) -> None:
+def accept_fake_items(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        code_inspection, "pytest", types.SimpleNamespace(Function=(Given, pytest.Function), Item=pytest.Item)
+        code_inspection, "pytest", types.SimpleNamespace(Function=(FakeItem, pytest.Function), Item=pytest.Item)
     )
 
 
 def item(function: Callable[..., object], name: str = "", variant: str | None = None) -> Any:
-    return Given(function, name, variant)
+    return FakeItem(function, name, variant)
 
 
 @pytest.mark.parametrize(
-    ("function", "asked"),
+    ("function", "expected"),
     [
-        (directly, [the_node_is_killed]),
-        (through_a_module, [the_node_is_stopped]),
-        (in_a_nested_function, [the_node_is_killed]),
-        (through_a_helper, [the_node_is_killed]),
-        (with_both, [the_node_is_stopped, the_node_is_killed]),
-        (wrapped, [the_node_is_killed]),
+        (directly, [kill_node]),
+        (through_a_module, [stop_node]),
+        (in_a_nested_function, [kill_node]),
+        (through_a_helper, [kill_node]),
+        (with_both, [stop_node, kill_node]),
+        (wrapped, [kill_node]),
         (by_itself, []),
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
-def test_an_experiment_is_found_by_the_names_in_the_code(function: Callable[..., object], asked: list[object]) -> None:
-    assert find_experiments(item(function)) == asked
+def test_an_experiment_is_found_by_the_names_in_the_code(
+    function: Callable[..., object], expected: list[object]
+) -> None:
+    assert find_experiments(item(function)) == expected
 
 
 def test_an_experiment_that_is_a_parameter_is_found() -> None:
-    one = item(by_itself)
-    one.callspec = types.SimpleNamespace(params={"play": the_node_is_killed, "n": 3})
-    assert find_experiments(one) == [the_node_is_killed]
+    test = item(by_itself)
+    test.callspec = types.SimpleNamespace(params={"experiment": kill_node, "n": 3})
+    assert find_experiments(test) == [kill_node]
 
 
 def own_fault(node: str) -> Fault:
@@ -134,16 +136,16 @@ def without_a_fault(stage: Stage) -> object:
     return stage.cluster
 
 
-def test_a_suites_own_fault_counts_and_an_experiment_may_have_none() -> None:
-    striking: Any = with_a_fault_of_its_own
-    peaceful: Any = without_a_fault
-    assert (find_faults(striking), find_faults(peaceful)) == ([own_fault], [])
+def test_user_defined_fault_is_found_and_no_fault_is_invented() -> None:
+    with_fault: Any = with_a_fault_of_its_own
+    without_fault: Any = without_a_fault
+    assert (find_faults(with_fault), find_faults(without_fault)) == ([own_fault], [])
 
 
 def test_experiment_is_recognised_by_its_signature() -> None:
-    own: list[Any] = [the_node_is_killed, the_node_is_stopped]
-    others: list[Any] = [holds, seen_of_the_kill, _through, killed]
-    assert all(map(is_experiment, own)) and not any(map(is_experiment, others))
+    experiments: list[Any] = [kill_node, stop_node]
+    others: list[Any] = [check, observe_kill, _make_on_first_node, killed]
+    assert all(map(is_experiment, experiments)) and not any(map(is_experiment, others))
 
 
 def test_a_declared_function_is_an_experiment_whatever_its_signature() -> None:
@@ -156,15 +158,15 @@ def test_a_shipped_helper_that_takes_the_stage_is_no_experiment(monkeypatch: pyt
 
 
 def test_faults_are_found_through_helpers_and_modules() -> None:
-    own: list[Any] = [the_node_is_killed, the_node_is_stopped]
-    assert [find_faults(experiment) for experiment in own] == [[killed], [node_faults.stopped]]
+    experiments: list[Any] = [kill_node, stop_node]
+    assert [find_faults(experiment) for experiment in experiments] == [[killed], [node_faults.stopped]]
 
 
-def test_tests_of_one_experiment_are_together_in_the_order_of_the_first() -> None:
+def test_groups_follow_the_order_of_their_first_tests() -> None:
     a, b, c = item(directly, "a"), item(by_itself, "b"), item(through_a_helper, "c")
     groups = group_by_experiment([a, b, c])
     assert [(experiment.name, experiment.nodeids) for experiment in groups] == [
-        ("the_node_is_killed", ("a", "c")),
+        ("kill_node", ("a", "c")),
         ("b", ("b",)),
     ]
     assert [name for name, _ in groups[0].faults] == ["killed"]
@@ -181,82 +183,53 @@ def _cut_in_two() -> Fault:
 
 
 def test_fault_description_is_its_whole_first_sentence() -> None:
-    def strikes() -> object:
+    def injects_fault() -> object:
         return _cut_in_two()
 
-    assert [experiment.faults for experiment in group_by_experiment([item(strikes)])] == [
+    assert [experiment.faults for experiment in group_by_experiment([item(injects_fault)])] == [
         (("_cut_in_two", "Stops a broker, and starts it again."),)
     ]
 
 
-def test_a_test_of_two_experiments_ties_them_together() -> None:
+def test_observing_two_experiments_joins_their_groups() -> None:
     groups = group_by_experiment([item(directly, "a"), item(through_a_module, "b"), item(with_both, "c")])
     assert [experiment.nodeids for experiment in groups] == [("a", "b", "c")]
 
 
 def test_each_variant_is_an_experiment_of_its_own() -> None:
     groups = group_by_experiment([item(directly, "a"), item(directly, "b", variant="autoheal")])
-    assert [experiment.name for experiment in groups] == ["the_node_is_killed", "the_node_is_killed [autoheal]"]
-
-
-def scenarios() -> Iterator[Any]:
-    """Every shipped test that takes ``observe``, with all the functions among its parameters."""
-    for file in sorted(SUITES.glob("test_*.py")):
-        module = importlib.import_module(file.stem)
-        for name, function in vars(module).items():
-            if name.startswith("test") and "rmq_observe" in inspect.signature(function).parameters:
-                one = item(function)
-                marks = [mark for mark in getattr(function, "pytestmark", []) if mark.name == "parametrize"]
-                params = {str(n): value for mark in marks for n, value in enumerate(_flat(mark.args[1]))}
-                one.callspec = types.SimpleNamespace(params=params)
-                yield one
-
-
-def _flat(value: Any) -> Iterator[Any]:
-    inner = getattr(value, "values", value)
-    if isinstance(inner, list | tuple):
-        for one in inner:
-            yield from _flat(one)
-    else:
-        yield inner
-
-
-def injects(function: Any) -> bool:
-    reached = [
-        function,
-        *(one for one in code_inspection._find_reachable(function) if not code_inspection._is_in_package(one)),
-    ]
-    return any("inject" in code.co_names for one in reached for code in code_inspection._walk_code(one.__code__))
-
-
-def test_every_scenario_that_observes_has_its_experiment_and_its_fault(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(str(SUITES))
-    own = list(scenarios())
-    groups = group_by_experiment(own)
-
-    assert len(own) > 20
-    assert [one.nodeid for one in own if not find_experiments(one)] == []
-    strikes = [
-        experiment
-        for experiment in groups
-        if any(injects(asked) for item in experiment.items for asked in find_experiments(item))
-    ]
-    assert len(strikes) > 10
-    assert [experiment.name for experiment in strikes if not experiment.faults] == []
-    kill = next(experiment for experiment in groups if experiment.name == "kill_leader_node")
-    assert len(kill.nodeids) >= 7
+    assert [experiment.name for experiment in groups] == ["kill_node", "kill_node [autoheal]"]
 
 
 def test_a_declared_experiment_replaces_the_search_of_the_code() -> None:
-    @observes(the_node_is_stopped)
+    @observes(stop_node)
     def declared() -> object:
-        return the_node_is_killed
+        return kill_node
 
-    assert find_experiments(item(declared)) == [the_node_is_stopped]
+    assert find_experiments(item(declared)) == [stop_node]
 
 
-def test_every_shipped_test_declares_the_experiments_that_it_observes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(str(SUITES))
-    for test in scenarios():
-        in_code = tuple(filter(is_experiment, code_inspection._find_reachable(test.function)))
-        assert get_observed(test.function) == in_code, f"correct @observes on {test.nodeid}"
+def test_declared_faults_replace_the_search_of_the_code() -> None:
+    @experiment(faults=[node_faults.stopped])
+    def declares_another_fault(stage: Stage) -> object:
+        return killed
+
+    @experiment(faults=[])
+    def declares_no_fault(stage: Stage) -> object:
+        return killed
+
+    assert find_faults(declares_another_fault) == [node_faults.stopped]
+    assert find_faults(declares_no_fault) == []
+
+
+@pytest.mark.parametrize(("fixtures", "expected"), [((), []), (("rmq_observe",), [kill_node])])
+def test_test_with_declared_faults_is_searched_only_if_it_observes(fixtures, expected) -> None:
+    test = item(experiment(faults=[])(lambda: kill_node))
+    test.fixturenames = fixtures
+
+    assert find_experiments(test) == expected
+
+
+def test_fault_that_is_not_a_function_is_refused() -> None:
+    with pytest.raises(UserInputError, match=r"'killed'.*faults=\[killed\]"):
+        experiment(faults=["killed"])

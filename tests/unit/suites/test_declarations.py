@@ -1,0 +1,110 @@
+"""Every shipped test declares its experiments and faults, and the declarations agree with its code."""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+from collections.abc import Iterator
+from types import FunctionType, SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
+from pytest_rmqha.session import code_inspection
+from pytest_rmqha.session.code_inspection import find_experiments, find_faults, search_experiments, search_faults
+from tests.mutation.scenarios import SUITES
+
+
+@pytest.fixture
+def shipped_tests(monkeypatch) -> list[pytest.Function]:
+    monkeypatch.syspath_prepend(str(SUITES))
+    tests = []
+    for file in sorted(SUITES.glob("test_*.py")):
+        module = importlib.import_module(file.stem)
+        tests += [build_item(function) for name, function in vars(module).items() if name.startswith("test_")]
+    assert len(tests) > 100
+    return tests
+
+
+def build_item(function: FunctionType) -> pytest.Function:
+    """Return one stand-in for all the items of a test function. It has the parameters of each of them."""
+    parameters = []
+    for mark in getattr(function, "pytestmark", []):
+        if mark.name == "parametrize":
+            parameters += flatten(mark.args[1])
+    return Mock(
+        spec=pytest.Function,
+        function=function,
+        nodeid=f"{function.__module__}.py::{function.__name__}",
+        fixturenames=list(inspect.signature(function).parameters),
+        callspec=SimpleNamespace(params=dict(enumerate(parameters))),
+    )
+
+
+def flatten(value: object) -> Iterator[object]:
+    contents = getattr(value, "values", value)  # pytest.param keeps them there
+    if isinstance(contents, list | tuple):
+        for element in contents:
+            yield from flatten(element)
+    else:
+        yield contents
+
+
+def list_sources(tests: list[pytest.Function]) -> list[FunctionType]:
+    """Return the experiments, and the test functions that observe none."""
+    sources = []
+    for test in tests:
+        sources += find_experiments(test) or [test.function]
+    return list(dict.fromkeys(sources))
+
+
+def injects_fault(function: FunctionType) -> bool:
+    """Return whether the function or one of its helpers calls ``inject``."""
+    reachable = code_inspection._find_reachable(function)
+    helpers = [helper for helper in reachable if not code_inspection._is_in_package(helper)]
+    for caller in (function, *helpers):
+        if any("inject" in code.co_names for code in code_inspection._walk_code(caller.__code__)):
+            return True
+    return False
+
+
+def test_declared_experiments_are_those_in_the_code(shipped_tests):
+    for test in shipped_tests:
+        if "rmq_observe" in test.fixturenames:
+            in_code = tuple(search_experiments(test.function))
+            assert get_observed(test.function) == in_code, f"correct @observes on {test.nodeid}"
+            assert find_experiments(test), f"{test.nodeid} requests rmq_observe, but names no experiment"
+
+
+def test_declared_faults_are_those_in_the_code(shipped_tests):
+    for source in list_sources(shipped_tests):
+        in_code = search_faults(source)
+        names = ", ".join(fault.__name__ for fault in in_code)
+        remedy = f"write @experiment(faults=[{names}]) on {source.__module__}.{source.__name__}"
+        assert get_declaration(source).faults is not None, remedy
+        assert set(find_faults(source)) == set(in_code), remedy
+
+
+def test_experiment_that_injects_a_fault_declares_one(shipped_tests):
+    """The search finds only functions that are annotated to return a ``Fault``, so it could miss one too."""
+    experiments = [source for source in list_sources(shipped_tests) if code_inspection.is_experiment(source)]
+    injecting = [experiment for experiment in experiments if injects_fault(experiment)]
+
+    assert len(injecting) > 10
+    assert [experiment.__name__ for experiment in injecting if not find_faults(experiment)] == []
+
+
+def test_code_of_shipped_tests_is_never_searched(shipped_tests, monkeypatch):
+    searched = []
+
+    def record_search(function):
+        searched.append(function.__name__)
+        return []
+
+    monkeypatch.setattr(code_inspection, "_find_reachable", record_search)
+
+    for source in list_sources(shipped_tests):
+        find_faults(source)
+
+    assert searched == []

@@ -34,8 +34,8 @@ def list_files(folder: Path) -> dict[str, Path]:
     if not folder.is_dir():
         return {}
     files = {}
-    for path in _walk(folder, folder, depth=1):
-        files[path.relative_to(folder).as_posix()] = path
+    for name, path in _walk(folder, folder, parents=()):
+        files[name] = path
         if len(files) > MAX_FILES:
             raise _make_error(folder, f"more than {MAX_FILES} files")
     return files
@@ -47,16 +47,18 @@ def select_subfolder(files: Mapping[str, Path], subfolder: str) -> dict[str, Pat
     return {name.removeprefix(prefix): path for name, path in files.items() if name.startswith(prefix)}
 
 
-def _walk(top: Path, place: Path, depth: int) -> Iterator[Path]:
-    if depth > MAX_DEPTH:
+def _walk(top: Path, place: Path, parents: tuple[str, ...]) -> Iterator[tuple[str, Path]]:
+    """Yield the relative and the whole path of each file. ``parents`` are the names that lead from top to place."""
+    if len(parents) >= MAX_DEPTH:
         raise _make_error(top, f"sub-folders more than {MAX_DEPTH} levels deep: {place.relative_to(top)}")
     for path in sorted(place.iterdir()):
         if path.name.startswith("."):
             continue
+        names = (*parents, path.name)
         if path.is_dir():
-            yield from _walk(top, path, depth + 1)
+            yield from _walk(top, path, names)
         elif path.is_file() or (path.is_symlink() and not path.exists()):
-            yield path
+            yield "/".join(names), path
 
 
 def _make_error(folder: Path, why: str) -> UserInputError:
@@ -120,7 +122,7 @@ class Tree:
         for layer in self.layers:
             for name in sorted(layer, key=lambda name: name.count("/")):
                 # For /etc/rabbitmq/conf.d/*.conf, the file conf.d/a.conf splits into "conf.d" and "a.conf".
-                parts = PurePosixPath(name).parts
+                parts = name.split("/")
                 subfolder = "/".join(parts[:-depth])
                 target = "/".join((base, *parts[-depth:]))
                 is_eligible = subfolder in subfolders and name not in _NEVER_BY_PATTERN

@@ -24,6 +24,7 @@ from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.procedures.fix import patch
 from pytest_rmqha.procedures.fix.search import DEFAULT_ROUNDS
 from pytest_rmqha.procedures.fix.trials import Trial
@@ -140,8 +141,10 @@ def read_request(arguments: argparse.Namespace) -> Request:
         remedy = "name your deployment, or a configuration folder with --config"
         raise UserInputError("DEPLOYMENT", "nothing", "the files to correct", remedy)
 
-    settings = resolve_series(settings, declared_topology(settings, with_docker=False))
-    files = read_files(settings)
+    forget_deployments()
+    topology = declared_topology(settings, with_docker=False)
+    settings = resolve_series(settings, topology)
+    files = _load_valid_files(settings, topology)
     if arguments.plan:
         settings = replace(settings, plan=True)
     return Request(arguments=arguments, settings=settings, files=files, folder=files.deployment.folder.resolve())
@@ -149,7 +152,11 @@ def read_request(arguments: argparse.Namespace) -> Request:
 
 def read_files(settings: Settings) -> Configuration:
     forget_deployments()
-    files = load_configuration(settings, declared_topology(settings, with_docker=False))
+    return _load_valid_files(settings, declared_topology(settings, with_docker=False))
+
+
+def _load_valid_files(settings: Settings, topology: Topology) -> Configuration:
+    files = load_configuration(settings, topology)
     validate_files(files)
     return files
 

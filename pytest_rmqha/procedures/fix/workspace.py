@@ -7,6 +7,7 @@ import shutil
 import stat
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from pathlib import Path
 
 from pytest_rmqha.config.editing.changes import Change, MakeExecutable, NotEditable, Splice, decode
@@ -16,6 +17,7 @@ from pytest_rmqha.errors import UserInputError
 
 MAX_FILES = 50_000
 MAX_BYTES = 500 * 10**6
+KEPT_IMPORTS = 16
 
 
 @dataclass(frozen=True)
@@ -49,18 +51,19 @@ class Workspace:
         self.originals: dict[str, FileState] = {}
         """The user's version of each file that was ever changed."""
         self.revision: Revision = {}
-        self._read = read
-        self.files = read()
+        # A search often returns to an earlier revision. The argument serves only as the key.
+        self._import = lru_cache(KEPT_IMPORTS)(lambda _changed_files: read())
+        self.files = self._import(frozenset())
 
     def check_out(self, revision: Revision) -> None:
-        """Give the copy these files, and import it again. Raise UserInputError if they are unusable."""
+        """Give the copy these files, and import them. Raise UserInputError if they are unusable."""
         for name in revision:
             if name not in self.originals:
                 self.originals[name] = FileState.read(self.folder / name)
         for name, original in self.originals.items():
             revision.get(name, original).write(self.folder / name)
         self.revision = {name: state for name, state in revision.items() if state != self.originals[name]}
-        self.files = self._read()
+        self.files = self._import(frozenset(self.revision.items()))
 
     def apply(self, changes: Iterable[Change]) -> None:
         """Make changes that do not overlap. Raise NotEditable if one concerns a file that is not the user's."""

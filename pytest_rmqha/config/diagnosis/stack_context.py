@@ -160,7 +160,7 @@ class StackContext:
         for config in join_haproxy_configs(files):
             sections = read_sections(config, get_member(files).environment)
             directives += select_effective_lines(find_amqp_sections(sections, self.amqp_ports), sections)
-        return [directive.words for directive in directives if directive.words]
+        return [list(directive.words) for directive in directives if directive.words]
 
     @cached_property
     def expects_proxy(self) -> bool:

@@ -248,6 +248,7 @@ def list_tests(words: Sequence[str], section: Section) -> Iterator[tuple[list[st
     is_inverted = keywords[0] == "unless"
     for alternative in _split_alternatives(words[words.index(keywords[0]) + 1 :]):
         for term in _parse_terms(alternative):
+            tests: list[Sequence[str]]
             if isinstance(term, _InlineTerm):
                 tests = [term.test]
             else:

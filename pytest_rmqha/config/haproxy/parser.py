@@ -13,7 +13,7 @@ import itertools
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import NamedTuple
 
 from pytest_rmqha.config.source.comments import strip_haproxy_comment
@@ -208,11 +208,11 @@ def parse_duration(word: str) -> float | None:
 
 
 class SectionLine(NamedTuple):
-    """A line as it is written, and its words with variables expanded."""
+    """A line as it is written, and its words with variables expanded. It is cached, so ``words`` is read-only."""
 
     number: int
     text: str
-    words: list[str]
+    words: Sequence[str]
 
     def starts_with(self, *key: str) -> bool:
         return tuple(self.words[: len(key)]) == key
@@ -222,14 +222,14 @@ class Directive(NamedTuple):
     """The number and the expanded words of a line that applies to a section."""
 
     number: int
-    words: list[str]
+    words: Sequence[str]
 
 
 @dataclass(frozen=True)
 class BackendServer:
     """A ``server`` or ``server-template``. ``options`` starts with those of preceding ``default-server`` lines."""
 
-    words: list[str]
+    words: Sequence[str]
     address: str
     options: list[str]
     line: int
@@ -278,6 +278,13 @@ class Section:
     inherits: Section | None = None
     lines: list[SectionLine] = field(default_factory=list)
 
+    @cached_property
+    def _lines_by_keyword(self) -> Mapping[str, Sequence[SectionLine]]:
+        lines: dict[str, list[SectionLine]] = {}
+        for line in self.lines:
+            lines.setdefault(get_word(line.words, 0), []).append(line)
+        return lines
+
     def find_last(self, *key: str) -> Directive | None:
         """Return the last line that starts with ``key``, here or else in the inherited defaults."""
         directives = self.find_all(*key)
@@ -286,7 +293,8 @@ class Section:
     def find_all(self, *key: str) -> list[Directive]:
         """Return every line that starts with ``key``, inherited ones first."""
         inherited = self.inherits.find_all(*key) if self.inherits else []
-        own = [Directive(line.number, line.words) for line in self.lines if line.starts_with(*key)]
+        candidates = self._lines_by_keyword.get(key[0], ()) if key else self.lines
+        own = [Directive(line.number, line.words) for line in candidates if line.starts_with(*key)]
         return inherited + own
 
     def ancestors(self) -> Iterator[Section]:
@@ -355,20 +363,30 @@ def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None
     A section inherits from the defaults that it names with ``from``; a proxy otherwise inherits from the preceding
     defaults (HAProxy manual, 4). ``environment`` holds the variables that HAProxy is started with.
     """
-    variables = dict(environment or {})
+    variables = tuple((environment or {}).items())
     sections = [Section()]
     defaults: list[Section] = []
-    for number, text in enumerate(file.lines, 1):
-        words = expand_words(text, variables)
-        _set_variables(words, variables)
+    for line in _expand_lines(tuple(file.lines), variables):
+        words = line.words
         if words and _HEADING.fullmatch(words[0]):
             name = words[1] if len(words) > 1 and words[1] != "from" else ""
             section = Section(kind=words[0], name=name, inherits=_find_defaults(words, defaults))
             sections.append(section)
             if section.kind == "defaults":
                 defaults.append(section)
-        sections[-1].lines.append(SectionLine(number, text, words))
+        sections[-1].lines.append(line)
     return sections
+
+
+@lru_cache(maxsize=16)  # the importers, the rules and the edits all ask for the same files
+def _expand_lines(texts: tuple[str, ...], environment: tuple[tuple[str, str], ...]) -> tuple[SectionLine, ...]:
+    variables = dict(environment)
+    lines = []
+    for number, text in enumerate(texts, 1):
+        words = expand_words(text, variables)
+        _set_variables(words, variables)
+        lines.append(SectionLine(number, text, words))
+    return tuple(lines)
 
 
 def _find_defaults(heading: Sequence[str], earlier_defaults: Sequence[Section]) -> Section | None:

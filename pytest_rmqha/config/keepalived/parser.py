@@ -16,6 +16,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 
 from pytest_rmqha.config.source.comments import strip_keepalived_comment
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
@@ -82,19 +83,19 @@ class Statement:
         return self.block[1:]
 
 
-@dataclass
+@dataclass(frozen=True)
 class LoadedFiles:
     """The files and lines that keepalived reads, in order."""
 
-    files: list[ConfigFile] = field(default_factory=list)
-    lines: list[ReadLine] = field(default_factory=list)
-    unparsed: list[ReadLine] = field(default_factory=list)
+    files: tuple[ConfigFile, ...]
+    lines: tuple[ReadLine, ...]
+    unparsed: tuple[ReadLine, ...]
     """The lines that could not be parsed."""
-    skipped: list[tuple[ReadLine, str]] = field(default_factory=list)
+    skipped: tuple[tuple[ReadLine, str], ...]
     """The includes that keepalived ignores, each with the reason."""
-    unavailable_includes: list[ReadLine] = field(default_factory=list)
+    unavailable_includes: tuple[ReadLine, ...]
     """The includes of files that are not in the folder, but may be in the image."""
-    included: list[tuple[ReadLine, str]] = field(default_factory=list)
+    included: tuple[tuple[ReadLine, str], ...]
     """Each include, with a path that it names."""
 
     @property
@@ -108,11 +109,23 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> LoadedFiles:
 
     ``@host`` conditions are compared with the short name ``host``. Without a host, all of them match.
     """
+    return _read(tuple(files), host)
+
+
+@lru_cache(maxsize=32)  # the importers, the rules and the edits all ask for the same files
+def _read(files: tuple[ConfigFile, ...], host: str | None) -> LoadedFiles:
     parameters = {"_INSTANCE": host} if host else {}  # keepalived predefines this parameter
     reader = _IncludeReader({file.target: file for file in files}, host, parameters)
     if main := find_file(files, "keepalived.conf"):
         reader.read(main)
-    return reader.result
+    return LoadedFiles(
+        files=tuple(reader.files),
+        lines=tuple(reader.lines),
+        unparsed=tuple(reader.unparsed),
+        skipped=tuple(reader.skipped),
+        unavailable_includes=tuple(reader.unavailable_includes),
+        included=tuple(reader.included),
+    )
 
 
 def find_expanded_paths(files: Sequence[ConfigFile], host: str = "") -> Iterator[tuple[ConfigFile, str]]:
@@ -141,18 +154,23 @@ def _list_possible_hosts(files: Sequence[ConfigFile]) -> list[str]:
 
 @dataclass
 class _IncludeReader:
-    """Collects the lines that apply to one host from a file and those that it includes."""
+    """Collects the lines that apply to one host from a file and those that it includes, for ``LoadedFiles``."""
 
     files_by_target: Mapping[str, ConfigFile]
     host: str | None
     parameters: dict[str, str]
-    result: LoadedFiles = field(default_factory=LoadedFiles)
+    files: list[ConfigFile] = field(default_factory=list)
+    lines: list[ReadLine] = field(default_factory=list)
+    unparsed: list[ReadLine] = field(default_factory=list)
+    skipped: list[tuple[ReadLine, str]] = field(default_factory=list)
+    unavailable_includes: list[ReadLine] = field(default_factory=list)
+    included: list[tuple[ReadLine, str]] = field(default_factory=list)
     continued_parameter: str | None = None
     """The parameter whose value continues on the next line."""
 
     def read(self, file: ConfigFile, depth: int = 0) -> None:
-        if file not in self.result.files:
-            self.result.files.append(file)
+        if file not in self.files:
+            self.files.append(file)
         for number, raw in enumerate(file.lines, 1):
             text = _strip_line(raw)
             if self.continued_parameter:
@@ -176,7 +194,7 @@ class _IncludeReader:
             self._define(name=definition[1], value=definition[2])
             return
         if text.startswith("~"):  # sequence blocks such as ~SEQ(...) are not evaluated
-            self.result.unparsed.append(line)
+            self.unparsed.append(line)
             return
 
         expanded = _PARAMETER.sub(self._get_parameter, text) if expansions < MAX_DEPTH else text
@@ -187,7 +205,7 @@ class _IncludeReader:
         elif include := KEEPALIVED_INCLUDE.fullmatch(text):
             self._include(ReadLine(line.file, line.number, text), include[1].strip("\"' \t"), depth)
         else:
-            self.result.lines.append(ReadLine(line.file, line.number, text))
+            self.lines.append(ReadLine(line.file, line.number, text))
 
     def _apply_condition(self, text: str) -> str | None:
         """Return the text without its ``@host`` condition, or None if it does not apply to this host."""
@@ -214,9 +232,9 @@ class _IncludeReader:
         except ValueError:
             paths = []
         if depth >= MAX_DEPTH or not paths:
-            self.result.unparsed.append(line)
+            self.unparsed.append(line)
             return
-        self.result.included += [(line, path) for path in paths if "$" not in path]
+        self.included += [(line, path) for path in paths if "$" not in path]
 
         files = []
         for path in paths:
@@ -226,16 +244,16 @@ class _IncludeReader:
         for file in files:
             if file.mode & _EXECUTABLE_BY_ANYONE:
                 reason = f"keepalived ignores {file.target} because it is executable; run chmod -x {file.name}"
-                self.result.skipped.append((line, reason))
+                self.skipped.append((line, reason))
             else:
                 self.read(file, depth + 1)
 
     def _record_missing_include(self, line: ReadLine, pattern: str) -> None:
         may_be_in_image = pattern.startswith("/") and not WILDCARD.search(pattern)
         if may_be_in_image:
-            self.result.unavailable_includes.append(line)
+            self.unavailable_includes.append(line)
         else:
-            self.result.skipped.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
+            self.skipped.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
 
 
 def _strip_line(line: str) -> str:

@@ -12,9 +12,10 @@ import ipaddress
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import NamedTuple
 
-from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, parse_statements, read
+from pytest_rmqha.config.keepalived.parser import LoadedFiles, ReadLine, Statement, parse_statements, read
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 MASTER = "MASTER"
@@ -138,8 +139,11 @@ class Vrrp:
 def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None:
     """Return a balancer's VRRP configuration on this host, or None if it has no keepalived.conf."""
     loaded = read(files, host)
-    if not loaded.files:
-        return None
+    return _build_vrrp(loaded) if loaded.files else None
+
+
+@lru_cache(maxsize=32)  # asked for again by each rule that is applied on its own
+def _build_vrrp(loaded: LoadedFiles) -> Vrrp:
     statements = list(parse_statements(loaded.lines))
 
     instances: dict[str, VrrpInstance] = {}
@@ -154,7 +158,7 @@ def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | No
         script_security_line=_find_line("enable_script_security", statements),
         has_script_user=any(_sets_script_user(statement) for statement in statements),
         instances=tuple(instances.values()),
-        unparsed=tuple(loaded.unparsed),
+        unparsed=loaded.unparsed,
         skipped=tuple(skipped),
         unused=find_unused_check_lines(statements),
     )
@@ -185,9 +189,10 @@ def find_other_vips(
 def is_ipv4(address: str) -> bool:
     """Return whether a run can observe who holds the address, which requires IPv4."""
     try:
-        return isinstance(ipaddress.ip_address(address), ipaddress.IPv4Address)
+        ipaddress.IPv4Address(address)
     except ValueError:
         return False
+    return True
 
 
 def _find_line(keyword: str, statements: Iterable[Statement]) -> ReadLine | None:

@@ -135,9 +135,9 @@ class Collector:
             file = pending.pop()
             is_crt_list = file.target in haproxy.lists
             paths = expand_crt_list(file, haproxy) if is_crt_list else find_references(file, self.environment)
+            is_from_user = self._is_user_supplied(file.origin)
             for path in paths:
-                reference = _Reference(path, is_from_user=self._is_user_supplied(file.origin))
-                pending += self._add_reference(reference)
+                pending += self._add_reference(_Reference(path, is_from_user))
 
     def _add_reference(self, reference: _Reference) -> list[ConfigFile]:
         """Add the files that a reference leads to, unless it has been followed before."""

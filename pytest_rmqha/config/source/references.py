@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import os.path
+import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
+from functools import lru_cache
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -151,7 +152,7 @@ def find_absolute_includes(file: ConfigFile) -> Iterator[PathReference]:
         include = CUTTLEFISH_INCLUDE.fullmatch(line)
         if include and include[1].startswith("/"):
             start, wildcard, _ = include[1].partition("*")
-            yield PathReference(file, number, os.path.dirname(start) if wildcard else start)  # noqa: PTH120
+            yield PathReference(file, number, posixpath.dirname(start) if wildcard else start)
 
 
 def _strip_script_arguments(line: str) -> str:
@@ -162,7 +163,8 @@ def _strip_script_arguments(line: str) -> str:
 
 def resolve_path(file: ConfigFile, name: str) -> str:
     """Resolve a path relative to the file's folder in the container."""
-    return os.path.normpath(PurePosixPath(file.target).parent / name)
+    folder = posixpath.dirname(file.target)
+    return posixpath.normpath(posixpath.join(folder, name))
 
 
 def find_includes(file: ConfigFile, language: re.Pattern[str]) -> Iterator[tuple[int, str]]:
@@ -172,11 +174,22 @@ def find_includes(file: ConfigFile, language: re.Pattern[str]) -> Iterator[tuple
             yield number, resolve_path(file, include[1].strip("\"' \t"))
 
 
-def find_references(file: ConfigFile, environment: Mapping[str, str]) -> Iterator[str]:
-    """Yield every path and pattern in a file, except HAProxy's relative paths.
+def find_references(file: ConfigFile, environment: Mapping[str, str]) -> tuple[str, ...]:
+    """Return every path and pattern in a file, except HAProxy's relative paths.
 
     ``environment`` holds the variables that rabbitmq.conf may use in a path.
     """
+    text = file.text
+    mentioned_variables = tuple((name, value) for name, value in environment.items() if name in text)
+    return _list_references(file, mentioned_variables)
+
+
+@lru_cache(maxsize=64)  # members share most files, and a folder is loaded several times while it is checked
+def _list_references(file: ConfigFile, variables: tuple[tuple[str, str], ...]) -> tuple[str, ...]:
+    return tuple(_search_references(file, dict(variables)))
+
+
+def _search_references(file: ConfigFile, environment: Mapping[str, str]) -> Iterator[str]:
     is_rabbitmq_conf = is_cuttlefish(file.target)
     for _, line in _strip_parameters(file):
         if is_rabbitmq_conf:

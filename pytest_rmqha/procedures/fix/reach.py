@@ -119,7 +119,7 @@ def _list_effective_words(section: Section, context: Context) -> list[list[str]]
             lines.append(words)
         elif section.is_frontend and len(words) > 2:
             lines.append(["bind", *words[2:]])
-    return [words for words in lines if words]
+    return [list(words) for words in lines if words]
 
 
 def _list_other_destinations(section: Section, context: Context) -> list[Section]:

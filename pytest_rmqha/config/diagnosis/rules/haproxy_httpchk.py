@@ -113,7 +113,7 @@ def _find_http_checks(context: Context) -> Iterator[tuple[ConfigFile, Section, D
 
 def _list_check_ports(section: Section) -> Iterator[str]:
     """Yield the port on which each server gets the section's check."""
-    connect_options = []
+    connect_options: list[str] = []
     for directive in section.find_all("http-check", "connect"):
         connect_options += directive.words
     connect_port = find_option_value(connect_options, "port")

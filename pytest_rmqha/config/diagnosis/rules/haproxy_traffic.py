@@ -6,7 +6,7 @@ A predicate usually reports a duration that cannot be parsed, such as a variable
 from __future__ import annotations
 
 import statistics
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 
 from pytest_rmqha.config.diagnosis import certainty
 from pytest_rmqha.config.diagnosis.context import Context
@@ -203,7 +203,7 @@ def rejects_clients(line: str, context: Context) -> bool:
     return False
 
 
-def _list_tcp_requests(section: Section) -> list[list[str]]:
+def _list_tcp_requests(section: Section) -> list[Sequence[str]]:
     """Return the words of each complete ``tcp-request STAGE ACTION [CONDITION]``, in order."""
     return [request.words for request in section.find_all("tcp-request") if len(request.words) > 2]
 

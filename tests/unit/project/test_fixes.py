@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 ROOT = Path(__file__).parents[3]
 READS_STORED_RUNS = ROOT / "pytest_rmqha" / "results" / "legacy.py"
 POSITION_OF_FIX = {"Location": 4, "locate": 4, "locate_settings": 4}
+WORTH_PARSING = re.compile(r"Location|locate|\bfix\b")
 
 
 def is_empty(value: ast.expr | None) -> bool:
@@ -44,6 +46,8 @@ def has_optional_fix(function: ast.FunctionDef) -> bool:
 
 
 def list_lines_without_fix(source: str) -> Iterator[int]:
+    if not WORTH_PARSING.search(source):
+        return
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Call) and lacks_fix(node):
             yield node.lineno

@@ -1,6 +1,7 @@
 """The framework asks for the traits of a scenario, and never for its id. Sentences and predictions may name one."""
 
 import ast
+import re
 from pathlib import Path
 
 import pytest_rmqha
@@ -14,7 +15,10 @@ MAY_NAME_IDS = {
 
 
 def names_an_id(file: Path) -> bool:
-    nodes = list(ast.walk(ast.parse(file.read_text(encoding="utf-8"))))
+    source = file.read_text(encoding="utf-8")
+    if not any(word in CATALOGUE for word in set(re.findall(r"\w+", source))):  # parsing every file takes seconds
+        return False
+    nodes = list(ast.walk(ast.parse(source)))
     calls = [node for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Name)]
     predicted = [
         call.args[0] for call in calls if call.func.id in ("Prediction", "Risk")

@@ -242,7 +242,8 @@ def test_heal_starts_a_crashed_agent_but_leaves_a_stopped_broker_to_fail_the_sce
     assert site.stopped_brokers == [["rabbit@mq2"]]
 
 
-def test_broker_that_has_not_resumed_after_a_partition_is_started(site):
+def test_broker_that_has_not_resumed_after_a_partition_is_started(site, monkeypatch):
+    monkeypatch.setattr(management_agent, "RETRY_INTERVAL", 0)
     timeline = Timeline()
     guard = make_guard(site, timeline=timeline)
     guard.before_fault(make_fault("links", "mq2"), ())

@@ -16,6 +16,7 @@ from pytest_rmqha.config.diagnosis.capacity.raising import adapt_rule
 from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.fix.repairs import repair
+from tests.support import read_folders
 from tests.support.fix_folders import RULES_BY_ID, open_workspace
 from tests.support.small_deployments import write_files
 
@@ -70,7 +71,9 @@ def open_folder(tmp_path, files):
 
 
 def read(tmp_path, files):
-    return read_client_limits(open_folder(tmp_path, files).files)
+    write_files(tmp_path / "stack", files)
+    _, configuration = read_folders.read(tmp_path / "stack", line="4.3")
+    return read_client_limits(configuration)
 
 
 HAPROXY_CASES = [

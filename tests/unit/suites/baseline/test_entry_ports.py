@@ -94,6 +94,7 @@ def survey_no_ports(_stage, within):
 def checks(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
     monkeypatch.setattr("experiments.baseline.entry_ports.seconds", lambda _: seconds(0))
+    monkeypatch.setattr("experiments.baseline.entry_ports.WATCH_SELECTIVE_PORT", seconds(0))
     monkeypatch.setattr("experiments.baseline.entry_ports.survey_ports", survey_no_ports)
     monkeypatch.setattr("experiments.probes.amqp_ports.NOTICED_WITHIN", seconds(0))
     return importlib.import_module("experiments.probes.certificates")

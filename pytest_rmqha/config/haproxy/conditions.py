@@ -240,7 +240,7 @@ def _any(results: Iterable[bool | None]) -> bool | None:
     return None if None in distinct else False
 
 
-def list_tests(words: Sequence[str], section: Section) -> Iterator[tuple[list[str], bool]]:
+def list_tests(words: Sequence[str], section: Section) -> Iterator[tuple[Sequence[str], bool]]:
     """Yield each test in a line's condition, such as ``path_beg /ws``, and whether the condition wants it to fail."""
     keywords = [word for word in words if word in ("if", "unless")]
     if not keywords:

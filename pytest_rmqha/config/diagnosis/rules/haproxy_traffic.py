@@ -208,7 +208,7 @@ def _list_tcp_requests(section: Section) -> list[Sequence[str]]:
     return [request.words for request in section.find_all("tcp-request") if len(request.words) > 2]
 
 
-def _decides_on(client: ClientTraits, request: list[str], section: Section) -> bool:
+def _decides_on(client: ClientTraits, request: Sequence[str], section: Section) -> bool:
     """Return whether a ``tcp-request`` certainly accepts or rejects the client, so that later ones do not run."""
     action = request[2]
     return action in ("accept", "reject") and bool(is_met(request, section, client))

@@ -262,9 +262,10 @@ def _prepare_machine(settings: Settings, log: Callable[[str], None], *, install_
 def _become_pytest(arguments: Sequence[str]) -> int:
     """Exec the launcher, in which pytest owns the signals and the terminal. -P keeps local files out of imports.
 
-    A plan stays in this process, which has imported much of what it needs, unless pytest has been loaded here already.
+    A plan stays in this process if it can, because much of what it needs has been imported here.
     """
-    if "--rmq-plan" in arguments and "pytest" not in sys.modules:
+    imports_local_files = sys.path[0] == str(Path.cwd())  # as after "python -m"
+    if "--rmq-plan" in arguments and "pytest" not in sys.modules and not imports_local_files:
         from pytest_rmqha.commands import launcher
 
         return launcher.main(arguments)

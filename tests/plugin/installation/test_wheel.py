@@ -110,6 +110,14 @@ def test_plan_loads_nothing_that_only_a_run_needs(fresh: Path, tmp_path: Path) -
     assert modules.isdisjoint({"cryptography", "jinja2", "pika", "testcontainers"})
 
 
+def test_plan_of_the_module_imports_no_plugin_from_the_current_folder(fresh: Path, tmp_path: Path) -> None:
+    (tmp_path / "xdist.py").write_text("raise SystemExit('this file is not ours')\n")
+
+    plan = run_installed(fresh / "python", "-m", "pytest_rmqha.cli", "verify", "--plan", cwd=tmp_path)
+
+    assert "Nothing was started." in plan
+
+
 @pytest.mark.parametrize("options", [(), ("-k", "not test_theirs")], ids=["in one process", "in a new interpreter"])
 def test_user_project_in_the_current_folder_is_ignored(fresh: Path, tmp_path: Path, options: tuple[str, ...]) -> None:
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --of-another-plugin\nrmq_profile = none\ntestpaths = x\n")

@@ -86,13 +86,12 @@ def test_declared_faults_are_those_in_the_code(shipped_tests):
         assert set(find_faults(source)) == set(in_code), remedy
 
 
-def test_experiment_that_injects_a_fault_declares_one(shipped_tests):
+def test_code_that_injects_a_fault_declares_one(shipped_tests):
     """The search finds only functions that are annotated to return a ``Fault``, so it could miss one too."""
-    experiments = [source for source in list_sources(shipped_tests) if code_inspection.is_experiment(source)]
-    injecting = [experiment for experiment in experiments if injects_fault(experiment)]
+    injecting = [source for source in list_sources(shipped_tests) if injects_fault(source)]
 
-    assert len(injecting) > 10
-    assert [experiment.__name__ for experiment in injecting if not find_faults(experiment)] == []
+    assert len(injecting) > 50
+    assert [source.__name__ for source in injecting if not find_faults(source)] == []
 
 
 def test_code_of_shipped_tests_is_never_searched(shipped_tests, monkeypatch):

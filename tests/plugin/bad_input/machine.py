@@ -23,6 +23,7 @@ from pathlib import Path
 from _pytest.config import default_plugins
 
 from pytest_rmqha.cli import COMMANDS
+from tests.plugin.bad_input.forked_workers import prepare_workers
 
 NOBODY = 65534
 CLONE_NEWNS = 0x00020000
@@ -37,11 +38,20 @@ PRELOADED = (
         f"pytest_rmqha.{name}"
         for name in ("plugin", "session.hooks", "session.stack_fixture", "session.stage_fixture", "cli")
     ),
-    *(f"pytest_rmqha.{name}" for name in ("session.collecting", "testing", "backends.servers.backend")),
+    *(
+        f"pytest_rmqha.{name}"
+        for name in (
+            "session.collecting",
+            "session.parallel.controller",
+            "session.parallel.worker",
+            "testing",
+            "backends.servers.backend",
+        )
+    ),
     *(f"pytest_rmqha.commands.{name}" for name in (*COMMANDS, "launcher", "verification", "output.console")),
     *(f"pytest_rmqha.backends.containers.{name}" for name in ("stack", "doctor", "machine")),
     *("xdist.plugin", "xdist.looponfail", "allure_pytest.plugin", "pytest_rerunfailures", "pytest_timeout"),
-    *("xdist.dsession", "pdb", "unittest"),  # pytest imports these when it is configured
+    *("xdist.dsession", "xdist.remote", "pdb", "unittest"),  # pytest imports these when it is configured
 )
 PLUGIN_FOLDERS = tuple(
     Path(path) / "docker/cli-plugins" for path in ("/usr/local/lib", "/usr/local/libexec", "/usr/lib", "/usr/libexec")
@@ -128,11 +138,13 @@ def _main(command: str, arguments: list[str]) -> int:
     from pytest_rmqha.commands import launcher
 
     if command == "launcher":
+        prepare_workers(arguments)
         return launcher.main(["-W", IGNORE_REWRITE_WARNING, *WITHOUT_HYPOTHESIS.split(), *arguments])
     if command == "session":
         sys.path.insert(0, "")  # as "python -m pytest" does
         options = os.environ.get("PYTEST_ADDOPTS", "")
         os.environ["PYTEST_ADDOPTS"] = f"{options} -W {IGNORE_REWRITE_WARNING} {WITHOUT_HYPOTHESIS}"
+        prepare_workers(arguments)
         return int(pytest.main(arguments))
     if command == "bare":
         sys.path.insert(0, "")

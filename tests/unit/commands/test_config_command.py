@@ -21,6 +21,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding
 from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.settings import exported
 from tests.support.fake_preflight import engine as engine
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
@@ -50,10 +51,10 @@ def test_export_matches_the_release_series(tmp_path: Path) -> None:
     ).read_bytes()
 
 
-def test_export_matches_the_metadata_store(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_export_matches_the_metadata_store(tmp_path: Path) -> None:
     assert cli.main(["config", "export", str(tmp_path), "--version", "4.1", "--store", "khepri"]) == 0
     assert "\ncluster_partition_handling" not in (tmp_path / "rabbitmq.conf").read_text()
-    assert "--version 4.1 --store khepri" in capsys.readouterr().out
+    assert exported.read_defaults(tmp_path, stated=()) == {"version": "4.1", "store": "khepri"}
 
 
 def test_export_for_an_unsupported_store_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

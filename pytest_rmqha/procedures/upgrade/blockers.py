@@ -32,7 +32,7 @@ ALIVENESS_PATH = "api/aliveness-test"
 
 BUILD_SECOND_CLUSTER = "Build a second cluster of the new version, and move the definitions and messages to it."
 REMOVE_SETTING = "Remove or replace the setting."
-MIGRATE = "Move the queues to quorum queues, and remove the ha-* keys."
+MIGRATE = "Move the queues to quorum queues. Then remove the ha-* keys, and the policy if it has no others."
 MAKE_DURABLE = "Declare the queue as durable or exclusive, in the applications too."
 REPLACE_CHECK = "Request /api/health/checks/virtual-hosts instead, and then delete the queue aliveness-test."
 

@@ -16,7 +16,10 @@ from pytest_rmqha.stack.steady import VHOST_PREFIX
 KINDS = {"policies": "policy", "operator-policies": "operator_policy parameter"}
 """Maps each collection of the management API to the words with which a ``State`` describes its entries."""
 TIMEOUT = 30
-MIGRATE = "Move the queues to quorum queues, and remove the ha-* keys (docs/from-mirrored-to-quorum.md)."
+MIGRATE = (
+    "Move the queues to quorum queues (docs/from-mirrored-to-quorum.md). "
+    "Then remove the ha-* keys, and the policy if it has no others."
+)
 
 
 def is_mirrored(queue: Queue) -> bool:

@@ -212,7 +212,7 @@ def find_queues_declared_alone(context: Context) -> Iterator[Place]:
     warns=True,
     source="RabbitMQ 4.0 release notes",
     message="mirroring was removed in 4.0",
-    fix="Remove the ha-* keys from the policy, and use quorum queues.",
+    fix="Remove the ha-* keys, and the policy if it has no others. Use quorum queues instead.",
     edit=edits.remove_mirroring,
     example=Example(
         before=policy_json({"ha-mode": "all", "max-length": 5000}),

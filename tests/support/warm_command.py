@@ -51,13 +51,15 @@ def start_warm_command(programs: Path) -> Iterator[WarmCommand]:
         yield WarmCommand(server)
 
 
-def import_shipped_suites() -> None:
-    """Import the shipped scenarios, so that each later session finds them in ``sys.modules``."""
+def import_shipped_suites() -> list[str]:
+    """Import the shipped scenarios, so that each later session finds them. Return the names of their modules."""
     folder = shipped.suites_folder()
     sys.path.insert(0, str(folder))
     for file in sorted(folder.glob("test_*.py")):
         import_module(file.stem)
     sys.path.remove(str(folder))
+    own_names = {path.stem for path in folder.iterdir()}
+    return [name for name in sys.modules if name.partition(".")[0] in own_names]
 
 
 def _send(message: dict[str, object], stream: IO[str]) -> None:

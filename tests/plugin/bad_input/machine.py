@@ -19,10 +19,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from types import ModuleType
 
 from _pytest.config import default_plugins
 
 from pytest_rmqha.cli import COMMANDS
+from pytest_rmqha.config.source import shipped
 from tests.plugin.bad_input.forked_workers import prepare_workers
 
 NOBODY = 65534
@@ -58,6 +60,9 @@ PLUGIN_FOLDERS = tuple(
 )
 IGNORE_REWRITE_WARNING = "ignore::pytest.PytestAssertRewriteWarning"  # pytest cannot rewrite the preloaded plugins
 WITHOUT_HYPOTHESIS = "-p no:hypothesispytest"  # it imports all of Hypothesis at the end of every session and worker
+SHIPPED_SUITES = str(shipped.suites_folder())
+SHIPPED_MODULES: dict[str, ModuleType] = {}
+"""The modules of that folder, which ``warm_up`` has imported."""
 
 Change = Callable[[], None]
 """A function that prepares the new process, such as ``become_nobody``."""
@@ -137,6 +142,8 @@ def _main(command: str, arguments: list[str]) -> int:
     from pytest_rmqha import cli
     from pytest_rmqha.commands import launcher
 
+    if SHIPPED_SUITES in arguments:
+        sys.modules.update(SHIPPED_MODULES)
     if command == "launcher":
         prepare_workers(arguments)
         return launcher.main(["-W", IGNORE_REWRITE_WARNING, *WITHOUT_HYPOTHESIS.split(), *arguments])

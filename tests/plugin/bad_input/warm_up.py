@@ -8,12 +8,20 @@ from __future__ import annotations
 import functools
 import gc
 import inspect
+import sys
 from importlib import metadata
 
 from pytest_rmqha.report.html import rendering
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import digests, manifest
+from tests.plugin.bad_input import machine
 from tests.support.warm_command import import_shipped_suites
+
+
+def set_shipped_suites_aside() -> None:
+    """Import them for the sessions that collect them. Any other would count them among its code, and hash them."""
+    for name in import_shipped_suites():
+        machine.SHIPPED_MODULES[name] = sys.modules.pop(name)
 
 
 def compile_templates() -> None:
@@ -49,7 +57,7 @@ def index_module_files() -> None:
     inspect.getmodule(index_module_files.__code__)
 
 
-import_shipped_suites()
+set_shipped_suites_aside()
 compile_templates()
 remember_package_digest()
 remember_installed_plugins()

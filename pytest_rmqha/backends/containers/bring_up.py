@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from pytest_rmqha.backends.adapters.management import Unauthorised, extract_words
-from pytest_rmqha.backends.common.accounts import ADMIN, CHECK_USER, SECRETS_FILE
+from pytest_rmqha.backends.common.accounts import ADMIN, CHECK_USER, SECRETS_FILE, Secrets
 from pytest_rmqha.backends.containers.adapters import podman
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
@@ -39,7 +39,8 @@ from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import Budget, await_match, format_value, seconds
 from pytest_rmqha.checkers.logs import ENDED
-from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG
+from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, find_login
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
@@ -259,9 +260,17 @@ def add_check_users(stack: Parts) -> None:
     for configuration in configurations:
         files = itertools.chain.from_iterable(configuration.balancers.values())
         if any(CHECK_VARIABLE in file.content for file in files):
-            api.put_user(CHECK_USER, stack.secrets.check, tags="policymaker")
+            api.put_user(CHECK_USER, choose_check_password(configuration, stack.secrets), tags="policymaker")
         if login := configuration.undeclared_member_login:
             api.put_user(login.user, login.password, tags=MEMBER_TAG)
+
+
+def choose_check_password(configuration: Configuration, secrets: Secrets) -> str:
+    """Return the password that HAProxy will send in ``${BROKER_CHECK}``. A deployment may set that variable itself."""
+    if configuration.deployment.uses_reference_files:
+        return secrets.check
+    own_login = find_login(configuration.balancers.values(), CHECK_USER)
+    return own_login.password if own_login else secrets.check
 
 
 def _await(probe: Callable[[], T], matches: Callable[[T], bool], what: str, within: Budget = seconds(60)) -> T:

@@ -48,14 +48,14 @@ def list_check_logins(section: Section) -> Iterator[CheckLogin]:
                 yield CheckLogin(user, password)
 
 
-def find_member_login(balancers: Iterable[Sequence[ConfigFile]]) -> CheckLogin | None:
-    """Return the first login as ``MEMBER_USER`` in the files of these balancers."""
+def find_login(balancers: Iterable[Sequence[ConfigFile]], user: str) -> CheckLogin | None:
+    """Return the first login as this user in the files of these balancers, or in a variable that they set."""
     for files in balancers:
         config = find_haproxy_config(files)
         if config is None:
             continue
         for section in read_sections(config, get_member(files).environment):
             for login in list_check_logins(section):
-                if login.user == MEMBER_USER:
+                if login.user == user:
                     return login
     return None

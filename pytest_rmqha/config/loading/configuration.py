@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from pytest_rmqha.config.haproxy.check_logins import CheckLogin, find_member_login
+from pytest_rmqha.config.haproxy.check_logins import MEMBER_USER, CheckLogin, find_login
 from pytest_rmqha.config.keepalived.vrrp import find_other_vips
 from pytest_rmqha.config.loading.broker_routes import list_proxy_routes
 from pytest_rmqha.config.loading.endpoints import (
@@ -136,7 +136,7 @@ class Configuration:
     @cached_property
     def undeclared_member_login(self) -> CheckLogin | None:
         """Return the login of HAProxy's membership check, unless the definitions create its user."""
-        login = find_member_login(self.balancers.values())
+        login = find_login(self.balancers.values(), MEMBER_USER)
         if login is None or ("user", login.user) in self.names:
             return None
         return login

@@ -144,6 +144,15 @@ def correct_peer_name(match: Match, _: Configuration) -> Iterator[Change]:
     caution="An existing queue keeps its single replica until you run 'rabbitmq-queues grow'.",
 )
 def await_all_brokers(match: Match, files: Configuration) -> Iterator[Change]:
+    yield from _set_size_hint(match, files)
+
+
+@edit("Import the definitions only once all brokers run, so that each mirrored queue gets its mirrors.")
+def await_brokers_of_mirrors(match: Match, files: Configuration) -> Iterator[Change]:
+    yield from _set_size_hint(match, files)
+
+
+def _set_size_hint(match: Match, files: Configuration) -> Iterator[Change]:
     series = match.context.stack.series
     if series is not None and releases.CLUSTER_SIZE_HINT.is_missing_from(series.name):
         raise NotEditable(f"RabbitMQ {series.name} lacks that setting. Import the queues after the cluster has formed")

@@ -14,7 +14,7 @@ from pytest_rmqha.config.diagnosis.edits.definitions import (
     MIN_QUORUM_MEMBERS,
     MIN_TTL_MILLISECONDS,
 )
-from pytest_rmqha.config.diagnosis.edits.rabbitmq import SIZE_HINT, await_all_brokers
+from pytest_rmqha.config.diagnosis.edits.rabbitmq import SIZE_HINT, await_all_brokers, await_brokers_of_mirrors
 from pytest_rmqha.config.diagnosis.examples import (
     LOAD_DEFINITIONS,
     Example,
@@ -208,11 +208,44 @@ def find_queues_declared_alone(context: Context) -> Iterator[Place]:
 
 
 @finder_rule(
+    id="definitions.mirrored-during-boot",
+    severity=Severity.LOSS,
+    pattern=r'.*"ha-mode"',
+    symptoms=[Symptom.REPLICAS],
+    needs="has_mirrors",
+    rank=1,
+    message="the first broker declares the queues of this policy, and a broker that is still booting may get no mirror",
+    fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
+    edit=await_brokers_of_mirrors,
+    example=Example(
+        before=policy_json({"ha-mode": "all"}),
+        after=policy_json({"ha-mode": "all"}) | rabbitmq_conf(LOAD_DEFINITIONS, f"{SIZE_HINT} = 3"),
+    ),
+)
+def find_queues_mirrored_during_boot(context: Context) -> Iterator[Place]:
+    """Yield each policy that asks for a mirror on every broker, if a booting broker declares one of its queues.
+
+    That is a race, so it is only a suspect. With another ``ha-mode``, the policy itself may explain too few mirrors.
+    """
+    if _count_awaited_brokers(context) >= len(context.stack.brokers):
+        return
+
+    for file in find_boot_definitions(context.files):
+        definitions = read_definitions(file)
+        queues = [queue for queue in definitions.get("queues", []) if get_queue_type(queue) in (None, "classic")]
+        for policy in definitions.get("policies", []):
+            mirrors_everywhere = is_mirroring_policy(policy) and policy["definition"]["ha-mode"] == "all"
+            if mirrors_everywhere and any(matches_queue(policy, queue) for queue in queues):
+                number = find_entry_line(file, "policies", policy, "ha-mode")
+                yield Place(file=file, number=number, text=_quote("ha-mode", "all"))
+
+
+@finder_rule(
     id="definitions.mirroring-removed",
     warns=True,
     source="RabbitMQ 4.0 release notes",
     message="mirroring was removed in 4.0",
-    fix="Remove the ha-* keys, and the policy if it has no others. Use quorum queues instead.",
+    fix="Use quorum queues, and remove the ha-* keys, or the whole policy if it has no others.",
     edit=edits.remove_mirroring,
     example=Example(
         before=policy_json({"ha-mode": "all", "max-length": 5000}),

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.edits.keepalived import stop_preempting
-from pytest_rmqha.config.diagnosis.examples import BALANCER_ADDRESSES, BASE_STACK, BROKERS, VIP, FileTexts
+from pytest_rmqha.config.diagnosis.examples import BALANCER_ADDRESSES, BASE_STACK, BROKERS, VIP, FileTexts, policy_json
 from pytest_rmqha.config.diagnosis.import_problems import ImportDefect
 from pytest_rmqha.config.diagnosis.rule import DECLARED, START_SCRIPTS, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES, WARNING_RULES
@@ -189,3 +189,12 @@ def test_advice_that_enables_nopreempt_mentions_the_weights_that_it_disables():
     rules = [rule for rule in DECLARED if rule.edit is stop_preempting]
     assert rules
     assert all("weight" in rule.fix for rule in rules)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [policy_json({"ha-mode": "exactly", "ha-params": 1}), policy_json({"ha-mode": "all"}, pattern="^other$")],
+    ids=["policy asks for one copy", "policy matches no queue"],
+)
+def test_race_of_the_boot_is_no_suspect_where_the_policy_explains_the_missing_mirrors(files, tmp_path):
+    assert match_example(BY_ID["definitions.mirrored-during-boot"], files, tmp_path) == []

@@ -63,9 +63,13 @@ def check_step(rehearsal: Rehearsal, record: StepRecord, budget: Budgets) -> lis
     verdicts = [*check_findings(record), *keep_worst(record.verdicts)]
     if record.is_complete and record.window and (histories := rehearsal.list_histories(record.window)):
         situation = BALANCER_FAILOVER if record.step.kind is StepKind.PREPARE else BROKER_KILL
+        began, ended = record.window
+        *earlier_histories, last_history = histories
         service = []
-        for history in histories:
-            service += check_service(history, rehearsal.events, record.window, budget, situation)
+        for history in earlier_histories:  # such a load is ended on purpose, and the next one measures the rest
+            until_its_end = (began, min(ended, history.window[1]))
+            service += check_service(history, rehearsal.events, until_its_end, budget, situation)
+        service += check_service(last_history, rehearsal.events, record.window, budget, situation)
         verdicts += keep_worst(service)
     else:
         verdicts.append(leave_undecided(STEP_RAN, "the upgrade ended before this step was complete"))

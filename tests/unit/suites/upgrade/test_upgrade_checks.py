@@ -12,7 +12,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.procedures.upgrade.steps import Waypoint, plan_upgrade
 from pytest_rmqha.testing import Budgets, Outcome, check
-from pytest_rmqha.workload.history import History, Stream, TrafficGap
+from pytest_rmqha.workload.history import PROBER, Connect, History, Stream, TrafficGap
 from tests.mutation.scenarios import SUITES
 
 LOCATION = Location("definitions.json", 7, fix="Remove it.")
@@ -95,6 +95,30 @@ def test_outage_counts_only_for_the_step_in_which_it_began(suite, reporting, reh
 
     assert reporting.report_step(rehearsal, 1).outage == outage
     assert bool(list_failures(suite.check_step(rehearsal, record, Budgets()))) == bool(outage)
+
+
+def make_probed_history(began, ended, last_probe):
+    probes = tuple(Connect(PROBER, at, 0.1, ok=True) for at in range(began, last_probe + 1))
+    return History((LOAD,), window=(began, ended), connects=probes)
+
+
+@pytest.mark.parametrize(
+    ("first_load", "second_load", "outcome"),
+    [
+        ((0, 300, 300), (302, 1000, 1000), Outcome.HELD),
+        ((0, 300, 200), (302, 1000, 1000), Outcome.UNDECIDED),
+        ((0, 300, 300), (302, 320, 320), Outcome.UNDECIDED),
+    ],
+    ids=["second load takes over", "first prober stops early", "last load ends before the step"],
+)
+def test_step_is_measured_by_two_loads_in_turn(suite, rehearsal, first_load, second_load, outcome):
+    rehearsal.correction_history = make_probed_history(*first_load)
+    rehearsal.history = make_probed_history(*second_load)
+    record = replace(rehearsal.records[0], is_complete=True, window=(0, 400))
+
+    verdicts = suite.check_step(rehearsal, record, Budgets())
+
+    assert [verdict.outcome for verdict in verdicts if verdict.checker.startswith("quiet_clients")] == [outcome]
 
 
 def test_later_pass_does_not_hide_a_failure_of_the_same_check(suite):

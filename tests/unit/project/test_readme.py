@@ -57,4 +57,4 @@ def test_the_readme_says_so_if_most_results_have_expired() -> None:
     counts = EXPIRED.search(BENCHMARK)
     most_have_expired = counts is not None and 2 * int(counts[1]) > int(counts[2])
 
-    assert ("Most of the results were measured before the latest change" in README) == most_have_expired
+    assert ("The results were measured before the latest change" in README) == most_have_expired

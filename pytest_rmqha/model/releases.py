@@ -154,6 +154,8 @@ KHEPRI_PREVIEW = SeriesChange("3.13")
 LONG_PEER_DISCOVERY = SeriesChange("3.13")
 BLANK_MEMBER_REJECTED = SeriesChange("3.13")
 """Peer discovery cannot rejoin a member that has lost its data, until ``BLANK_MEMBER_REJOINS``."""
+MIRRORS_MISS_BOOTING_BROKERS = SeriesChange("3.13")
+"""A mirrored queue from ``load_definitions`` may get no mirror on a broker that boots at the same time (3.13.7)."""
 READABLE_DELIVERY_LIMITS = SeriesChange("3.13")
 QUOTE_STRIPPING = SeriesChange("3.13")
 """Single quotes in rabbitmq.conf are stripped since 3.13.7, which ships cuttlefish 3.4.0 (release notes)."""

@@ -227,6 +227,9 @@ def find_queues_mirrored_during_boot(context: Context) -> Iterator[Place]:
 
     That is a race, so it is only a suspect. With another ``ha-mode``, the policy itself may explain too few mirrors.
     """
+    series = context.stack.series
+    if series is None or not releases.MIRRORS_MISS_BOOTING_BROKERS.is_in(series.name):
+        return
     if _count_awaited_brokers(context) >= len(context.stack.brokers):
         return
 

@@ -11,7 +11,7 @@ import itertools
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
@@ -36,6 +36,7 @@ from pytest_rmqha.backends.containers.project import TOXIPROXY
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.dialling import PortState
+from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import Budget, await_match, format_value, seconds
 from pytest_rmqha.checkers.logs import ENDED
@@ -257,20 +258,33 @@ def add_check_users(stack: Parts) -> None:
         configurations.append(stack.upgrade_path.target.files)
 
     api = stack.nodes[0].api
+    if password := choose_check_password(configurations, stack.secrets):
+        api.put_user(CHECK_USER, password, tags="policymaker")
     for configuration in configurations:
-        files = itertools.chain.from_iterable(configuration.balancers.values())
-        if any(CHECK_VARIABLE in file.content for file in files):
-            api.put_user(CHECK_USER, choose_check_password(configuration, stack.secrets), tags="policymaker")
         if login := configuration.undeclared_member_login:
             api.put_user(login.user, login.password, tags=MEMBER_TAG)
 
 
-def choose_check_password(configuration: Configuration, secrets: Secrets) -> str:
-    """Return the password that HAProxy will send in ``${BROKER_CHECK}``. A deployment may set that variable itself."""
-    if configuration.deployment.uses_reference_files:
-        return secrets.check
+def choose_check_password(configurations: Sequence[Configuration], secrets: Secrets) -> str | None:
+    """Return the password that HAProxy first sends in ``${BROKER_CHECK}``, or None if no user is to be created.
+
+    A deployment may set that variable itself. If it also declares the user, the run must show whether the two agree.
+    """
+    configuration = next(filter(_uses_check_variable, configurations), None)
+    if configuration is None:
+        return None
     own_login = find_login(configuration.balancers.values(), CHECK_USER)
-    return own_login.password if own_login else secrets.check
+    if own_login is None or configuration.deployment.uses_reference_files:
+        return secrets.check
+
+    own_secrets = replace(secrets, check=own_login.password)
+    learn([own_secrets.check, own_secrets.basic_check])
+    return None if ("user", CHECK_USER) in configuration.names else own_login.password
+
+
+def _uses_check_variable(configuration: Configuration) -> bool:
+    files = itertools.chain.from_iterable(configuration.balancers.values())
+    return any(CHECK_VARIABLE in file.content for file in files)
 
 
 def _await(probe: Callable[[], T], matches: Callable[[T], bool], what: str, within: Budget = seconds(60)) -> T:

@@ -1,11 +1,11 @@
 """The user of HAProxy's health check gets the password that HAProxy sends."""
 
 import base64
-
-import pytest
+import json
 
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.bring_up import choose_check_password
+from pytest_rmqha.base.masking.known import clean
 from tests.support.fix_folders import open_workspace
 from tests.support.small_deployments import write_files
 
@@ -13,6 +13,7 @@ COMPOSE = """\
 services:
   bus:
     image: rabbitmq:4.3-management
+    volumes: [./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf:ro, ./users.json:/etc/rabbitmq/users.json:ro]
   edge:
     image: haproxy:lts
     environment: [{variable}]
@@ -27,13 +28,35 @@ listen amqp
   server bus bus:5672 check
 """
 OWN_LOGIN = base64.b64encode(b"balancer-check:of-the-deployment").decode()
+OWN_VARIABLE = f"BROKER_CHECK={OWN_LOGIN}"
+SECRETS = Secrets(check="of-the-run")
 
 
-@pytest.mark.parametrize(
-    ("variable", "expected"), [(f"BROKER_CHECK={OWN_LOGIN}", "of-the-deployment"), ("TZ=UTC", "of-the-run")]
-)
-def test_password_is_that_of_the_run_unless_the_balancer_sets_the_variable(tmp_path, variable, expected):
-    write_files(tmp_path / "stack", {"compose.yaml": COMPOSE.format(variable=variable), "haproxy.cfg": HAPROXY})
-    configuration = open_workspace(tmp_path / "copy", str(tmp_path / "stack")).files
+def load(folder, variable, user="shop"):
+    files = {
+        "compose.yaml": COMPOSE.format(variable=variable),
+        "haproxy.cfg": HAPROXY,
+        "rabbitmq.conf": "load_definitions = /etc/rabbitmq/users.json\n",
+        "users.json": json.dumps({"users": [{"name": user, "password": "of-the-definitions", "tags": "policymaker"}]}),
+    }
+    write_files(folder / "stack", files)
+    return open_workspace(folder / "copy", str(folder / "stack")).files
 
-    assert choose_check_password(configuration, Secrets(check="of-the-run")) == expected
+
+def test_password_is_that_of_the_run_if_the_balancer_does_not_set_the_variable(tmp_path):
+    assert choose_check_password([load(tmp_path, "TZ=UTC")], SECRETS) == "of-the-run"
+
+
+def test_own_password_of_the_balancer_is_used_and_masked(tmp_path):
+    assert choose_check_password([load(tmp_path, OWN_VARIABLE)], SECRETS) == "of-the-deployment"
+    assert OWN_LOGIN not in clean(f"the value is {OWN_LOGIN}")
+
+
+def test_declared_user_keeps_a_password_that_differs_from_that_of_the_balancer(tmp_path):
+    assert choose_check_password([load(tmp_path, OWN_VARIABLE, user="balancer-check")], SECRETS) is None
+
+
+def test_password_is_that_of_the_files_with_which_the_stack_starts(tmp_path):
+    configurations = [load(tmp_path / "deployed", "TZ=UTC"), load(tmp_path / "changed", OWN_VARIABLE)]
+
+    assert choose_check_password(configurations, SECRETS) == "of-the-run"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
@@ -64,12 +65,11 @@ def check_step(rehearsal: Rehearsal, record: StepRecord, budget: Budgets) -> lis
     if record.is_complete and record.window and (histories := rehearsal.list_histories(record.window)):
         situation = BALANCER_FAILOVER if record.step.kind is StepKind.PREPARE else BROKER_KILL
         began, ended = record.window
-        *earlier_histories, last_history = histories
         service = []
-        for history in earlier_histories:  # such a load is ended on purpose, and the next one measures the rest
-            until_its_end = (began, min(ended, history.window[1]))
-            service += check_service(history, rehearsal.events, until_its_end, budget, situation)
-        service += check_service(last_history, rehearsal.events, record.window, budget, situation)
+        for history, next_history in pairwise(histories):  # each load answers for the time until the next one starts
+            until_next_load = (began, min(ended, next_history.window[0]))
+            service += check_service(history, rehearsal.events, until_next_load, budget, situation)
+        service += check_service(histories[-1], rehearsal.events, record.window, budget, situation)
         verdicts += keep_worst(service)
     else:
         verdicts.append(leave_undecided(STEP_RAN, "the upgrade ended before this step was complete"))

@@ -108,8 +108,9 @@ def make_probed_history(began, ended, last_probe):
         ((0, 300, 300), (302, 1000, 1000), Outcome.HELD),
         ((0, 300, 200), (302, 1000, 1000), Outcome.UNDECIDED),
         ((0, 300, 300), (302, 320, 320), Outcome.UNDECIDED),
+        ((0, 100, 100), (390, 1000, 1000), Outcome.UNDECIDED),
     ],
-    ids=["second load takes over", "first prober stops early", "last load ends before the step"],
+    ids=["second load takes over", "first prober stops early", "last load ends before the step", "gap between them"],
 )
 def test_step_is_measured_by_two_loads_in_turn(suite, rehearsal, first_load, second_load, outcome):
     rehearsal.correction_history = make_probed_history(*first_load)

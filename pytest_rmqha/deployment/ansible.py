@@ -38,7 +38,7 @@ _PLAYBOOK = """\
   roles:
   - {role: "{{ rmqha_role }}", when: false}  # loads its variables, and skips its tasks
   tasks:
-  - file: {path: "{{ rmqha_root }}/{{ item }}", state: directory}
+  - file: {path: "{{ rmqha_root }}/{{ item }}", state: directory, mode: "0700"}
     loop: [etc, "{{ rmqha_dest | dirname }}"]
   - template: {src: "{{ rmqha_src }}", dest: "{{ rmqha_root }}/{{ rmqha_dest }}"}
   - copy: {content: "{{ ansible_default_ipv4.address }} {{ ansible_fqdn }} {{ ansible_hostname }}", dest: "{{ rmqha_root }}/etc/hosts"}
@@ -61,7 +61,7 @@ _RENDERING_NOTE = (
     "Run ansible-playbook once for each file of RabbitMQ, HAProxy and keepalived. TEMPLATE is its path here, "
     "DESTINATION its path on the hosts of GROUP, and ROLE the folder of its role, or . if it has none. "
     "Use -e for the variables that your plays, tasks and other roles set, because defaults apply otherwise. "
-    "The result lacks what other tasks do, such as edits with lineinfile. "
+    "The result holds your secrets, so do not commit it. It lacks what other tasks do, such as edits with lineinfile. "
     "To test your policies, add the file from rabbitmqctl export_definitions to it"
 )
 

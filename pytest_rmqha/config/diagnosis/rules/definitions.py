@@ -213,7 +213,7 @@ def find_queues_declared_alone(context: Context) -> Iterator[Place]:
     pattern=r'.*"ha-mode"',
     symptoms=[Symptom.REPLICAS],
     needs="has_mirrors",
-    rank=1,
+    rank=2,  # after the defects of the policy itself
     message="the first broker declares the queues of this policy, and a broker that is still booting may get no mirror",
     fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
     edit=await_brokers_of_mirrors,

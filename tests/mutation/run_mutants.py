@@ -1,7 +1,8 @@
 """``python -m tests.mutation.run_mutants [ID ...]`` runs the gate on mutants, harmless changes and public stacks.
 
 Each case gets its own stack, and the gate runs in a subprocess, as it would for a user. Each result is saved to
-results.json at once, so an interrupted benchmark loses nothing. The tables in README.md are generated from that file.
+results.json at once, so an interrupted benchmark loses nothing, and several can run side by side. The tables in
+README.md are generated from that file.
 
 The control of a release series (its unchanged reference) runs first, unless it has a current, passing result. If a
 control does not pass, the benchmark stops.
@@ -10,6 +11,8 @@ control does not pass, the benchmark stops.
 from __future__ import annotations
 
 import argparse
+import contextlib
+import fcntl
 import json
 import os
 import shutil
@@ -17,7 +20,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -136,7 +139,7 @@ def run_cases(cases: Sequence[Change], results: dict[str, Result], options: argp
     for change in cases:
         result = run_case(change)
         results[change.id] = result
-        write_results(results)
+        save_result(change.id, result)
         report(f"bench: {change.id:<22} {result.outcome:<24} {result.seconds:>6.1f} s  {result.line[:160]}")
         if result.fix:
             report(f"bench: {change.id:<22} fix: {result.fix} ({result.fix_rules or 'no edit'})")
@@ -148,27 +151,28 @@ def run_cases(cases: Sequence[Change], results: dict[str, Result], options: argp
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse_arguments(arguments)
     cases = select_cases(options)
+    results = read_results()
+    if options.missing:
+        cases = [change for change in cases if not is_current(change, results.get(change.id))]
     if options.list:
         for change in cases:
             report(f"{change.id:<22} {' '.join(change.scenarios):<24} {_describe(change)}")
         return 0
 
-    results = read_results()
-    if options.missing:
-        cases = [change for change in cases if not is_current(change, results.get(change.id))]
     controls_passed = True
     if not options.table:
         cases = with_control(cases, results)
         controls_passed = run_cases(cases, results, options)
-    table.write(PAGE, results)
+    with _lock_files():
+        table.write(PAGE, read_results())
     if not controls_passed:
-        report("bench: the untouched reference is not green, so nothing that this bench would say can be trusted")
+        report("bench: the unchanged reference did not pass, so no other case was run")
         return 1
 
     finished = [change for change in cases if change.id in results]
     unexpected = [change.id for change in finished if not _is_expected(change, results[change.id])]
     unexpected_ids = ", ".join(unexpected) or "none"
-    report(f"bench: {len(finished)} of {len(cases)} have a result; not as they should be: {unexpected_ids}")
+    report(f"bench: {len(finished)} of {len(cases)} have a result; unexpected: {unexpected_ids}")
     return 1 if unexpected or len(finished) < len(cases) else 0
 
 
@@ -211,9 +215,22 @@ def read_results() -> dict[str, Result]:
     return results
 
 
-def write_results(results: Mapping[str, Result]) -> None:
-    stored = {name: result.as_dict() for name, result in results.items()}
-    RESULTS.write_text(json.dumps(stored, indent=1, ensure_ascii=False) + "\n")
+def save_result(case_id: str, result: Result) -> None:
+    """Store one result, and keep those that another benchmark has stored meanwhile."""
+    with _lock_files():
+        stored = {name: earlier.as_dict() for name, earlier in read_results().items()}
+        stored[case_id] = result.as_dict()
+        draft = RESULTS.with_suffix(".tmp")
+        draft.write_text(json.dumps(stored, indent=1, ensure_ascii=False) + "\n", encoding="utf-8")
+        draft.replace(RESULTS)
+
+
+@contextlib.contextmanager
+def _lock_files() -> Iterator[None]:
+    """Keep other benchmarks from changing results.json and README.md."""
+    with PAGE.open("rb") as page:
+        fcntl.flock(page, fcntl.LOCK_EX)
+        yield
 
 
 def _describe(change: Change) -> str:

@@ -13,7 +13,7 @@ from tests.mutation.harmless import HARMLESS
 from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS, NOT_FILES
-from tests.mutation.predicting import list_confirmed
+from tests.mutation.predicting import list_confirmed, predict_case
 from tests.mutation.public_stacks import PUBLIC_STACKS
 
 Change = Mutant | Harmless
@@ -113,10 +113,10 @@ def _format_fixes(counts: Counter[str]) -> str:
 
 
 def _format_table(results: Mapping[str, Result]) -> Iterator[str]:
-    yield "| id | RabbitMQ | change | preflight | outcome | scenario | first suspect | fix |"
-    yield "|---|---|---|---|---|---|---|---|"
+    yield "| id | RabbitMQ | change | preflight | plan | outcome | scenario | first suspect | fix |"
+    yield "|---|---|---|---|---|---|---|---|---|"
     for title, changes in GROUPS.items():
-        yield f"| **{title}** | | | | | | | |"
+        yield f"| **{title}** | | | | | | | | |"
         for change in changes:
             description = change.bad if isinstance(change, Mutant) else change.what
             cells = [change.id, change.line, description.replace("|", "\\|")]
@@ -126,12 +126,18 @@ def _format_table(results: Mapping[str, Result]) -> Iterator[str]:
 
 def _format_result_cells(change: Change, result: Result | None) -> list[str]:
     if result is None:
-        return ["", NOT_RUN, "", "", ""]
+        return ["", "", NOT_RUN, "", "", ""]
     preflight = "reported" if result.preflight else ""
     outcome = OUTCOMES[result.outcome]
     if not is_current(change, result):
         outcome += f" {EXPIRED}"
-    return [preflight, outcome, result.id, _classify_suspect(change, result), result.fix]
+    return [preflight, _format_predictions(change), outcome, result.id, _classify_suspect(change, result), result.fix]
+
+
+def _format_predictions(change: Change) -> str:
+    """Return the promises that the plan expects to fail."""
+    promises = [prediction.promise for prediction in predict_case(change) if not prediction.is_race]
+    return ", ".join(dict.fromkeys(promises))
 
 
 def _classify_suspect(change: Change, result: Result | None) -> str:

@@ -95,9 +95,9 @@ def test_bench_stops_if_the_control_fails(bench: Any, tmp_path: Path, capsys: py
     assert bench({CONTROL.id: RED}, "K08", "H05") == (1, [CONTROL.id])
 
     *_, last = capsys.readouterr().out.splitlines()
-    assert last == "bench: the untouched reference is not green, so nothing that this bench would say can be trusted"
+    assert last == "bench: the unchanged reference did not pass, so no other case was run"
     assert json.loads((tmp_path / "results.json").read_text())[CONTROL.id]["outcome"] == judging.FALSE_ALARM
-    assert f"| {CONTROL.what} |  | false alarm † | G6 |" in (tmp_path / "README.md").read_text()
+    assert f"| {CONTROL.what} |  |  | false alarm † | G6 |" in (tmp_path / "README.md").read_text()
 
 
 def test_bench_continues_after_a_passing_control_and_stores_it(bench: Any) -> None:
@@ -123,6 +123,29 @@ def test_public_stacks_run_on_request_after_their_control(bench: Any) -> None:
     assert bench(passed_controls, "--public") == (0, [*passed_controls, *names])
     assert bench(passed_controls, "--public", "--missing") == (0, [])
     assert bench({}, "two-vips") == (0, ["two-vips"])
+
+
+def test_result_that_another_benchmark_stores_meanwhile_is_kept(bench, monkeypatch, tmp_path):
+    bench({CONTROL.id: PASSED_CONTROL}, CONTROL.id)
+
+    def run(change, **_):
+        run_mutants.save_result(H05.id, Result(H05.id, judging.MISSED))
+        return Result(change.id, judging.CAUGHT)
+
+    monkeypatch.setattr(run_mutants, "run", run)
+    run_mutants.main([K08.id])
+
+    assert set(run_mutants.read_results()) == {CONTROL.id, H05.id, K08.id}
+    assert "1 missed" in (tmp_path / "README.md").read_text()
+
+
+def test_list_of_missing_results_leaves_out_the_current_ones(bench, capsys):
+    bench({CONTROL.id: PASSED_CONTROL}, K08.id)
+    capsys.readouterr()
+
+    bench({}, "--list", "--missing", K08.id, H05.id)
+
+    assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == [H05.id]
 
 
 def test_a_table_or_a_list_runs_nothing(bench: Any) -> None:

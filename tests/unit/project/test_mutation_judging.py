@@ -122,8 +122,8 @@ def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> N
         stack.id: next(row for row in text.splitlines() if row.startswith(f"| {stack.id} |")) for stack in PUBLIC_STACKS
     }
     assert "First suspect: 1 right file, 1 right line." in text
-    assert rows["nopreempt-weight"].endswith("| reported | caught † | G7 | right line |  |")
-    assert "|  | passed † |" in rows["two-vips"]
+    assert rows["nopreempt-weight"].endswith("| reported | V4 | caught † | G7 | right line |  |")
+    assert "|  |  | passed † |" in rows["two-vips"]
     assert f"|  | {table.NOT_RUN} |" in rows["one-active"]
 
 

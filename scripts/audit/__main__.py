@@ -16,16 +16,20 @@ from pathlib import Path
 from pytest import ExitCode
 
 from scripts.audit.findings import PASSES, PassResult, format_report, is_passed
+from scripts.audit.inputs import write_inputs
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 
 WEEKLY = "--rmq-profile=weekly"
 NEWEST = "--rmq-version=4.3"
 SHARING = "--rmq-scenario=G4,G5,G12,N1,N5,C9,V11,K1,K12,G20,B7"
 """The promises that share a fault, which they do only in the gate."""
+ENTRY_POINT = "--rmq-scenario=G22,G23,G24"
+"""G22 and G24 do not apply to the reference. Neither publishes, so the pass ``drop`` needs G23 to prove anything."""
 STAGES = {
     "shared": ["suites", NEWEST, SHARING],
     "3.10": ["suites", WEEKLY, "--rmq-version=3.10"],
     "4.3": ["suites", WEEKLY, NEWEST, "--rmq-app=examples/apps/pika/resilient.yaml"],
+    "entry": ["suites", NEWEST, "--rmq-config={mqtt}", "--rmq-agreement={agreement}", ENTRY_POINT],
     "rollout": ["suites", NEWEST, "--rmq-config={new}", "--rmq-config-base={deployed}", "--rmq-rollout"],
     "replay": ["suites", NEWEST, "--rmq-replay=examples/schedules/second-cut.yaml"],
     "upgrade": ["suites/test_6_upgrade.py", "--rmq-version=4.2", "--rmq-upgrade-to=4.3"],
@@ -34,19 +38,9 @@ STAGES = {
     "2disc1ram": ["suites", WEEKLY, "--rmq-topology=2disc1ram"],
     "quick": ["suites", "-k", "killing_haproxy_on_the_holder or full_queue_behaves_as_defined"],
 }
-DEFAULT_STAGES = ("shared", "3.10", "4.3", "rollout", "replay")
+DEFAULT_STAGES = ("shared", "3.10", "4.3", "entry", "rollout", "replay")
 EXPECTED_EXIT_CODES = (ExitCode.OK, ExitCode.TESTS_FAILED, ExitCode.NO_TESTS_COLLECTED)
 """The tests are meant to fail, and a resumed run may have none left."""
-
-
-def prepare_rollout(folder: Path) -> dict[str, Path]:
-    """Write two configurations that differ in one setting of the brokers."""
-    text = (ROOT / "compose/lines/4.3/rabbitmq.conf").read_text(encoding="utf-8")
-    folders = {"deployed": folder / "deployed", "new": folder / "new"}
-    for target, change in zip(folders.values(), ("", "channel_max = 512\n"), strict=True):
-        target.mkdir(exist_ok=True)
-        (target / "rabbitmq.conf").write_text(text + change, encoding="utf-8")
-    return folders
 
 
 def get_result_file(folder: Path, stage: str, pass_name: str) -> Path:
@@ -55,10 +49,10 @@ def get_result_file(folder: Path, stage: str, pass_name: str) -> Path:
 
 def build_command(stage: str, pass_name: str, folder: Path, arguments: Sequence[str]) -> list[str]:
     """Return the pytest command for one pass of one stage."""
-    folders = prepare_rollout(folder) if stage == "rollout" else {}
+    inputs = write_inputs(folder / "inputs")
 
     command = [sys.executable, "-m", "pytest", "-p", "scripts.audit.plugin", "-p", "no:cacheprovider", "--tb=line"]
-    command += [argument.format(**folders) for argument in STAGES[stage]]
+    command += [argument.format(**inputs) for argument in STAGES[stage]]
     command.append(f"--audit-defect={pass_name}")
     command.append(f"--audit-result={get_result_file(folder, stage, pass_name)}")
     for earlier_stage in STAGES:

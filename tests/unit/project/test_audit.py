@@ -93,3 +93,10 @@ def test_resumed_stage_whose_selected_promises_are_proven_runs_nothing_and_passe
 
     assert main([*command, "--resume"]) == 0, file.with_suffix(".txt").read_text()
     assert {finding.state for finding in PassResult.read(file).findings.values()} == {PROVEN}
+
+
+def test_entry_stage_selects_the_promises_that_do_not_apply_to_the_reference(tmp_path):
+    main(["entry", "--pass=skip", f"--folder={tmp_path}", "--collect-only"])
+
+    findings = PassResult.read(get_result_file(tmp_path, "entry", SKIP)).findings
+    assert sorted(tuple(finding.ids) for finding in findings.values()) == [("G22",), ("G23",), ("G24",)]

@@ -64,7 +64,7 @@ def leaves_failed_broker_to_check(match: Match) -> bool:
     return True
 
 
-class _CheckTiming(NamedTuple):
+class CheckTiming(NamedTuple):
     """The seconds between two checks of a server, those that one may take, and the failures that mark it DOWN."""
 
     interval: float
@@ -75,8 +75,13 @@ class _CheckTiming(NamedTuple):
     def least_seconds_if_frozen(self) -> float:
         return self.fall * self.timeout + (self.fall - 1) * self.interval
 
+    @property
+    def tolerated_seconds(self) -> float:
+        """The longest hang that never marks the server DOWN. A check that begins during it times out in any case."""
+        return (self.fall - 1) * (self.timeout + self.interval)
 
-def _list_check_timings(context: Context) -> list[_CheckTiming]:
+
+def list_check_timings(context: Context) -> list[CheckTiming]:
     """Return the timing of every server, or nothing if one checks faster after a failure, or has a variable."""
     timings = []
     for section in list_client_backends(context):
@@ -87,19 +92,19 @@ def _list_check_timings(context: Context) -> list[_CheckTiming]:
             fall = server.value_of("fall") or str(DEFAULT_FALL)
             if not (server.is_checked and interval and timeout and fall.isdecimal()) or server.value_of("fastinter"):
                 return []
-            timings.append(_CheckTiming(interval, timeout, int(fall)))
+            timings.append(CheckTiming(interval, timeout, int(fall)))
     return timings
 
 
 def notices_frozen_broker_late(match: Match) -> bool:
     """Return whether the limit is reached whichever broker is frozen, and even if a check begins at once."""
-    shortest = min((timing.least_seconds_if_frozen for timing in _list_check_timings(match.context)), default=0)
+    shortest = min((timing.least_seconds_if_frozen for timing in list_check_timings(match.context)), default=0)
     return shortest >= Objectives()(BROKER_FREEZE, "noticed") and leaves_failed_broker_to_check(match)
 
 
 def refuses_clients_for_long(match: Match) -> bool:
     """Return whether any killed broker can stay UP, and so be chosen, for as long as clients may need to connect."""
-    shortest = min((timing.fall * timing.interval for timing in _list_check_timings(match.context)), default=0)
+    shortest = min((timing.fall * timing.interval for timing in list_check_timings(match.context)), default=0)
     servers = [server for section in list_client_backends(match.context) for server in section.servers]
     has_alternative = sum(not server.is_backup for server in servers) > 1
     is_late = shortest >= Objectives()(BROKER_KILL, "connecting")

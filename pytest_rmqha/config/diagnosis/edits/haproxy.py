@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.passwords import draft_password
+from pytest_rmqha.config.diagnosis.edits.rabbitmq import shorten_elections
 from pytest_rmqha.config.diagnosis.empty_disk import WRITING_USER
 from pytest_rmqha.config.diagnosis.rule import Match, edit
 from pytest_rmqha.config.editing.blocks import add_to_section
@@ -255,16 +256,23 @@ def _require_plain_port(section: Section) -> str:
 @edit(
     f"Make the health check write to the metadata store as the new user {WRITING_USER}, "
     "which an isolated broker fails.",
-    caution="Create the user before you reload HAProxy, or the check takes every broker out of service.",
+    caution=(
+        "Before you reload HAProxy, create the user, and restart in turn each broker whose settings change. "
+        "Otherwise the check can take every broker out of service."
+    ),
     question="May the balancers hold that user's random password, with which they can set policies and parameters?",
 )
 def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
-    """Draft the check of docs/draining-an-isolated-node.md. Four failures outlast an election of the store's leader."""
+    """Draft the check of docs/draining-an-isolated-node.md, and elections that are short enough for it.
+
+    A check that outlasted an election with the default settings would notice a frozen broker too late.
+    """
     config = _get_config(match.context)
     management = _require_plain_management(files)
     password = draft_password(WRITING_USER)
     for file in _find_files_for_user(files):
         yield from append_entries(file, "users", [{"name": WRITING_USER, "password": password, "tags": "policymaker"}])
+    yield from shorten_elections.make(match, files)
 
     request = (
         rf"PUT {management.prefix}/api/global-parameters/{WRITING_USER} HTTP/1.0\r\n{_draft_login(WRITING_USER)}\r\n"

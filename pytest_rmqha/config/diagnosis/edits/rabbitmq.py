@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.edits.passwords import draft_password
+from pytest_rmqha.config.diagnosis.elections import POLL_INTERVAL, SHORT_POLL_MILLISECONDS, polls_slowly
 from pytest_rmqha.config.diagnosis.rule import Match, edit
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
 from pytest_rmqha.config.editing.broker_settings import remove_setting, set_settings
@@ -63,6 +64,17 @@ def pause_minority(match: Match, files: Configuration) -> Iterator[Change]:
 def shorten_ticktime(_: Match, files: Configuration) -> Iterator[Change]:
     for broker in files.brokers.values():
         yield from set_settings(read_settings(broker), {"net_ticktime": TICKTIME})
+
+
+@edit(
+    "Replace a silent leader of the metadata store before the health check takes every broker out of service.",
+    caution="A broker whose host stalls for two seconds can then lose the queues that it leads to another broker.",
+)
+def shorten_elections(_: Match, files: Configuration) -> Iterator[Change]:
+    for broker in files.brokers.values():
+        settings = read_settings(broker)
+        if polls_slowly(settings):
+            yield from set_settings(settings, {POLL_INTERVAL: SHORT_POLL_MILLISECONDS})
 
 
 @edit("Keep a pausing broker from waiting minutes for a mirrored queue.")

@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import re
 
-from pytest_rmqha.config.diagnosis import certainty
+from pytest_rmqha.config.diagnosis import certainty, elections
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import haproxy as edits
+from pytest_rmqha.config.diagnosis.edits.rabbitmq import shorten_elections
 from pytest_rmqha.config.diagnosis.examples import (
     SERVER_LINE,
     Example,
     haproxy_cfg,
+    rabbitmq_conf,
 )
 from pytest_rmqha.config.diagnosis.rule import (
     PORTS,
@@ -195,6 +197,28 @@ rule(
         after=haproxy_cfg("option httpchk PUT /api/vhosts/check"),
     ),
 )
+
+
+@rule(
+    id="haproxy.check-fails-during-election",
+    pattern=_WRITING_CHECK,
+    needs="metadata_needs_majority",
+    rank=4,
+    symptoms=[Symptom.ISOLATED_BROKER, Symptom.MARKED_DOWN],
+    message="this check fails on every broker during an election in the metadata store, which can outlast fall checks",
+    fix=f"Set {elections.POLL_INTERVAL} = {elections.SHORT_POLL_MILLISECONDS} on every broker.",
+    edit=shorten_elections,
+    example=Example(
+        before=haproxy_cfg("option httpchk PUT /api/vhosts/check"),
+        after=haproxy_cfg("option httpchk PUT /api/vhosts/check")
+        | rabbitmq_conf(f"{elections.POLL_INTERVAL} = {elections.SHORT_POLL_MILLISECONDS}"),
+        series="4.3",
+    ),
+)
+def is_outlasted_by_an_election(_: str, context: Context) -> bool:
+    tolerated = min((timing.tolerated_seconds for timing in certainty.list_check_timings(context)), default=0)
+    slow_brokers = [broker for broker in context.stack.brokers if elections.polls_slowly(broker)]
+    return any(elections.estimate_longest_election(broker) > tolerated for broker in slow_brokers)
 
 
 @rule(

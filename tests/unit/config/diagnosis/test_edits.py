@@ -34,6 +34,7 @@ from tests.support.fix_folders import (
     replace_text,
 )
 
+SHORT_POLL = "raft.adaptive_failure_detector.poll_interval = 1000\n"
 RULE_BY_CASE = {
     "R01": "rabbitmq.partitions-ignored",
     "R04": "rabbitmq.partition-strategy",
@@ -447,3 +448,43 @@ def test_writing_check_gets_its_user_and_its_timing_where_the_files_have_neither
     assert base64.b64encode(f"{user['name']}:{user['password']}".encode()).decode() in haproxy
     assert haproxy.count(":5672 check inter 1s rise 2 fall 4\n") == 3
     assert haproxy.count("timeout check 2s") == 1
+
+
+def list_matching_rules(workspace):
+    matches = match_configuration(ALL_RULES, workspace.files, Series("4.3"))
+    return {match.rule.id for match in matches}
+
+
+def test_drafted_writing_check_outlasts_an_election(tmp_path):
+    """With fall 4 alone, an election of 10.3 s took every broker out of service (RabbitMQ 4.3.6)."""
+    workspace = open_workspace(tmp_path, TYPICAL_PAIR)
+
+    apply_rules(workspace, "haproxy.read-only-check", series="4.3")
+
+    assert (workspace.folder / "rabbitmq.conf").read_text().count(SHORT_POLL) == 1
+    assert "haproxy.check-fails-during-election" not in list_matching_rules(workspace)
+
+
+@pytest.mark.parametrize(
+    ("fall", "poll_interval", "is_suspect"),
+    [(2, 5000, True), (4, 5000, True), (5, 5000, False), (2, 2000, True), (4, 2000, False), (2, 1000, False)],
+)
+def test_writing_check_is_a_suspect_if_an_election_can_outlast_it(tmp_path, fall, poll_interval, is_suspect):
+    folder = copy_example(EXAMPLES / "five-hosts", tmp_path)
+    replace_text(folder / "haproxy.cfg", "fall 2", f"fall {fall}")
+    replace_text(folder / "rabbitmq.conf", SHORT_POLL, SHORT_POLL.replace("1000", str(poll_interval)))
+
+    rules = list_matching_rules(open_workspace(tmp_path / "copy", folder))
+
+    assert ("haproxy.check-fails-during-election" in rules) == is_suspect
+
+
+def test_poll_interval_that_is_already_shorter_is_kept(tmp_path):
+    folder = copy_example(TYPICAL_PAIR, tmp_path)
+    config = (folder / "rabbitmq.conf").read_text() + SHORT_POLL.replace("1000", "500")
+    (folder / "rabbitmq.conf").write_text(config)
+    workspace = open_workspace(tmp_path / "copy", folder)
+
+    apply_rules(workspace, "haproxy.read-only-check", series="4.3")
+
+    assert (workspace.folder / "rabbitmq.conf").read_text() == config

@@ -567,7 +567,7 @@ def describe_new_clients(isolation: IsolatedBackend) -> str:
 
     served = NEWCOMERS - len(isolation.waiting)
     text = f"{served} of {NEWCOMERS} new clients were served (all are required) while {victim} was isolated; it {state}"
-    if isolation.waiting:
+    if isolation.waiting and isolation.drained_after is None:
         text += f"; {HANG_ADVICE}"
     return text
 

@@ -98,3 +98,10 @@ def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monke
 
     assert module.isolate_backend(stage, role, silently=silently).victim == victim
     assert stage.injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]
+
+
+@pytest.mark.parametrize(("drained_after", "advises_writing_check"), [(None, True), (6.4, False)])
+def test_writing_check_is_advised_only_if_the_isolated_broker_stayed_up(chapter, drained_after, advises_writing_check):
+    isolation = SimpleNamespace(victim="rmq3", led_the_metadata=True, drained_after=drained_after, waiting=("new.0",))
+
+    assert (chapter.HANG_ADVICE in chapter.describe_new_clients(isolation)) == advises_writing_check

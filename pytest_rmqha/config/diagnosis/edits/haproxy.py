@@ -257,8 +257,8 @@ def _require_plain_port(section: Section) -> str:
     f"Make the health check write to the metadata store as the new user {WRITING_USER}, "
     "which an isolated broker fails.",
     caution=(
-        "Before you reload HAProxy, create the user, and restart in turn each broker whose settings change. "
-        "Otherwise the check can take every broker out of service."
+        "Create the user before you reload HAProxy, or the check takes every broker out of service. Until the brokers "
+        "run with a short poll_interval, an election can do so too, for some seconds."
     ),
     question="May the balancers hold that user's random password, with which they can set policies and parameters?",
 )

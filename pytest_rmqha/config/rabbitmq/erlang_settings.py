@@ -30,6 +30,7 @@ KEY_PREFIXES: Mapping[str, str] = {
     "rabbit.definitions.local_path": "definitions.local.path",
     "rabbit.quorum_cluster_size": "quorum_queue.initial_cluster_size",
     "rabbit.connection_max": "max_connections",
+    "aten.poll_interval": "raft.adaptive_failure_detector.poll_interval",
     "kernel.net_ticktime": "net_ticktime",
     "kernel.inet_dist_listen_min": "distribution.listener.port_range.min",
     "kernel.inet_dist_listen_max": "distribution.listener.port_range.max",

@@ -258,7 +258,8 @@ def _require_plain_port(section: Section) -> str:
     "which an isolated broker fails.",
     caution=(
         "Create the user before you reload HAProxy, or the check takes every broker out of service. Until the brokers "
-        "run with a short poll_interval, an election can do so too, for some seconds."
+        "have restarted with the new settings, an election can do so too, for some seconds. "
+        f"{shorten_elections.caution}"
     ),
     question="May the balancers hold that user's random password, with which they can set policies and parameters?",
 )

@@ -22,6 +22,10 @@ HEARTBEAT = 20
 TICKTIME = 10
 QUEUE_SHUTDOWN_MILLISECONDS = 5000
 SIZE_HINT = "cluster_formation.target_cluster_size_hint"
+POLL_INTERVAL_BY_HAND = (
+    f"the brokers' settings cannot be edited. Set {POLL_INTERVAL} = {SHORT_POLL_MILLISECONDS} on each, or "
+    f"{{aten, [{{poll_interval, {SHORT_POLL_MILLISECONDS}}}]}} in Erlang terms, and run rmqha fix again"
+)
 NEW_USER = "app"
 MIN_SIMILARITY = 0.7
 """Of two host names, for one to count as a misspelling of the other."""
@@ -68,13 +72,17 @@ def shorten_ticktime(_: Match, files: Configuration) -> Iterator[Change]:
 
 @edit(
     "Replace a silent leader of the metadata store before the health check takes every broker out of service.",
-    caution="A broker whose host stalls for two seconds can then lose the queues that it leads to another broker.",
+    caution="With a short poll_interval, the leaders of queues can move if their host stalls for two seconds.",
 )
 def shorten_elections(_: Match, files: Configuration) -> Iterator[Change]:
     for broker in files.brokers.values():
         settings = read_settings(broker)
-        if polls_slowly(settings):
+        if not polls_slowly(settings):
+            continue
+        try:
             yield from set_settings(settings, {POLL_INTERVAL: SHORT_POLL_MILLISECONDS})
+        except NotEditable as error:
+            raise NotEditable(POLL_INTERVAL_BY_HAND) from error
 
 
 @edit("Keep a pausing broker from waiting minutes for a mirrored queue.")

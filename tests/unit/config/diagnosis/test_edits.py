@@ -455,7 +455,7 @@ def list_matching_rules(workspace):
     return {match.rule.id for match in matches}
 
 
-def test_drafted_writing_check_outlasts_an_election(tmp_path):
+def test_draft_of_the_writing_check_shortens_elections(tmp_path):
     """With fall 4 alone, an election of 10.3 s took every broker out of service (RabbitMQ 4.3.6)."""
     workspace = open_workspace(tmp_path, TYPICAL_PAIR)
 
@@ -463,6 +463,20 @@ def test_drafted_writing_check_outlasts_an_election(tmp_path):
 
     assert (workspace.folder / "rabbitmq.conf").read_text().count(SHORT_POLL) == 1
     assert "haproxy.check-fails-during-election" not in list_matching_rules(workspace)
+
+
+def test_writing_check_is_drafted_once_erlang_terms_have_the_advised_poll_interval(tmp_path):
+    folder = copy_example(TYPICAL_PAIR, tmp_path)
+    (folder / "advanced.config").write_text("[{aten, [{poll_interval, 5000}]}].\n")
+    with pytest.raises(NotEditable, match=re.escape("{aten, [{poll_interval, 1000}]}")):
+        apply_rules(open_workspace(tmp_path / "slow", folder), "haproxy.read-only-check", series="4.3")
+
+    replace_text(folder / "advanced.config", "5000", "1000")
+    workspace = open_workspace(tmp_path / "short", folder)
+    apply_rules(workspace, "haproxy.read-only-check", series="4.3")
+
+    assert "balancer-check" in (workspace.folder / "haproxy.cfg").read_text()
+    assert SHORT_POLL not in (workspace.folder / "rabbitmq.conf").read_text()
 
 
 @pytest.mark.parametrize(

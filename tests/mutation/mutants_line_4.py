@@ -24,6 +24,11 @@ GARP_REFRESH = "    garp_master_refresh 5\n    garp_master_refresh_repeat 1\n"
 TIMING = "inter 1s fall 2"
 KEEPALIVED_FILES = (LB1_CONF, LB2_CONF)
 NO_GARP_REFRESH = tuple(Replaced(file, GARP_REFRESH, "") for file in KEEPALIVED_FILES)
+CLOSE_PRIORITIES = (
+    Replaced(LB1_CONF, "priority 150", "priority 254"),
+    Replaced(LB2_CONF, "priority 100", "priority 245"),
+)
+LB1_STARTS_LATE = Replaced(LB1_CONF, "    script_user root\n", "    script_user root\n    vrrp_startup_delay 10\n")
 NOT_MARKED_DOWN = r"a_frozen_broker_is_marked_down"
 HEARTBEAT = "heartbeat = 20\n"
 LEFT_WAITING = r"new_clients_are_served|publishing_stalls"
@@ -162,10 +167,21 @@ ALL: tuple[Mutant, ...] = (
         bad="no `garp_master_refresh`, with priorities at which the holder is nearly always heard first",
         bites="VRRP blocked",
         edits=NO_GARP_REFRESH,
-        around=(Replaced(LB1_CONF, "priority 150", "priority 254"), Replaced(LB2_CONF, "priority 100", "priority 245")),
+        around=CLOSE_PRIORITIES,
         scenarios=("V6",),
         because=r"after the split",
         missed="it is the race of K30, with better odds",
+        line="4.3",
+    ),
+    MutantOfStack(
+        id="K30b",
+        bad="the same, while the balancer with the lower priority holds the VIP",
+        bites="VRRP blocked",
+        edits=NO_GARP_REFRESH,
+        around=(*CLOSE_PRIORITIES, LB1_STARTS_LATE),
+        scenarios=("V6",),
+        because=r"after the split",
+        missed="it is the race of K30a",
         line="4.3",
     ),
 )

@@ -33,6 +33,7 @@ from pytest_rmqha.testing import (
     matches_in_time,
     seconds,
     vrrp_dropped,
+    watch_for,
 )
 
 TAKEN_WITHIN = seconds(15)
@@ -40,6 +41,8 @@ TAKEN_WITHIN = seconds(15)
 SPLIT_WITHIN = seconds(40)
 ONE_AGAIN_WITHIN = seconds(15)
 SERVED_AGAIN_WITHIN = seconds(60)
+GARP_DELAY = 5.0
+"""The seconds after which keepalived, by default, announces the VIP again. That would repair a stale ARP cache."""
 
 
 def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]) -> Balancer:
@@ -162,10 +165,26 @@ class TwoHolders:
     recovery: tuple[float, float]  # from the end of the heal to the end of the experiment
 
 
+@dataclass(frozen=True)
+class _Split:
+    """One split brain and its end."""
+
+    before: Balancer
+    during: tuple[Balancer, ...]
+    after: tuple[Balancer, ...]
+    neighbour_is_holder: bool | None
+    heal: Event
+
+    @property
+    def has_moved_vip_cleanly(self) -> bool:
+        """Whether the former standby has kept the VIP, and the client's ARP cache is known to point to it."""
+        return len(self.during) == 2 and self.before not in self.after and bool(self.neighbour_is_holder)
+
+
 @experiment(seconds=19, faults=[vrrp_dropped])
 def drop_vrrp_packets(stage: Stage) -> TwoHolders:
-    """Drop VRRP advertisements, so that the standby takes the VIP as well."""
-    return _run_split_brain(stage, vrrp_dropped)
+    """Drop VRRP advertisements, so that the standby takes the VIP as well. If it keeps the VIP, do so once more."""
+    return _run_split_brain(stage, vrrp_dropped, repeats_if_vip_moves=True)
 
 
 @experiment(seconds=15, faults=[keepalived_killed])
@@ -174,37 +193,64 @@ def kill_keepalived(stage: Stage) -> TwoHolders:
     return _run_split_brain(stage, keepalived_killed)
 
 
-def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault]) -> TwoHolders:
+def _run_split_brain(
+    stage: Stage, make_fault: Callable[[Balancer, Vip], Fault], *, repeats_if_vip_moves: bool = False
+) -> TwoHolders:
+    """Cause a split brain under load, and measure the recovery.
+
+    The standby announces the VIP last, so an ARP cache goes stale only if it gives the VIP up again. With
+    ``nopreempt`` it may have the higher priority, and keep the VIP. A second split then has the roles exchanged.
+    """
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
-    holder = stage.vip.holder()
+    recoveries = []
 
     with workload.running():
-        with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
-            during = _await_holders(stage, 2, SPLIT_WITHIN)
-            makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
-        after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
-        makes_progress(workload, SERVED_AGAIN_WITHIN)
-        neighbour_is_holder = None
-        if stage.is_disposable:  # otherwise the load client may be behind a router
-            neighbour_is_holder = len(after) == 1 and _arp_cache_points_to(stage, after[0])
+        split = _split_and_heal(stage, workload, make_fault)
+        if repeats_if_vip_moves and split.has_moved_vip_cleanly:
+            watch_for(GARP_DELAY, "the new holder's repeated announcements to end")
+            recoveries.append((split.heal.at, clock.now()))
+            split = _split_and_heal(stage, workload, make_fault)
+        recoveries.append((split.heal.at, math.inf))
 
-    heal = find_last_event(stage.events, EventKind.FAULT_HEALED)
     return TwoHolders(
         history=workload.history,
-        before=str(holder),
-        during=frozenset(map(str, during)),
-        after=frozenset(map(str, after)),
-        served_again_after=longest_publish_stall(workload.history, heal.at),
-        neighbour_is_holder=neighbour_is_holder,
+        before=str(split.before),
+        during=frozenset(map(str, split.during)),
+        after=frozenset(map(str, split.after)),
+        served_again_after=max(longest_publish_stall(workload.history, *recovery) for recovery in recoveries),
+        neighbour_is_holder=split.neighbour_is_holder,
         events=tuple(stage.timeline.events),
-        recovery=(heal.ended, clock.now()),
+        recovery=(split.heal.ended, clock.now()),
     )
 
 
-def longest_publish_stall(history: History, healed: float) -> float:
-    """Return the longest publisher stall after ``healed``. Consumers rely on heartbeats and have their own limit."""
+def _split_and_heal(stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]) -> _Split:
+    holder = stage.vip.holder()
+    with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
+        during = _await_holders(stage, 2, SPLIT_WITHIN)
+        makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
+    after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
+    makes_progress(workload, SERVED_AGAIN_WITHIN)
+    neighbour_is_holder = None
+    if stage.is_disposable:  # otherwise the load client may be behind a router
+        neighbour_is_holder = len(after) == 1 and _arp_cache_points_to(stage, after[0])
+
+    return _Split(
+        before=holder,
+        during=during,
+        after=after,
+        neighbour_is_holder=neighbour_is_holder,
+        heal=find_last_event(stage.events, EventKind.FAULT_HEALED),
+    )
+
+
+def longest_publish_stall(history: History, healed: float, until: float = math.inf) -> float:
+    """Return the longest publisher stall after ``healed`` that began before ``until``.
+
+    Consumers rely on heartbeats and have their own limit.
+    """
     gaps = gaps_under_load(history, "publish")
-    stalls = [gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed]
+    stalls = [gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed and gap.start < until]
     return max(stalls, default=0.0)
 
 

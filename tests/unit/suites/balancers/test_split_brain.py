@@ -33,6 +33,7 @@ def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.setattr(vips, "await_match", waits)
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
     monkeypatch.setattr(module, "gaps_under_load", lambda history, kind: history if kind == "publish" else ())
+    monkeypatch.setattr(module, "watch_for", lambda duration, _what: fake_clock.sleep(duration))
     return module
 
 
@@ -98,3 +99,67 @@ def test_lasting_split_brain_is_recorded_and_not_raised(experiments: Any) -> Non
     observation = run_split_brain(experiments, Split(["lb1", "lb2"], LINK))
 
     assert observation.after == {"lb1", "lb2"} and not observation.neighbour_is_holder
+
+
+class PreferredStandby(Split):
+    """lb2 has the higher priority, so it keeps the VIP. The client's ARP cache points to whoever took the VIP last."""
+
+    def __init__(self) -> None:
+        super().__init__(["lb2"], LINK)
+        self.splits = 0
+
+    @contextlib.contextmanager
+    def inject(self, _: Any) -> Iterator[None]:
+        self.splits += 1
+        self.cached = LINK if self.world.holders == ["lb1"] else "02:00:00:00:00:02"
+        self.world.holders[:] = ["lb1", "lb2"]
+        yield
+        self.world.holders[:] = self.final_holders
+
+
+def run_repeatable_split(experiments: Any, split: Split) -> Any:
+    return experiments._run_split_brain(split, lambda *_: None, repeats_if_vip_moves=True)
+
+
+def test_a_stale_arp_cache_is_found_although_the_standby_has_the_higher_priority(experiments: Any) -> None:
+    stage = PreferredStandby()
+
+    observation = run_repeatable_split(experiments, stage)
+
+    assert stage.splits == 2
+    assert (observation.before, observation.after, observation.neighbour_is_holder) == ("lb2", {"lb2"}, False)
+
+
+def test_the_split_is_not_repeated_on_servers(experiments: Any) -> None:
+    stage = PreferredStandby()
+    stage.is_disposable = False
+
+    run_repeatable_split(experiments, stage)
+
+    assert stage.splits == 1
+
+
+@pytest.mark.parametrize(
+    ("final_holders", "cached"),
+    [(["lb1"], LINK), (["lb2"], "02:00:00:00:00:02"), (["lb1", "lb2"], LINK)],
+    ids=["the holder keeps the VIP", "stale ARP cache", "lasting split"],
+)
+def test_a_split_that_decides_the_promise_is_not_repeated(experiments: Any, final_holders, cached) -> None:
+    stage = Split(final_holders, cached)
+    faults = []
+
+    experiments._run_split_brain(stage, lambda holder, _: faults.append(str(holder)), repeats_if_vip_moves=True)
+
+    assert faults == ["lb1"]
+
+
+def test_a_stall_after_the_first_of_two_splits_counts(experiments: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    stage = PreferredStandby()
+    heals = iter(Event(at, "fault.healed", "split", "", {"took": 0.5}) for at in (10.0, 50.0))
+    monkeypatch.setattr(experiments, "find_last_event", lambda *_: next(heals))
+    monkeypatch.setattr(experiments, "clock", SimpleNamespace(now=lambda: 30.0))
+    # The second gap lies within the second split, whose outage has a limit of its own.
+    spans = ((9.0, 22.0), (32.0, 49.0), (50.0, 51.0))
+    stage.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
+
+    assert run_repeatable_split(experiments, stage).served_again_after == pytest.approx(12)

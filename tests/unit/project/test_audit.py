@@ -100,3 +100,12 @@ def test_entry_stage_selects_the_promises_that_do_not_apply_to_the_reference(tmp
 
     findings = PassResult.read(get_result_file(tmp_path, "entry", SKIP)).findings
     assert sorted(tuple(finding.ids) for finding in findings.values()) == [("G22",), ("G23",), ("G24",)]
+
+
+@pytest.mark.parametrize(("proven_ids", "status"), [(["G22", "G23"], 0), (["G23"], 1)])
+def test_entry_stage_passes_only_if_it_has_proven_the_plugin_ports(tmp_path, monkeypatch, proven_ids, status):
+    monkeypatch.setattr("scripts.audit.__main__.run_stages", lambda *_: True)
+    findings = {scenario_id: Finding([scenario_id], PROVEN, "") for scenario_id in proven_ids}
+    PassResult(findings).write(get_result_file(tmp_path, "entry", SKIP))
+
+    assert main(["entry", "--pass=skip", f"--folder={tmp_path}", "--resume"]) == status

@@ -231,15 +231,17 @@ def test_vip_returns_to_one_holder_after_vrrp_is_restored(rmq_observe, rmq_budge
 
 
 def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Diagnoser) -> None:
-    """Judge the recovery from a split brain, whatever caused it. ``recovery`` begins when the fault is healed."""
+    """Judge the recovery from a split brain, whatever caused it. A recovery begins when the fault is healed."""
     require(len(split.during) == 2, f"the VIP was never on two hosts at once (holders: {format_names(split.during)})")
 
-    one_holder = one_holder_outside_transitions(split.events, VIP_TRANSITION, window=split.recovery)
+    one_holder = [
+        one_holder_outside_transitions(split.events, VIP_TRANSITION, window=window) for window in split.recoveries
+    ]
     holders = format_names(split.after)
     diagnosis = diagnose(Symptom.ONE_HOLDER)
     reason = f"VIP holders: {holders}; expected exactly 1"
     verdicts = [
-        blame(one_holder, diagnosis),
+        *(blame(verdict, diagnosis) for verdict in one_holder),
         check(
             "one_holder_is_left", len(split.after) == 1, reason, diagnosis, timed=True, severity=Severity.INCONSISTENCY
         ),

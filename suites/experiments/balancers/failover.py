@@ -162,7 +162,7 @@ class TwoHolders:
     served_again_after: float  # longest publisher stall after the heal, in seconds
     neighbour_is_holder: bool | None  # whether the load client's ARP cache points to the holder
     events: tuple[Event, ...]
-    recovery: tuple[float, float]  # from the end of the heal to the end of the experiment
+    recoveries: tuple[tuple[float, float], ...]  # from the end of each heal to the next split, or to the end
 
 
 @dataclass(frozen=True)
@@ -202,25 +202,28 @@ def _run_split_brain(
     ``nopreempt`` it may have the higher priority, and keep the VIP. A second split then has the roles exchanged.
     """
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
-    recoveries = []
+    earlier_heals: list[tuple[Event, float]] = []  # each with the time at which the next split began
 
     with workload.running():
         split = _split_and_heal(stage, workload, make_fault)
         if repeats_if_vip_moves and split.has_moved_vip_cleanly:
             watch_for(GARP_DELAY, "the new holder's repeated announcements to end")
-            recoveries.append((split.heal.at, clock.now()))
+            earlier_heals.append((split.heal, clock.now()))
             split = _split_and_heal(stage, workload, make_fault)
-        recoveries.append((split.heal.at, math.inf))
 
+    stalls = [longest_publish_stall(workload.history, heal.at, until) for heal, until in earlier_heals]
+    stalls.append(longest_publish_stall(workload.history, split.heal.at))
+    recoveries = [(heal.ended, until) for heal, until in earlier_heals]
+    recoveries.append((split.heal.ended, clock.now()))
     return TwoHolders(
         history=workload.history,
         before=str(split.before),
         during=frozenset(map(str, split.during)),
         after=frozenset(map(str, split.after)),
-        served_again_after=max(longest_publish_stall(workload.history, *recovery) for recovery in recoveries),
+        served_again_after=max(stalls),
         neighbour_is_holder=split.neighbour_is_holder,
         events=tuple(stage.timeline.events),
-        recovery=(split.heal.ended, clock.now()),
+        recoveries=tuple(recoveries),
     )
 
 

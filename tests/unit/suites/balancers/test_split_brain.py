@@ -85,7 +85,7 @@ def test_a_recovery_is_measured_from_the_end_of_the_heal(experiments: Any) -> No
     observation = run_split_brain(experiments, Split(["lb1"], LINK))
 
     assert (observation.before, observation.during, observation.after) == ("lb1", {"lb1", "lb2"}, {"lb1"})
-    assert observation.neighbour_is_holder and observation.recovery[0] == HEALED + 2
+    assert observation.neighbour_is_holder and observation.recoveries[0][0] == HEALED + 2
     assert observation.served_again_after == pytest.approx(49)  # a gap that begins behind the heal counts, too
 
 
@@ -153,13 +153,18 @@ def test_a_split_that_decides_the_promise_is_not_repeated(experiments: Any, fina
     assert faults == ["lb1"]
 
 
-def test_a_stall_after_the_first_of_two_splits_counts(experiments: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_recovery_from_the_first_of_two_splits_is_measured_too(
+    experiments: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     stage = PreferredStandby()
     heals = iter(Event(at, "fault.healed", "split", "", {"took": 0.5}) for at in (10.0, 50.0))
     monkeypatch.setattr(experiments, "find_last_event", lambda *_: next(heals))
-    monkeypatch.setattr(experiments, "clock", SimpleNamespace(now=lambda: 30.0))
+    monkeypatch.setattr(experiments, "clock", SimpleNamespace(now=iter((30.0, 60.0)).__next__))
     # The second gap lies within the second split, whose outage has a limit of its own.
     spans = ((9.0, 22.0), (32.0, 49.0), (50.0, 51.0))
     stage.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
 
-    assert run_repeatable_split(experiments, stage).served_again_after == pytest.approx(12)
+    observation = run_repeatable_split(experiments, stage)
+
+    assert observation.served_again_after == pytest.approx(12)
+    assert observation.recoveries == ((10.5, 30.0), (50.5, 60.0))

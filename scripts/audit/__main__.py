@@ -15,7 +15,7 @@ from pathlib import Path
 
 from pytest import ExitCode
 
-from scripts.audit.findings import PASSES, SKIP, PassResult, format_report, is_passed, is_proven
+from scripts.audit.findings import DROP, PASSES, PassResult, format_report, has_run, is_passed
 from scripts.audit.inputs import write_inputs
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 
@@ -109,9 +109,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     results = {pass_name: read_results(folder, pass_name) for pass_name in passes}
     print(*format_report(results), sep="\n")
     has_passed = is_complete and is_passed(results)
-    # G22 deselects itself on a running stack without a plugin's port, and G23 alone would then carry the stage.
-    if "entry" in stages and SKIP in results and not is_proven("G22", results[SKIP]):
-        print("audit: the stage entry has not proven G22")
+    # G22 deselects itself on a stack without a plugin's port, which the pass skip stops too early to see.
+    if "entry" in stages and DROP in results and not has_run("G22", results[DROP]):
+        print("audit: G22 did not apply to the stack of the stage entry")
         has_passed = False
     print("audit: passed" if has_passed else "audit: FAILED")
     return 0 if has_passed else 1

@@ -109,9 +109,9 @@ def is_passed(results: dict[str, list[PassResult]]) -> bool:
     return True
 
 
-def is_proven(scenario_id: str, results: Sequence[PassResult]) -> bool:
-    """Return whether a test of this scenario has detected the defect in any stage."""
-    return any(scenario_id in finding.ids and finding.state == PROVEN for finding in merge(results).values())
+def has_run(scenario_id: str, results: Sequence[PassResult]) -> bool:
+    """Return whether a test of this scenario has run in any stage, without deselecting itself."""
+    return any(scenario_id in finding.ids for finding in merge(results).values())
 
 
 def format_report(results: dict[str, list[PassResult]]) -> Iterator[str]:

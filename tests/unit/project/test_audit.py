@@ -102,10 +102,14 @@ def test_entry_stage_selects_the_promises_that_do_not_apply_to_the_reference(tmp
     assert sorted(tuple(finding.ids) for finding in findings.values()) == [("G22",), ("G23",), ("G24",)]
 
 
-@pytest.mark.parametrize(("proven_ids", "status"), [(["G22", "G23"], 0), (["G23"], 1)])
-def test_entry_stage_passes_only_if_it_has_proven_the_plugin_ports(tmp_path, monkeypatch, proven_ids, status):
+@pytest.mark.parametrize(("has_plugin_port", "status"), [(True, 0), (False, 1)])
+def test_entry_stage_fails_if_g22_has_deselected_itself(tmp_path, monkeypatch, has_plugin_port, status):
     monkeypatch.setattr("scripts.audit.__main__.run_stages", lambda *_: True)
-    findings = {scenario_id: Finding([scenario_id], PROVEN, "") for scenario_id in proven_ids}
-    PassResult(findings).write(get_result_file(tmp_path, "entry", SKIP))
+    result = PassResult({"reload": Finding(["G23"], PROVEN, "")})
+    if has_plugin_port:
+        result.findings["ports"] = Finding(["G22"], NOT_APPLICABLE, "publishes no messages")
+    else:
+        result.deselected["ports"] = (["G22"], "no plugin has a port")
+    result.write(get_result_file(tmp_path, "entry", DROP))
 
-    assert main(["entry", "--pass=skip", f"--folder={tmp_path}", "--resume"]) == status
+    assert main(["entry", "--pass=drop", f"--folder={tmp_path}", "--resume"]) == status

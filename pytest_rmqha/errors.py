@@ -169,6 +169,10 @@ class UserInputError(Exception):
         return Lines(clean(message))
 
 
+class MissingImages(UserInputError):
+    """The engine lacks images that the run needs. A pytest session answers this by pulling or building them."""
+
+
 class ConsentRequired(UserInputError):
     """Servers were named without --confirm. The text is what a run would do: a ``summary``, and then its commands."""
 

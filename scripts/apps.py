@@ -63,7 +63,7 @@ def stage(name: str, parent: Path) -> Path:
             raise UserInputError(
                 command[0], "not installed", f"a program that the {name} example needs", "install it, or set APPS"
             )
-        run_tool(command, report)
+        run_tool(command)
     return folder
 
 
@@ -81,7 +81,7 @@ def build_image(name: str) -> str:
         files = [file for file in folder.rglob("*") if file.is_file()]
         context = {file.relative_to(folder).as_posix(): file.read_bytes() for file in files}
     spec = ImageSpec("example", f"rmqha/example-{name}", client.suite, context)
-    build(engine, spec, {}, {"BASE": base}, report)
+    build(engine, spec, {}, {"BASE": base})
     return spec.tag
 
 

@@ -102,7 +102,7 @@ def run(arguments: argparse.Namespace) -> int:
             _print_presence(series, specs)
         else:
             began = time.monotonic()
-            ensure(specs, registry=registry, say=_report)
+            ensure(specs, registry=registry, say=_report, may_install=True)
             if arguments.act == "verify":
                 _verify_programs(series, specs, request)
             _report(f"RabbitMQ {series} ready after {time.monotonic() - began:.0f} s")

@@ -32,7 +32,6 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.results.runs.folder import refuse_unwritable
-from pytest_rmqha.settings import parsers
 from pytest_rmqha.settings.options import OPTIONS, TASKS
 from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve
 
@@ -252,8 +251,7 @@ def _refuse_unknown_names(words: Sequence[str], settings: Settings) -> None:
 def _prepare_machine(settings: Settings, log: Callable[[str], None], *, install_engine: bool) -> None:
     from pytest_rmqha.backends.containers import machine  # slow to import, and not needed for a plan or the help
 
-    prefix = os.environ.get("RMQ_REGISTRY", "").strip()
-    registry = parsers.parse_value(parsers.registry, "environment RMQ_REGISTRY", prefix)
+    registry = machine.read_registry()
     if install_engine:
         machine.install_engine()
     machine.make_ready(settings, registry=registry, say=log)

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import contextlib
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeVar
 
 import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
-from pytest_rmqha.errors import ConsentRequired, HarnessError, UserInputError
+from pytest_rmqha.errors import ConsentRequired, HarnessError, MissingImages, UserInputError
 from pytest_rmqha.results.model import Shard
 from pytest_rmqha.results.runs import records as runs_records
 from pytest_rmqha.results.runs import shards
@@ -19,12 +22,15 @@ from pytest_rmqha.session import applicability, ending, marker_errors, order, re
 from pytest_rmqha.session.beginning import is_worker
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.experiments import group_by_experiment
+from pytest_rmqha.session.images import fetch_images
 from pytest_rmqha.session.inputs import SessionInputs, load_inputs
 from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.stash import ACCEPTED, DESELECTED, ENGINE, NOT_CHOSEN, RUN, SETTINGS, is_dry_run
 from pytest_rmqha.settings import paths
 from pytest_rmqha.settings.settings import Settings
+
+Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
@@ -92,15 +98,40 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
             marker_errors.refuse_repeats(config)
             if not collected.scenarios:
                 resumed_run.refuse_empty_selection(config)
-            inputs = load_inputs(config, items, known_ids)
-            ordered = _choose_scenarios(config, collected, inputs)
+            ordinary_tests = [item for item in items if item not in collected.scenarios and _uses_stack([item])]
+            choose = partial(_choose_scenarios, config, collected, ordinary_tests)
+            ordered = _apply_inputs(config, items, known_ids, choose)
             order.replace_scenarios(items, collected.scenarios, ordered)
             config.stash[ACCEPTED] = True
-        elif _uses_stack(items) and not is_worker(config):
+        elif _uses_stack(items):
             # Only ordinary tests use the stack. There is nothing to select, but the stack must be able to start.
-            _check_machine(config, load_inputs(config, items, known_ids), items)
+            # A worker cannot report a usage error now, so it leaves that to the fixture.
+            deferred_errors = (UserInputError, HarnessError) if is_worker(config) else ()
+            with contextlib.suppress(*deferred_errors):
+                _apply_inputs(config, items, known_ids, lambda inputs: _check_machine(config, inputs, items))
     except (UserInputError, HarnessError) as error:
         raise pytest.UsageError(str(error)) from error
+
+
+def _apply_inputs(
+    config: pytest.Config,
+    items: Sequence[pytest.Item],
+    known_ids: Collection[str],
+    prepare: Callable[[SessionInputs], Result],
+) -> Result:
+    """Load the session's inputs, and pass them to ``prepare``.
+
+    If that needs images which are missing, fetch them and begin again. A new image can state another release series,
+    to which other files and scenarios apply.
+    """
+    requested = config.stash[SETTINGS]
+    inputs = load_inputs(config, items, known_ids)
+    try:
+        return prepare(inputs)
+    except MissingImages as missing:
+        fetch_images(config, requested, inputs.topology, missing)
+    config.stash[SETTINGS] = requested
+    return prepare(load_inputs(config, items, known_ids))
 
 
 def _read_collection(config: pytest.Config, items: Sequence[pytest.Item]) -> CollectedScenarios:
@@ -124,7 +155,9 @@ def _read_collection(config: pytest.Config, items: Sequence[pytest.Item]) -> Col
     )
 
 
-def _choose_scenarios(config: pytest.Config, collected: CollectedScenarios, inputs: SessionInputs) -> list[pytest.Item]:
+def _choose_scenarios(
+    config: pytest.Config, collected: CollectedScenarios, ordinary_tests: Sequence[pytest.Item], inputs: SessionInputs
+) -> list[pytest.Item]:
     """Return the scenarios to run, in their order, and report the others as deselected."""
     settings = inputs.settings
     resumed = resumed_run.load_settled(config, inputs)
@@ -141,7 +174,7 @@ def _choose_scenarios(config: pytest.Config, collected: CollectedScenarios, inpu
         upgrade.require_rehearsal(chosen.selected, chosen.reasons)
     marker_errors.refuse_conflicting_markers(chosen.selected)
     resumed_run.refuse_partial_selection(resumed, chosen.selected)
-    _check_machine(config, inputs, chosen.selected)
+    _check_machine(config, inputs, [*chosen.selected, *ordinary_tests])
 
     deselected = config.stash[DESELECTED]
     deselected[:] = _hand_on_failures([*_refine_reasons(deselected, collected, inputs), *chosen.reasons], resumed)

@@ -42,7 +42,7 @@ def load_inputs(config: pytest.Config, items: Sequence[pytest.Item], known_ids: 
     terms = read_agreement(requested.agreement, known_ids) if requested.agreement else AgreementTerms()
     if requested.alerts is not None:
         read_alert_rules(requested.alerts)
-    topology = config.hook.pytest_rmqha_topology(config=config)
+    topology = config.stash.get(TOPOLOGY, None) or config.hook.pytest_rmqha_topology(config=config)
 
     backend = get_backend(requested)
     settings = backend.resolve_series(requested, topology)

@@ -11,8 +11,10 @@ from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.timeline import Journal
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import (
     HarnessError,
+    MissingImages,
     StackNotUp,
     UnsupportedSetting,
     UserInputError,
@@ -23,6 +25,7 @@ from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.report import allure
 from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.images import fetch_images
 from pytest_rmqha.session.notes import add_notes, note_untested_power_cuts
 from pytest_rmqha.session.output import allure_view, failure_evidence, live
 from pytest_rmqha.session.output.status import LoadRates
@@ -44,8 +47,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
     run = config.stash[RUN]
     try:
         files = config.stash.get(CONFIGURATION, None) or load_configuration(rmq_settings, rmq_topology)
-        backend = get_backend(rmq_settings)
-        stack = backend.make_stack(rmq_settings, files, run.name, run.folder, _print_progress)
+        stack = _make_stack(config, rmq_settings, files)
     except UserInputError as error:
         pytest.exit(str(error), returncode=pytest.ExitCode.USAGE_ERROR)
 
@@ -82,6 +84,17 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         raise
     finally:
         _tear_down(request, stack, rmq_settings, journal)
+
+
+def _make_stack(config: pytest.Config, settings: Settings, files: Configuration) -> ManagedStack:
+    """Create the stack. Its images can still be missing if a test has asked for it with ``getfixturevalue``."""
+    run = config.stash[RUN]
+    backend = get_backend(settings)
+    try:
+        return backend.make_stack(settings, files, run.name, run.folder, _print_progress)
+    except MissingImages as missing:
+        fetch_images(config, settings, files.topology, missing)
+    return backend.make_stack(settings, files, run.name, run.folder, _print_progress)
 
 
 def _record_refusal(config: pytest.Config, error: UserInputError) -> None:

@@ -176,6 +176,13 @@ OPTIONS: tuple[Option, ...] = (
         help="Toxiproxy image for broker links (default: the shipped one)",
     ),
     Option(
+        name="no_fetch",
+        default="0",
+        read=_parser("flag"),
+        metavar="",
+        help="refuse to run if the engine lacks an image, instead of pulling or building it",
+    ),
+    Option(
         name="disks",
         default="auto",
         read=_parser("one_of", "auto", "off"),

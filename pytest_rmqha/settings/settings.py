@@ -101,6 +101,7 @@ WITH_SERVERS = (
     "lang",
     "plan",
     "disks",
+    "no_fetch",
 )
 """The options that a test of servers accepts. All others need a copy of the stack in containers."""
 
@@ -170,6 +171,7 @@ class Settings:
     is_series_detected: bool = False
     """Whether ``version`` was found in an image or a deployment."""
     alerts: Path | None = None
+    no_fetch: bool = False
 
     @property
     def broker_series(self) -> str:

@@ -56,7 +56,7 @@ def imitate_balancer(client: docker.DockerClient, program: str) -> None:
     context = _read_context(OFFICIAL / program)
     spec = ImageSpec("imitation-of-official", plain(program), PACKAGED[HOST_SERIES].suite, context)
     base = ensure_base(client, spec, Puller(os.environ.get("RMQ_REGISTRY"), print), print)
-    build(client, spec, {}, {"BASE": base}, print)
+    build(client, spec, {}, {"BASE": base})
 
 
 def _read_context(folder: Path) -> dict[str, bytes]:
@@ -81,7 +81,7 @@ def _replace_broker_version(client: docker.DockerClient, packages: str, tag: str
 def _build(
     client: docker.DockerClient, tag: str, suite: str, context: dict[str, bytes], arguments: dict[str, str]
 ) -> None:
-    build(client, ImageSpec("imitation-of-official", tag, suite, context), {}, arguments, print)
+    build(client, ImageSpec("imitation-of-official", tag, suite, context), {}, arguments)
 
 
 if __name__ == "__main__":

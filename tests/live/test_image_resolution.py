@@ -178,7 +178,7 @@ def _build_from_local_image(
         content = b"".join(pieces)
     finally:
         container.remove(v=True)
-    monkeypatch.setattr(image_store, "toxiproxy_server", lambda _say: content)
+    monkeypatch.setattr(image_store, "toxiproxy_server", lambda _say, **_: content)
 
 
 def test_an_image_in_the_registry_is_pulled_and_labelled(

@@ -81,7 +81,7 @@ def build_image(engine, site):
         digest = hashlib.sha256(repr((image, context)).encode()).hexdigest()[:12]
         spec = ImageSpec("server", f"rmqha/imitation-of-server:{digest}", site.suite, context, None)
         if find_missing([spec]):
-            building.build(engine.client, spec, {}, {"BASE": image}, print)
+            building.build(engine.client, spec, {}, {"BASE": image})
         image = spec.tag
     return site.extend_image(engine, image)
 

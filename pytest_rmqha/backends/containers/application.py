@@ -29,7 +29,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.deployment.application import ApplicationFile, read_application
-from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.topology import HostSpec
@@ -55,7 +55,7 @@ def require_images(application: ApplicationFile) -> None:
         tags = ", ".join(spec.tag for spec in absent)
         got = f"no {tags} on the engine"
         expected = "images that were pulled or built before the run"
-        raise UserInputError("images of the application", got, expected, "pull or build them, or use 'rmqha verify'")
+        raise MissingImages("images of the application", got, expected, "pull or build them first")
 
 
 def choose_vhost(application: ApplicationFile, configuration: Configuration) -> str:

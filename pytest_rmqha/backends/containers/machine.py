@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
+import os
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import doctor
@@ -14,8 +17,10 @@ from pytest_rmqha.backends.containers.images.store import ensure, find_missing
 from pytest_rmqha.backends.containers.next_version import list_broker_images, list_named_images, list_preferred_images
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.application import read_application
-from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.support import describe_assumed_series
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.settings import parsers
 from pytest_rmqha.settings.image_spec import ImageSpec
 from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import Settings, list_image_specs
@@ -35,6 +40,12 @@ def install_engine() -> None:
         raise ToolFailed("could not install Docker; see the output above")
 
 
+def read_registry() -> str | None:
+    """Return the registry prefix in RMQ_REGISTRY, if there is one. Raise UserInputError if it is malformed."""
+    prefix = os.environ.get("RMQ_REGISTRY", "").strip()
+    return parsers.parse_value(parsers.registry, "environment RMQ_REGISTRY", prefix)
+
+
 def make_ready(settings: Settings, *, registry: str | None, say: Say) -> None:
     """Check the machine and fetch the images. Raise ToolFailed if it is unfit, UserInputError for a bad setting."""
     try:
@@ -44,7 +55,8 @@ def make_ready(settings: Settings, *, registry: str | None, say: Say) -> None:
     say(endpoint.describe())
     unknown = check_requirements(doctor.CHECKS, say)
     from_settings.warn_if_busy(settings, say)
-    get_images(settings, registry=registry, say=say)
+    if not settings.no_fetch:
+        get_images(settings, registry=registry, say=say)
     check_requirements(unknown, say)
 
 
@@ -68,11 +80,52 @@ def check_requirements(checks: Sequence[MachineRequirement], say: Say) -> list[M
 
 
 def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
-    """Pull or build the images that the run lacks. Only a missing image that the user named is the user's error."""
+    """Pull or build the images that a command's run lacks. As root, this may install a build tool."""
     topology = from_settings.declared_topology(settings, with_docker=True)
+    _get_images(settings, topology, registry=registry, say=say, may_install=True)
+
+
+def get_images_once(settings: Settings, topology: Topology, say: Say) -> None:
+    """Pull or build the images that a pytest session lacks, unless another process does so first. Install nothing."""
+    registry = read_registry()
+    with _lock_images(say):
+        if _lacks_images(settings, topology):
+            say("pulling or building those that the engine lacks, which can take a few minutes")
+            _get_images(settings, topology, registry=registry, say=say, may_install=False)
+
+
+def _lacks_images(settings: Settings, topology: Topology) -> bool:
+    try:
+        from_settings.validate_machine(from_settings.resolve_series(settings, topology), topology)
+    except MissingImages:
+        return True
+    return False
+
+
+@contextlib.contextmanager
+def _lock_images(say: Say) -> Iterator[None]:
+    """Make the processes of this installation take turns. The lock is on its Dockerfiles, so no file is created."""
+    descriptor = os.open(shipped.compose_folder() / "images", os.O_RDONLY)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            say("waiting for another process that is pulling or building images")
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        except OSError as error:  # as on some network file systems; building an image twice only takes longer
+            say(f"other processes may build the same images, because locking failed ({error.strerror})")
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _get_images(settings: Settings, topology: Topology, *, registry: str | None, say: Say, may_install: bool) -> None:
+    """Pull or build the images that the run lacks. Only a missing image that the user named is the user's error."""
     resolved = from_settings.resolve_series(settings, topology)  # refuses what it can before anything is pulled
-    if settings.upgrade_to and not resolved.upgrade_steps:
-        _fetch(list_named_images(settings), registry, say)
+    # The versions in the user's own images decide which other images are needed.
+    named = [spec for spec in list_image_specs(resolved, topology) if spec.override is not None]
+    if missing := find_missing([*named, *list_named_images(settings)]):
+        ensure(missing, registry=registry, say=say)
         resolved = from_settings.resolve_series(settings, topology)
     settings = resolved
     if settings.is_series_assumed:
@@ -88,14 +141,15 @@ def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     specs = [*list_image_specs(settings, topology), *list_broker_images(settings, software)]
     if settings.app:
         specs += list_images(read_application(settings.app))
-    _fetch(specs, registry, say)
+    _fetch(find_missing(specs), registry, say, may_install=may_install)
 
 
-def _fetch(specs: Sequence[ImageSpec], registry: str | None, say: Say) -> None:
-    for spec in find_missing(specs):
+def _fetch(specs: Sequence[ImageSpec], registry: str | None, say: Say, *, may_install: bool) -> None:
+    """Pull the user's images first, so that a mistyped name is reported before the builds begin."""
+    if named := [spec for spec in specs if spec.override is not None]:
+        ensure(named, registry=registry, say=say)
+    if shipped_specs := [spec for spec in specs if spec.override is None]:
         try:
-            ensure([spec], registry=registry, say=say)
+            ensure(shipped_specs, registry=registry, say=say, may_install=may_install)
         except UserInputError as error:
-            if spec.override is not None:
-                raise
             raise ToolFailed(str(error)) from error

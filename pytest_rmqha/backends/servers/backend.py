@@ -88,6 +88,10 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
             raise propose(inspection)
 
 
+def fetch_images(_settings: Settings, _topology: Topology, _say: Callable[[str], None]) -> None:
+    """Do nothing, because servers need no images."""
+
+
 def _refuse_unsupported(files: Configuration, topology: Topology) -> None:
     if files.site.trust_files:
         got = "a listener that requires client certificates"

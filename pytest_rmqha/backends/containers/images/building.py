@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import io
 import json
 import os
+import re
 import shutil
 import subprocess
 import tarfile
@@ -19,14 +21,15 @@ import docker
 import docker.errors
 import requests
 
-from pytest_rmqha.backends.containers.images.pulling import PROGRESS_INTERVAL, Log
+from pytest_rmqha.backends.containers.images.jobs import raise_if_cancelled
+from pytest_rmqha.backends.containers.images.pulling import Log
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.settings.image_spec import ImageSpec
 
 TOOL_LIMIT = 600.0  # seconds
 CHUNKS_IN_ERROR = 15  # how much of a build's output an error quotes
-CHUNKS_IN_PROGRESS = 3
-PROGRESS_WIDTH = 70
+POLL_INTERVAL = 0.2  # seconds
+COLOUR_CODE = re.compile(r"\x1b\[[0-9;]*m")  # the engine puts "ESC[91m" and "ESC[0m" around standard error
 QUOTED_CHARACTERS = 600  # of a failed tool's output
 EXECUTABLE_PREFIXES = ("start-", "toxiproxy")  # of the programs in a build context
 MIRROR = os.environ.get("RMQHA_DEBIAN_MIRROR", "http://deb.debian.org/debian")
@@ -51,16 +54,15 @@ exit 1
 
 
 def build(
-    client: docker.DockerClient, spec: ImageSpec, more: Mapping[str, bytes], arguments: Mapping[str, str], say: Log
+    client: docker.DockerClient, spec: ImageSpec, more: Mapping[str, bytes], arguments: Mapping[str, str]
 ) -> None:
-    """Build one image, reusing cached layers and reporting progress. Its base must be on the engine.
+    """Build one image, reusing cached layers. Its base must be on the engine.
 
     ``more`` adds or replaces files in the spec's build context, and ``arguments`` are the build arguments.
     """
     # The SDK would run every credential helper of the user, and fail if one does. It has no option to prevent that.
     client.api._set_auth_headers = lambda _headers: None  # type: ignore[attr-defined]
     output: list[str] = []
-    reported_at = time.monotonic()
     try:
         events = client.api.build(
             fileobj=context_archive({**spec.context, **more}),
@@ -77,22 +79,14 @@ def build(
             if "error" in event:
                 raise _explain_failed_build(spec, event["error"], output)
             output.append(str(event.get("stream", "")))
-            if time.monotonic() - reported_at > PROGRESS_INTERVAL:
-                reported_at = time.monotonic()
-                say(f"{spec.role}: still building ({_format_progress(output)})")
+            raise_if_cancelled()
     except (docker.errors.DockerException, requests.exceptions.RequestException) as error:
         raise _explain_failed_build(spec, error, output) from error
 
 
 def _explain_failed_build(spec: ImageSpec, reason: object, output: Sequence[str]) -> ToolFailed:
-    last_output = "".join(output[-CHUNKS_IN_ERROR:])
+    last_output = COLOUR_CODE.sub("", "".join(output[-CHUNKS_IN_ERROR:]))
     return ToolFailed(f"building {spec.tag} failed: {reason}\n{last_output}")
-
-
-def _format_progress(output: Sequence[str]) -> str:
-    """Return the end of a build's output, on one short line."""
-    last_words = "".join(output[-CHUNKS_IN_PROGRESS:]).split()
-    return " ".join(last_words)[-PROGRESS_WIDTH:]
 
 
 def context_archive(context: Mapping[str, bytes]) -> io.BytesIO:
@@ -118,7 +112,7 @@ def prepare_base(client: docker.DockerClient, spec: ImageSpec, pulled: str, say:
         command.append(ARCHIVE)
     dockerfile = f"FROM {pulled}\nCOPY use-main-repository /\nRUN {json.dumps(command)}\n"
     context = {"Dockerfile": dockerfile.encode(), "use-main-repository": USE_MAIN_REPOSITORY.encode()}
-    build(client, replace(spec, role="base", tag=spec.own_base, context=context), {}, {}, say)
+    build(client, replace(spec, role="base", tag=spec.own_base, context=context), {}, {})
     return spec.own_base
 
 
@@ -129,13 +123,13 @@ def build_base(client: docker.DockerClient, spec: ImageSpec, say: Log) -> str:
             "mmdebstrap",
             "not installed",
             f"mmdebstrap, or a registry to pull {spec.base} from",
-            "install mmdebstrap (as root on Debian: make engine) or use --registry",
+            "install mmdebstrap (as root on Debian: make engine) or name such a registry in RMQ_REGISTRY",
         )
     say(f"base {spec.suite}: building from packages (about 30 s)")
     options = ['--aptopt=Acquire::Check-Valid-Until "false"'] if spec.apt_options else []
     with tempfile.TemporaryDirectory(prefix="rmqha-base-") as folder:
         archive = Path(folder) / "root.tar"
-        run_tool(["mmdebstrap", "--variant=minbase", *options, spec.suite, str(archive), MIRROR], say)
+        run_tool(["mmdebstrap", "--variant=minbase", *options, spec.suite, str(archive), MIRROR])
         name, _, suite = spec.own_base.partition(":")
         try:
             client.api.import_image(src=str(archive), repository=name, tag=suite, changes=["LABEL rmqha.image=base"])
@@ -146,12 +140,12 @@ def build_base(client: docker.DockerClient, spec: ImageSpec, say: Log) -> str:
 
 def run_tool(
     command: Sequence[str],
-    say: Log,
     environment: Mapping[str, str] | None = None,
     limit: float = TOOL_LIMIT,
     folder: str | None = None,
 ) -> None:
-    """Run a program and report progress. If it fails, raise ToolFailed with the end of its output."""
+    """Run a program. If it fails, raise ToolFailed with the end of its output."""
+    raise_if_cancelled()
     began = time.monotonic()
     name = Path(command[0]).name
     with tempfile.TemporaryFile() as output:
@@ -163,13 +157,11 @@ def run_tool(
             raise ToolFailed(f"could not run {name}: {error.strerror}") from error
         try:
             while process.poll() is None:
-                elapsed = time.monotonic() - began
-                if elapsed > limit:
+                raise_if_cancelled()
+                if time.monotonic() - began > limit:
                     raise ToolFailed(f"{name} did not finish within {limit:.0f} s. {_read_tail(output)}")
-                try:
-                    process.wait(min(PROGRESS_INTERVAL, limit - elapsed + 0.1))
-                except subprocess.TimeoutExpired:
-                    say(f"{name}: still running after {time.monotonic() - began:.0f} s")
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(POLL_INTERVAL)
         finally:
             _stop(process)
         if process.returncode != 0:

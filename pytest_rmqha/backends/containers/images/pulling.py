@@ -15,12 +15,12 @@ import requests
 import urllib3
 
 from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.containers.images.jobs import raise_if_cancelled
 from pytest_rmqha.base.escaping import concatenate
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 Log = Callable[[str], None]
 STALL_TIMEOUT = 20.0
-PROGRESS_INTERVAL = 5.0
 _failed_registries: dict[str, str] = {}
 DEFAULT_REGISTRY = "docker.io"
 IMAGE_ERRORS = (
@@ -128,6 +128,7 @@ class Puller:
 
     def pull(self, image: str, *, exactly: bool = False) -> str | None:
         """Return the name of the pulled image, or report the reason and return None."""
+        raise_if_cancelled()
         name = image if exactly else self.name(image)
         host = parse_registry(name)
         self._advice = ""
@@ -184,14 +185,11 @@ class Puller:
             )
         except docker.errors.DockerException as error:
             raise PullFailed(str(error)) from None
-        reported_at = time.monotonic()
         try:
             login = self._find_credentials(parse_registry(name))
             events = client.pull(name, stream=True, decode=True, auth_config=login)
-            for event in self._watch_progress(events):
-                if time.monotonic() - reported_at > PROGRESS_INTERVAL:
-                    reported_at = time.monotonic()
-                    self.say(f"pulling {name}: {event.get('status', '')} {event.get('progress', '')}".rstrip())
+            for _event in self._watch_progress(events):
+                raise_if_cancelled()
             client.inspect_image(name)  # type: ignore[no-untyped-call]
         except docker.errors.APIError as error:
             raise PullFailed(str(error.explanation or error)) from None

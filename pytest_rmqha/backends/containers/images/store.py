@@ -1,12 +1,15 @@
-"""Finds, pulls or builds images. Only ``ensure`` creates any; a test run merely checks that they are present."""
+"""Finds, pulls or builds images. Only ``ensure`` creates any."""
 
 from __future__ import annotations
 
 import contextlib
+import copy
 import os
 import re
+import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 
 import docker
 import docker.errors
@@ -15,9 +18,10 @@ import requests
 from pytest_rmqha.backends.containers.adapters import engine_check
 from pytest_rmqha.backends.containers.adapters.engine import run_once
 from pytest_rmqha.backends.containers.images.building import build, build_base, prepare_base
+from pytest_rmqha.backends.containers.images.jobs import Job, run_jobs
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.backends.containers.images.toxiproxy_source import toxiproxy_server
-from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.series import (
     REFERENCE,
     SERIES,
@@ -47,6 +51,9 @@ OFFICIAL_NAME = re.compile(r"(?:^|/)rabbitmq:(\d+\.\d+)")
 INSPECT_TIMEOUT = 20
 RUN_TIMEOUT = 60
 BUILD_TIMEOUT = 600
+
+_base_locks: dict[str, threading.Lock] = {}
+"""One lock for each Debian suite, because images that are built side by side share their base."""
 
 
 def _engine(timeout: int) -> docker.DockerClient:
@@ -86,7 +93,7 @@ def is_present(tag: str) -> bool:
 
 
 def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
-    """Return the tag of each role. Raise UserInputError if any image is not on the engine."""
+    """Return the tag of each role. Raise MissingImages if any image is not on the engine."""
     absent = find_missing(specs)
     if absent:
         options = "".join(f" --{spec.role}-image {spec.override}" for spec in absent if spec.override)
@@ -94,7 +101,7 @@ def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
         if all_series and all_series[0] != default_series():
             options += f" --version {all_series[0]}"
         absent_tags = ", ".join(spec.tag for spec in absent)
-        raise UserInputError(
+        raise MissingImages(
             "images",
             f"no {absent_tags} on the engine",
             "images that were pulled or built before the run",
@@ -164,34 +171,57 @@ def require_series(image: str, version_found: str, series: str) -> None:
 
 
 def ensure(
-    specs: Sequence[ImageSpec], *, registry: str | None, say: Log, puller: Puller | None = None
+    specs: Sequence[ImageSpec],
+    *,
+    registry: str | None,
+    say: Log,
+    puller: Puller | None = None,
+    may_install: bool = False,
 ) -> Mapping[str, str]:
-    """Pull or build each missing image, reporting progress, and return the tag of each role."""
-    client = _engine(BUILD_TIMEOUT)
-    puller = puller or Puller(registry, say)
+    """Pull or build the missing images side by side, reporting progress, and return the tag of each role.
+
+    ``may_install`` lets root install a build tool that is missing from the system's packages.
+    """
+    output_lock = threading.Lock()
+
+    def say_in_turn(text: str) -> None:
+        with output_lock:
+            say(text)
+
+    client = _engine(INSPECT_TIMEOUT)
+    puller = puller or Puller(registry, say_in_turn)
+    jobs: dict[str, Job] = {}
     for spec in specs:
         if _exists(client, spec.tag):
             say(f"{spec.role}: {spec.tag} is present")
-            continue
-        began = time.monotonic()
-        with puller.advising():
-            if spec.override is not None or spec.is_official:
-                _pull_and_tag(client, spec, puller)
-            elif spec.role == "toxiproxy":
-                _build_toxiproxy(client, spec, puller, say)
-            elif spec.role == "broker":
-                _build_broker(client, spec, puller, say)
-            else:
-                _build_from_debian(client, spec, puller, say)
-        say(f"{spec.role}: {spec.tag} ready after {time.monotonic() - began:.0f} s")
+        else:
+            own_puller = copy.copy(puller)  # it remembers the advice for its last pull
+            jobs[spec.tag] = Job(spec.role, partial(_create, spec, own_puller, say_in_turn, may_install=may_install))
+    run_jobs(list(jobs.values()), say_in_turn)
     return {spec.role: spec.tag for spec in specs}
+
+
+def _create(spec: ImageSpec, puller: Puller, say: Log, *, may_install: bool) -> None:
+    client = _engine(BUILD_TIMEOUT)
+    began = time.monotonic()
+    with puller.advising():
+        if spec.override is not None or spec.is_official:
+            say(f"{spec.role}: pulling {spec.tag}")
+            _pull_and_tag(client, spec, puller)
+        elif spec.role == "toxiproxy":
+            _build_toxiproxy(client, spec, puller, say, may_install=may_install)
+        elif spec.role == "broker":
+            _build_broker(client, spec, puller, say)
+        else:
+            _build_from_debian(client, spec, puller, say)
+    say(f"{spec.role}: {spec.tag} ready after {time.monotonic() - began:.0f} s")
 
 
 def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
     try:
         arguments = {"BASE": ensure_base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
         say(f"{spec.role}: building {spec.tag} from {arguments['BASE']}")
-        build(client, spec, {}, arguments, say)
+        build(client, spec, {}, arguments)
     except ToolFailed as error:
         if spec.role != "balancer":
             raise
@@ -218,7 +248,7 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
                 f"(--registry, RMQ_REGISTRY), or load it with 'docker load' and name it with --rmq-image.\n{error}"
             ) from error
         say(f"broker: using {pulled} because {problem}: {error}")
-        _relabel(client, spec, pulled, say)
+        _relabel(client, spec, pulled)
 
 
 def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) -> None:
@@ -229,7 +259,7 @@ def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) 
             f"image of RabbitMQ {spec.series}",
             f"{spec.tag}, which could not be pulled",
             "the official image, because no Debian package provides that release series",
-            "name a registry that has it (--registry), load it with 'docker load', "
+            "name a registry that has it (RMQ_REGISTRY), load it with 'docker load', "
             f"or use one of the series {', '.join(PACKAGED)}",
         )
     if pulled is None:
@@ -244,30 +274,33 @@ def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) 
             client.images.get(pulled).tag(spec.tag)
 
 
-def _build_toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
+def _build_toxiproxy(
+    client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log, *, may_install: bool
+) -> None:
     """Label the official Toxiproxy image or, if it cannot be pulled, build an equivalent from source."""
     pulled = puller.pull(TOXIPROXY_IMAGE)
     if pulled is None:
-        build(client, spec, {"toxiproxy": toxiproxy_server(say)}, {}, say)
+        build(client, spec, {"toxiproxy": toxiproxy_server(say, may_install=may_install)}, {})
     else:
-        _relabel(client, spec, pulled, say)
+        _relabel(client, spec, pulled)
 
 
-def _relabel(client: docker.DockerClient, spec: ImageSpec, pulled: str, say: Log) -> None:
+def _relabel(client: docker.DockerClient, spec: ImageSpec, pulled: str) -> None:
     """Give a pulled image the tag and the label of ``spec``. Only a build can add a label."""
     files = {"Dockerfile": f"FROM {pulled}\n".encode()}
-    build(client, spec, files, {}, say)
+    build(client, spec, files, {})
 
 
 def ensure_base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> str:
     """Return the base image of the spec's Debian suite, which is pulled or built if it is missing."""
     assert spec.base is not None
-    if _exists(client, spec.own_base):
-        return spec.own_base
-    name = puller.name(spec.base)
-    if _exists(client, name) or puller.pull(spec.base):
-        return prepare_base(client, spec, name, say)
-    return build_base(client, spec, say)
+    with _base_locks.setdefault(spec.suite, threading.Lock()):
+        if _exists(client, spec.own_base):
+            return spec.own_base
+        name = puller.name(spec.base)
+        if _exists(client, name) or puller.pull(spec.base):
+            return prepare_base(client, spec, name, say)
+        return build_base(client, spec, say)
 
 
 def check_programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:

@@ -21,9 +21,9 @@ GO_VERSION = re.compile(r"\bgo(\d+)\.(\d+)")
 """Matches the release in ``go version go1.19.8 linux/amd64``."""
 
 
-def toxiproxy_server(say: Log) -> bytes:
+def toxiproxy_server(say: Log, *, may_install: bool = False) -> bytes:
     """Build the server for this machine's architecture, statically linked because its image holds nothing else."""
-    go = _find_go(say)
+    go = _find_go(say, may_install=may_install)
     say("toxiproxy: building from its Go module")
     with tempfile.TemporaryDirectory(prefix="rmqha-go-") as folder:
         environment = {**os.environ, "CGO_ENABLED": "0", "GOBIN": folder}
@@ -32,12 +32,12 @@ def toxiproxy_server(say: Log) -> bytes:
             environment["GOROOT"] = str(root)
             go = str(root / "bin" / "go")
         flags = f"-X github.com/Shopify/toxiproxy/v2.Version={TOXIPROXY}"
-        run_tool([go, "install", "-ldflags", flags, TOXIPROXY_MODULE], say, environment)
+        run_tool([go, "install", "-ldflags", flags, TOXIPROXY_MODULE], environment)
         return (Path(folder) / "server").read_bytes()
 
 
-def _find_go(say: Log) -> str:
-    """Return the path of Go, preferring a recent one. If there is none, try to install it."""
+def _find_go(say: Log, *, may_install: bool) -> str:
+    """Return the path of Go, preferring a recent one. If there is none, install it if that is allowed."""
     candidates = [shutil.which("go"), shutil.which(GO_FALLBACK)]
     installed = [path for path in candidates if path]
     for path in installed:
@@ -46,11 +46,11 @@ def _find_go(say: Log) -> str:
     if installed:
         return installed[0]
 
-    if os.geteuid() == 0 and shutil.which("apt-get"):
+    if may_install and os.geteuid() == 0 and shutil.which("apt-get"):
         say("go: installing from packages")
         environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-        run_tool(["apt-get", "update", "-qq"], say, environment)
-        run_tool(["apt-get", "install", "-y", "-qq", "--no-install-recommends", "golang-go"], say, environment)
+        run_tool(["apt-get", "update", "-qq"], environment)
+        run_tool(["apt-get", "install", "-y", "-qq", "--no-install-recommends", "golang-go"], environment)
     go = shutil.which("go")
     if go is None:
         raise _explain_unusable_go("not installed")
@@ -60,7 +60,8 @@ def _find_go(say: Log) -> str:
 def _explain_unusable_go(problem: str) -> UserInputError:
     major, minor = GO_REQUIRED
     expected = f"Go {major}.{minor} or later, or a registry to pull {TOXIPROXY_IMAGE} from"
-    return UserInputError("go", problem, expected, "install Go from https://go.dev/dl, or use --registry")
+    remedy = "install Go from https://go.dev/dl, or name such a registry in RMQ_REGISTRY"
+    return UserInputError("go", problem, expected, remedy)
 
 
 def _query_go(go: str, *arguments: str) -> str:
@@ -91,7 +92,7 @@ def _download_toolchain(go: str, empty_folder: str, say: Log) -> Path:
     root = Path(cache, module)
     say(f"go: downloading Go {GO_TOOLCHAIN} (80 MB), because {version} is too old")
     try:
-        run_tool([go, "mod", "download", module], say, {**os.environ, "GO111MODULE": "on"}, folder=empty_folder)
+        run_tool([go, "mod", "download", module], {**os.environ, "GO111MODULE": "on"}, folder=empty_folder)
         for program in (*root.glob("pkg/tool/*/*"), *root.glob("bin/*")):
             program.chmod(0o555)  # modules do not record modes
     except (ToolFailed, OSError) as error:

@@ -49,7 +49,7 @@ def install_helper(folder, body, **config):
 def test_our_images_are_built_without_credential_helpers(fake, tmp_path, config):
     install_helper(tmp_path, HELPERS["expired"], **config)
 
-    build(endpoint.connect(5), ImageSpec("client", "ours:1", "bookworm", {"Dockerfile": b"FROM base"}), {}, {}, print)
+    build(endpoint.connect(5), ImageSpec("client", "ours:1", "bookworm", {"Dockerfile": b"FROM base"}), {}, {})
 
     assert ["/build?t=ours" in request for request in fake.made] == [True]
 

@@ -24,6 +24,7 @@ nav:
       - upgrading.md
       - from-mirrored-to-quorum.md
       - servers.md
+      - own-client.md
       - applications.md
       - campaigns.md
       - agreement.md

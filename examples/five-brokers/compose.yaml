@@ -1,5 +1,5 @@
 # Five brokers with long node names that listen for AMQP on 5673, behind two balancers; clients come to 5672 at the VIP.
-# Without images of it yet: rmqha images build. Five brokers take about 1 GB of memory.
+# Five brokers take about 1 GB of memory.
 #   pytest suites/ --rmq-topology=examples/five-brokers/compose.yaml --rmq-config=examples/five-brokers/config
 name: five
 x-broker: &broker

@@ -88,8 +88,22 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
     """End the lease within the call phase, so that a stack that does not recover fails the scenario itself."""
     if is_scenario(pyfuncitem):
         allure_view.begin(pyfuncitem)
-    with judge_safety_afterwards(pyfuncitem):
-        return (yield from _run_test(pyfuncitem))
+    try:
+        with judge_safety_afterwards(pyfuncitem):
+            return (yield from _run_test(pyfuncitem))
+    except (Exception, pytest.fail.Exception):
+        _show_faults_and_logs(pyfuncitem)
+        raise
+
+
+def _show_faults_and_logs(item: pytest.Item) -> None:
+    """Add a section to the failure of an ordinary test. A scenario has these in the reports of its run."""
+    observed = item.stash.get(OBSERVED, None)
+    if observed is None or is_scenario(item):
+        return
+    folder = item.config.stash[RUN].folder
+    text = failure_evidence.describe_faults_and_logs(folder, observed.name, observed.events, observed.began)
+    item.add_report_section("call", "rmqha", text)
 
 
 def _run_test(item: pytest.Function) -> Generator[None, object, object]:

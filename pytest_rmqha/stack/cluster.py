@@ -199,6 +199,12 @@ class Cluster:
         """Map connection names to nodes. This queries Erlang (0.2 s), because the management API lags by up to 5 s."""
         return list_connections(self.any_answering(excluded).evaluate)
 
+    def broker_of(self, connection_name: str, *, within: Budget = seconds(10)) -> Node:
+        """Wait for a connection with this ``connection_name`` among its client properties, and return its broker."""
+        what = f"a connection with the connection_name {connection_name}"
+        brokers = self._await(self.clients, lambda brokers: connection_name in brokers, what=what, within=within)
+        return self.node(brokers[connection_name])
+
     def tick_time(self) -> float:
         """Return the longest ``net_ticktime``. Every node detects a silent peer within 1.25 times this value."""
         with ThreadPoolExecutor(max_workers=len(self.nodes)) as pool:

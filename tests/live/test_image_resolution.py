@@ -162,7 +162,7 @@ def _forget(client: docker.DockerClient, *names: str) -> None:
 
 
 def _no_building(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(_say: object) -> bytes:
+    def refuse(_say: object, **_: object) -> bytes:
         raise AssertionError("it was built although it could be pulled")
 
     monkeypatch.setattr(image_store, "toxiproxy_server", refuse)

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import contextlib
 import traceback
+from collections.abc import Sequence
 from pathlib import Path
 
 from pytest_rmqha.backends.protocol import ManagedStack
+from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.checkers.logs import BrokerBugs
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report import allure
@@ -18,12 +20,34 @@ MAX_LINES = 200
 MAX_CHARACTERS = 60_000
 ERROR = "error.txt"
 LOGS = "-log.txt"
+FAULT_STEPS: dict[str, str] = {
+    EventKind.FAULT_INJECTED: "injected",
+    EventKind.FAULT_SEEN: "in effect",
+    EventKind.FAULT_HEALED: "healed",
+    EventKind.FAULT_GONE: "recovered",
+}
 
 
 def has_evidence(folder: Path, name: str) -> bool:
     """Return whether evidence was saved for this experiment, scenario or start-up."""
     error = folder / "evidence" / name / ERROR
     return error.is_file() and error.stat().st_size > 0
+
+
+def describe_faults_and_logs(folder: Path, name: str, events: Sequence[Event], began: float) -> str:
+    """List the faults of a test that began at ``began``, and say where its logs were saved."""
+    lines = []
+    for event in events:
+        if event.kind in FAULT_STEPS and event.at >= began:
+            lines.append(f"{event.at - began:6.1f} s  {FAULT_STEPS[event.kind]}: {event.subject}")
+    if not lines:
+        lines.append("no fault was injected")
+
+    if has_evidence(folder, name):
+        lines.append(f"logs of the brokers and balancers: {folder / 'evidence' / name}")
+    else:
+        lines.append("no logs were saved (see --rmq-dump)")
+    return "\n".join(lines)
 
 
 def attach(folder: Path, name: str) -> None:

@@ -177,7 +177,7 @@ def test_missing_images_are_named(world: World) -> None:
     specs = image_specs("4.0", {})
     world.engine.images = {spec.tag: [] for spec in specs[2:]}
     world.refuses(
-        world.pytest("--rmq-version=4.0"),
+        world.pytest("--rmq-version=4.0", "--rmq-no-fetch"),
         f"ERROR: images: got no {specs[0].tag}, {specs[1].tag} on the engine; "
         "expected images that were pulled or built before "
         "the run. To do: run 'rmqha images build --version 4.0' first.",
@@ -187,7 +187,7 @@ def test_missing_images_are_named(world: World) -> None:
 def test_missing_user_image_is_named(world: World) -> None:
     world.engine.images = {spec.tag: [] for spec in image_specs("3.10", {})}
     world.refuses(
-        world.pytest("--rmq-image=team/rabbit:1"),
+        world.pytest("--rmq-image=team/rabbit:1", "--rmq-no-fetch"),
         "ERROR: images: got no team/rabbit:1 on the engine; expected images that were pulled or built before the run. "
         "To do: run 'rmqha images build --broker-image team/rabbit:1' first.",
     )
@@ -209,7 +209,7 @@ def test_missing_balancer_image_of_the_detected_series_is_named(world: World) ->
     world.engine.images = {spec.tag: [] for spec in specs} | {"team/rabbit:1": ["RABBITMQ_VERSION=4.2.1"]}
     balancer = image_specs("4.2", {})[1].tag
     world.refuses(
-        world.pytest("--rmq-image=team/rabbit:1"),
+        world.pytest("--rmq-image=team/rabbit:1", "--rmq-no-fetch"),
         f"ERROR: images: got no {balancer} on the engine; expected images that were pulled or built before the run. "
         "To do: run 'rmqha images build --version 4.2' first.",
     )

@@ -6,7 +6,6 @@ import tarfile
 import time
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
@@ -368,15 +367,12 @@ def test_build_context_keeps_executable_bits() -> None:
 
 def test_a_tool_that_fails_is_quoted() -> None:
     with pytest.raises(ToolFailed, match="exited with code 3: no such suite"):
-        building.run_tool(["sh", "-c", "echo no such suite; exit 3"], discard_progress)
+        building.run_tool(["sh", "-c", "echo no such suite; exit 3"])
 
 
-def test_hanging_tool_is_reported_as_running_and_then_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(building, "PROGRESS_INTERVAL", 0.05)
-    printed: list[str] = []
+def test_hanging_tool_is_killed() -> None:
     with pytest.raises(ToolFailed, match="sleep did not finish within 0 s"):
-        building.run_tool(["sleep", "30"], printed.append, limit=0.2)
-    assert printed and printed[0].startswith("sleep: still running after")
+        building.run_tool(["sleep", "30"], limit=0.2)
 
 
 class Debian:

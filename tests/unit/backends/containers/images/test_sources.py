@@ -60,7 +60,7 @@ def test_advice_begins_with_the_remedy_for_the_pull(engine, error, pulls, advice
 
     for _ in range(2):
         with pytest.raises(UserInputError, match=f"To do: {advice}"):
-            store.ensure(image_specs("3.10", {}), registry="mirror.example", say=print)
+            store.ensure(image_specs("3.10", {})[:1], registry="mirror.example", say=print)
 
     assert engine.pulls == pulls
 
@@ -70,7 +70,7 @@ def test_failed_fallback_mentions_the_rate_limit(engine, monkeypatch):
     monkeypatch.setattr(store, "build_base", Mock(side_effect=ToolFailed("no mirror")))
 
     with pytest.raises(ToolFailed, match=r"(?s)no mirror.*run 'docker login'"):
-        store.ensure(image_specs("3.10", {}), registry=None, say=print)
+        store.ensure(image_specs("3.10", {})[:1], registry=None, say=print)
 
 
 @pytest.mark.parametrize("is_present", [True, False])
@@ -124,3 +124,16 @@ def test_old_go_without_a_toolchain_is_named(install_go, monkeypatch, selection,
 
     with pytest.raises(UserInputError, match=rf"go1\.22\.2.*{reason}.*expected Go 1\.23 or later"):
         toxiproxy_source.toxiproxy_server(print)
+
+
+@pytest.mark.parametrize("may_install", [False, True])
+def test_root_installs_go_only_if_that_is_allowed(monkeypatch, may_install):
+    run_tool = Mock()
+    monkeypatch.setattr(toxiproxy_source, "run_tool", run_tool)
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    monkeypatch.setattr("shutil.which", {"apt-get": "/usr/bin/apt-get"}.get)
+
+    with pytest.raises(UserInputError, match="go: got not installed"):
+        toxiproxy_source.toxiproxy_server(print, may_install=may_install)
+
+    assert run_tool.called == may_install

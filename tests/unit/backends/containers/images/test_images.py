@@ -139,13 +139,13 @@ def test_unavailable_official_image_is_reported_with_a_remedy(monkeypatch: pytes
     empty_registry = ScriptedPuller(None, {"rabbitmq:4.1-management": NO_HOST})
 
     with pytest.raises(UserInputError) as caught:
-        image_store.ensure(image_specs("4.1", {}), registry=None, say=discard_progress, puller=empty_registry)
+        image_store.ensure(image_specs("4.1", {})[:1], registry=None, say=discard_progress, puller=empty_registry)
 
     assert str(caught.value) == (
         "image of RabbitMQ 4.1: got rabbitmq:4.1-management, which could not be pulled; "
         "expected the official image, because no "
         "Debian package provides that release series. To do: name a registry that has it "
-        "(--registry), load it with 'docker load', or use one "
+        "(RMQ_REGISTRY), load it with 'docker load', or use one "
         "of the series 3.8, 3.10, 4.0, 4.3."
     )
 

@@ -14,7 +14,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from experiments.baseline.balancer_failover import Takeover, fail_over_each_balancer
+from experiments.baseline.balancer_failover import LONGEST_WATCH, Takeover, fail_over_each_balancer
 from experiments.baseline.declared_resources import DeclaredResources, inspect_agreed_resources, judge_resources
 from experiments.baseline.entry_ports import try_ports_without_each_broker
 from experiments.baseline.full_queues import fill_bounded_queues, list_fill_coverage
@@ -35,6 +35,7 @@ from experiments.baseline.queue_leader_killed import (
 )
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
 from experiments.baseline.shovels import follow_shovels
+from experiments.baseline.spare_brokers import SpareBrokers, try_spare_brokers
 from experiments.deselection import deselect_with_notes
 from experiments.probes.amqp_ports import check_ports
 from experiments.probes.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
@@ -47,6 +48,7 @@ from pytest_rmqha.testing import (
     ASSUMPTION,
     BALANCER_FAILOVER,
     BROKER_KILL,
+    KNOWN_RISK,
     NOT_TESTED,
     SILENT_CLIENT,
     TESTED,
@@ -156,28 +158,39 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, qu
 
 @pytest.mark.rmq_scenario(
     "G6",
-    title="connections to the entry point are served and spread across the brokers",
+    title="connections to the entry point are served, and every broker can receive them",
     situation="no fault",
     traits=["no_fault"],
 )
 @pytest.mark.rmq_requires("proxy_amqp")
 @pytest.mark.rmq_on_servers
-@observes(inspect_healthy_stack)
-def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(rmq_observe, rmq_diagnose):
-    """With no fault, 12 connections must all open. Every active broker must get some and, if not alone, at most 67 %.
-    A broker that is an HAProxy ``backup`` server must be UP and get none."""
+@observes(inspect_healthy_stack, try_spare_brokers)
+def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(
+    rmq_observe, rmq_stack, rmq_diagnose, rmq_note
+):
+    """With no fault, 12 connections must all open. If a broker gets none, or more than 67 %, that is a known risk.
+    The preferred brokers are then taken down, and each of the others must receive clients."""
     baseline = rmq_observe(inspect_healthy_stack)
 
     require(baseline.direct, "a broker could not be reached directly, so the entry point cannot be judged")
     judge(check_connections_served(baseline, rmq_diagnose))
-    if baseline.waiting:  # G5 checks that backups take over, by killing the active broker
-        judge(check_backups_are_up(baseline, rmq_diagnose))
-    judge(check_connections_spread(baseline, rmq_diagnose))
+    imbalance = baseline.describe_imbalance(BUSIEST_SHARE)
+    if not imbalance:
+        return
+
+    rmq_note(describe_preference(baseline, rmq_stack))
+    if rmq_stack.disposable is None:
+        rmq_note(Note(NOT_TESTED, "whether every other broker takes the clients of the preferred one; a copy shows it"))
+    else:
+        judge_spare_brokers(rmq_observe(try_spare_brokers), baseline, rmq_diagnose)
+    judge(check_backups_are_up(baseline, rmq_diagnose))
 
 
 def check_connections_served(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
     all_served = baseline.served == CONNECTIONS
     reason = f"{baseline.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
+    if baseline.by_broker:
+        reason += f"; connections by broker: {format_names(baseline.by_broker)}"
     diagnosis = None if all_served else diagnose(Symptom.CONNECTIONS_SERVED, baseline.holders)
     count = Count(baseline.served, "connections", limit=CONNECTIONS, is_minimum=True)
     return check(
@@ -186,18 +199,31 @@ def check_connections_served(baseline: HealthyStack, diagnose: Diagnoser) -> Ver
 
 
 def check_backups_are_up(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
-    backups = ", ".join(baseline.waiting)
     states = "; ".join(baseline.not_ready) or "all are UP"
-    reason = f"backup brokers ({backups}) must be UP on every balancer: {states}"
-    return check("backup_brokers_are_up", not baseline.not_ready, reason, diagnose(Symptom.MARKED_DOWN), timed=True)
+    reason = f"brokers without clients must be UP on every balancer: {states}"
+    return check("backup_brokers_are_up", not baseline.not_ready, reason, diagnose(Symptom.UNUSED_BROKER), timed=True)
 
 
-def check_connections_spread(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
-    imbalance = baseline.describe_imbalance(BUSIEST_SHARE)
-    summary = "; ".join(imbalance) if imbalance else "every active broker received a share"
-    reason = f"{summary}; connections by broker: {format_names(baseline.by_broker)}"
-    diagnosis = diagnose(Symptom.CONNECTIONS_SPREAD, baseline.holders) if imbalance else None
-    return check("connections_are_spread", not imbalance, reason, diagnosis, timed=True)
+def describe_preference(baseline: HealthyStack, stack: LeasedStack) -> Note:
+    """Return the known risk of an imbalance, with the lines that can cause it."""
+    shares = format_names({node: baseline.by_broker.get(node, 0) for node in baseline.nodes})
+    text = (
+        f"clients from one address are spread unevenly ({shares}), so one broker's failure can disconnect most of them"
+    )
+    lines = stack.suspects([Symptom.CONNECTIONS_SPREAD])
+    return Note(KNOWN_RISK, text, tuple(f"{line.text} ({line.position})" for line in lines))
+
+
+def judge_spare_brokers(spares: SpareBrokers, baseline: HealthyStack, diagnose: Diagnoser) -> None:
+    down = f"with {format_list(spares.closed)} down"
+    if spares.unused:
+        reason = f"{format_list(spares.unused)} received no connections, even {down}"
+        require_testable(spares.is_noticed, f"{reason}, but the health checks do not notice that a port is closed")
+        diagnosis = diagnose(Symptom.UNUSED_BROKER, baseline.holders)
+    else:
+        reason = f"every other broker received clients {down}"
+        diagnosis = None
+    judge(check("connections_are_spread", not spares.unused, reason, diagnosis, timed=True))
 
 
 @pytest.mark.rmq_scenario(
@@ -415,34 +441,34 @@ def require_every_kind(kills: LeaderKills) -> None:
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @observes(fail_over_each_balancer)
-def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_budget, rmq_diagnose):
-    """The VIP holder's host is killed, then HAProxy is frozen on each holder. The other balancer must take over."""
+def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
+    """The VIP holder's host is killed. Each balancer then holds each VIP for AMQP in turn, and its HAProxy is frozen.
+    Another balancer must take over every time."""
     failovers = rmq_observe(fail_over_each_balancer)
 
+    rmq_note(*failovers.notes)
+    limit = rmq_budget.of(BALANCER_FAILOVER, "failover")
+    verdicts = []
     for takeover in failovers.turns:
-        judge_takeover(takeover, rmq_budget.of(BALANCER_FAILOVER, "failover"), rmq_diagnose)
-    verify(failovers.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+        verdicts += check_takeover(takeover, limit, rmq_diagnose)
+    judge(*verdicts)
+    for history in failovers.histories:
+        verify(history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
 
 
-def judge_takeover(takeover: Takeover, limit: Budget, diagnose: Diagnoser) -> None:
-    """Check that the successor took over every virtual address in time, and then served the clients."""
-    successor = takeover.successor
-    cause = f"fault on {takeover.failed}: {takeover.how}"
-
+def check_takeover(takeover: Takeover, limit: Budget, diagnose: Diagnoser) -> Iterator[Verdict]:
+    """Check that a successor took the VIP in time, and then served its clients."""
+    successor = " or ".join(takeover.successors)
+    cause = f"{takeover.address}; fault on {takeover.failed}: {takeover.how}"
     took = math.inf if takeover.taken_after is None else takeover.taken_after
-    diagnosis = diagnose(Symptom.TAKE_OVER, takeover.slow_host) if took >= limit.seconds else None
-    judge(check_time("the_vip_is_taken_over", took, limit, successor, "take over the VIP", diagnosis, detail=cause))
+    diagnosis = diagnose(Symptom.TAKE_OVER, takeover.slow_hosts) if took >= limit.seconds else None
+    yield check_time("the_vip_is_taken_over", took, limit, successor, "take over the VIP", diagnosis, detail=cause)
 
-    for address, taken_after in takeover.others.items():
-        took = math.inf if taken_after is None else taken_after
-        diagnosis = diagnose(Symptom.TAKE_OVER, successor) if took >= limit.seconds else None
-        action = f"take over {address}"
-        judge(check_time("each_vip_is_taken_over", took, limit, successor, action, diagnosis, detail=cause))
-
-    outcome = "served" if takeover.served else "not served"
-    reason = f"clients were {outcome} within {with_grace(seconds(10))} of the failover to {successor}"
-    diagnosis = None if takeover.served else diagnose(Symptom.CONNECTIONS_SERVED, successor)
-    judge(check("its_clients_are_served", takeover.served, reason, diagnosis, timed=True, severity=Severity.OUTAGE))
+    if takeover.served is not None:
+        outcome = "served" if takeover.served else "not served"
+        reason = f"clients were {outcome} within {with_grace(seconds(10))} of the failover to {successor}"
+        diagnosis = None if takeover.served else diagnose(Symptom.CONNECTIONS_SERVED, successor)
+        yield check("its_clients_are_served", takeover.served, reason, diagnosis, timed=True, severity=Severity.OUTAGE)
 
 
 @pytest.mark.rmq_scenario(
@@ -455,6 +481,7 @@ def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose
     failovers = rmq_observe(fail_over_each_balancer)
 
     changes = failovers.after_return
+    require_testable(failovers.watched <= LONGEST_WATCH, changes.why_unknown)
     require(changes.why_unknown is None, changes.why_unknown)
 
     returned_host = failovers.turns[0].failed

@@ -29,7 +29,7 @@ def test_reload_of_haproxy_loses_no_messages_and_keeps_the_vip(
     A setting that cuts the established sessions is a known risk."""
     reload = require_reload(request.node, rmq_observe(reload_haproxy))
 
-    rmq_note(*reload.list_risks())
+    rmq_note(*reload.list_risks(), *reload.untried)
     if vip_checks := check_vip_stays(reload.holders, reload.vip_moves):
         judge(*vip_checks)
     verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))

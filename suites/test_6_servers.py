@@ -45,7 +45,6 @@ from pytest_rmqha.testing import (
     seconds,
     verify,
     watch_for,
-    with_grace,
 )
 
 pytestmark = [
@@ -351,15 +350,12 @@ def add_fix(verdict: Verdict, fix: str) -> Verdict:
 
 def await_successor(stage: Stage, balancer: Balancer, limit: Budget) -> tuple[Balancer | None, float]:
     """Return the only holder of the VIP once that is another balancer, and the seconds until then."""
-
-    def has_moved(holders: tuple[Balancer, ...]) -> bool:
-        return len(holders) == 1 and balancer not in holders
-
     began = clock.now()
-    holders = poll_until(stage.vip.holders, has_moved, what=f"the VIP to leave {balancer}", within=with_grace(limit))
-    if not has_moved(holders):
+    try:
+        successor = stage.vip.await_successor(balancer, within=limit)
+    except InvariantNotUpheld:
         return None, math.inf
-    return holders[0], clock.now() - began
+    return successor, clock.now() - began
 
 
 def check_clients_are_served(workload: Workload, holder: str) -> Verdict:

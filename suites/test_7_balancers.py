@@ -14,17 +14,18 @@ from experiments.balancers.failover import (
     HaproxyKill,
     TwoHolders,
     await_preemption,
-    await_takeover,
     drop_vrrp_packets,
+    find_successor,
     kill_keepalived,
     run_failover,
     takeover_time,
     watch_holders_during_outage,
 )
+from experiments.balancers.vip_members import list_untried_standbys
 from experiments.balancers.vip_moves import VipFailover, count_interruptions, has_preempted, measure_failover
 from experiments.events import list_down_events
 from experiments.node_failure.leader_killed import kill_leader_node
-from experiments.partitions.isolated_backend import move_metadata_leader_from
+from experiments.partitions.isolated_backend import choose_victim
 from experiments.waits import await_stable
 
 from pytest_rmqha.testing import (
@@ -281,7 +282,9 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
 @observes(kill_leader_node)
-def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_observe, rmq_budget, rmq_diagnose):
+def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
+    rmq_observe, rmq_budget, rmq_diagnose, rmq_note
+):
     """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
     kill = rmq_observe(kill_leader_node)
 
@@ -290,13 +293,20 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_obse
         check_killed_broker_is_down(kill.backend_down_after, limit, rmq_diagnose),
         check_healthy_brokers_stay_up(kill.others_stayed_up, rmq_diagnose),
     )
-    require(kill.clients_elsewhere, "every client was on the killed broker")
-
-    reason = f"clients of other brokers must stay connected; disconnected: {format_names(kill.disconnected_elsewhere)}"
-    count = Count(len(kill.disconnected_elsewhere), "clients")
-    diagnosis = rmq_diagnose(Symptom.SESSIONS)
-    judge(check("only_its_own_sessions_break", not kill.disconnected_elsewhere, reason, diagnosis, count, timed=True))
+    if kill.clients_elsewhere:
+        judge(check_other_sessions_stay(kill.disconnected_elsewhere, rmq_diagnose))
+    else:
+        require(kill.clients_on_victim, "no client was connected to any broker")
+        rmq_note(
+            Note(NOT_TESTED, "the sessions on other brokers during a kill, because all clients were on one broker")
+        )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def check_other_sessions_stay(disconnected: Sequence[str], diagnose: Diagnoser) -> Verdict:
+    reason = f"clients of other brokers must stay connected; disconnected: {format_names(disconnected)}"
+    count = Count(len(disconnected), "clients")
+    return check("only_its_own_sessions_break", not disconnected, reason, diagnose(Symptom.SESSIONS), count, timed=True)
 
 
 def check_killed_broker_is_down(seconds_by_host: Mapping[str, float], limit: Budget, diagnose: Diagnoser) -> Verdict:
@@ -352,12 +362,13 @@ def freeze_broker(stage: Stage, victim: Node) -> Fault:
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=10, faults=[freeze_broker, frozen], symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
-def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """A frozen broker closes no connection, so HAProxy must notice the freeze and disconnect the broker's clients."""
-    keeper, *_, victim = rmq_stage.cluster.nodes
     if rmq_stage.series.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
-        victim = move_metadata_leader_from(keeper, rmq_stage.cluster)
-    workload = rmq_stage.workload_led_by(keeper)
+        victim = choose_victim(rmq_stage, "leader")
+    else:
+        victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
+    workload = rmq_stage.workload_led_by(rmq_stage.cluster.others(victim)[0])
     victim_servers = {balancer: amqp_servers(balancer, victim) for balancer in rmq_stage.balancers}
     healthy_servers = list_other_servers(rmq_stage, victim)
 
@@ -371,6 +382,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
             unmoved_clients = set(clients) - await_reconnected(rmq_stage, clients, frozen_at)
             wrongly_down = healthy_servers & list_servers_marked_down(rmq_stage)
 
+    rmq_note(*list_untried_standbys(rmq_stage, "the sessions of a frozen broker"))
     require(clients, "no client was connected to the frozen broker")
     limit = rmq_budget.of(BROKER_FREEZE, "noticed")
     judge(
@@ -555,7 +567,7 @@ def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq
 
     with workload.running():
         with rmq_stage.chaos.inject(haproxy_frozen(holder, rmq_stage.vip)):
-            if await_takeover(rmq_stage, rmq_stage.vip.other(holder)):
+            if find_successor(rmq_stage, holder):
                 workload.await_progress(within=seconds(15))
         await_preemption(rmq_stage, holder)
         workload.await_progress(within=seconds(15))
@@ -688,17 +700,16 @@ def kill_and_restart(
     stage: Stage, workload: Workload, master: Balancer, *, expects_preemption: bool
 ) -> tuple[float, float]:
     """Restart the master once its peer serves the load, and wait for the VIP to settle. Return the start and end."""
-    other = stage.vip.other(master)
     began = clock.now()
     with workload.running():
         with stage.chaos.inject(balancer_host_killed(master, stage.vip)):
-            stage.vip.await_holder(other, within=seconds(15))
+            successor = stage.vip.await_successor(master, within=seconds(15))
             workload.await_progress(within=seconds(15))
         if expects_preemption:
             with stage.timeline.waiting(f"the VIP to return to {master}"):
                 stage.vip.await_holder(master, within=seconds(40))
         else:
-            await_vip_stays_on(stage, other)
+            await_vip_stays_on(stage, successor)
         workload.await_progress(within=seconds(15))
     return began, clock.now()
 

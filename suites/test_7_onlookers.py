@@ -20,14 +20,17 @@ from experiments.balancers.monitoring import (
     expected_page,
     kill_broker_then_haproxy,
 )
+from experiments.deselection import deselect_with_notes
 from experiments.probes.logins import IN_A_ROW, Login
 
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
+    NOT_TESTED,
     Count,
     Diagnosis,
     Node,
+    Note,
     Symptom,
     Verdict,
     build_checkers,
@@ -42,6 +45,7 @@ from pytest_rmqha.testing import (
     judge,
     observes,
     require,
+    require_testable,
     seconds,
     verify,
 )
@@ -66,20 +70,21 @@ StatesByServer = Mapping[str, Sequence[str]]  # "backend/server" -> the states t
 )
 @pytest.mark.rmq_requires("proxy_amqp")
 @observes(kill_broker_then_haproxy)
-def test_connections_are_spread_before_and_after_a_broker_restart(rmq_observe, rmq_budget, rmq_diagnose):
+def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_observe, rmq_budget, rmq_diagnose):
     """Of 24 connections that are opened before one node gets SIGKILL, each node must get at least 4.
     Of 24 more after its restart, it must get at least 4 and every other node some, which allows for ``leastconn``."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
 
     slowstart_reason = f"slowstart takes {monitoring.slowstart:g} s, but the scenario waits at most {LONGEST_RAMP:g} s"
-    require(monitoring.slowstart <= LONGEST_RAMP, slowstart_reason)
-    require(
-        not monitoring.has_backups, "some brokers are backups, so connections are not spread; G5 and G6 cover backups"
-    )
+    require_testable(monitoring.slowstart <= LONGEST_RAMP, slowstart_reason)
 
     shares_before = monitoring.shares[BEFORE]
     shares_after = monitoring.shares[BACK]
     underused = [node for node, count in shares_before.items() if count < MINIMUM_SHARE]
+    if underused and not rmq_budget.objectives.is_reference:
+        reason = "clients are not spread evenly even without a fault, which G6 judges"
+        note = Note(NOT_TESTED, f"the spread of connections after a broker's restart, because {reason}")
+        deselect_with_notes(request.node, reason, [note])
     if underused:
         imbalance = f"{', '.join(underused)} received fewer than {MINIMUM_SHARE} before the fault"
     else:

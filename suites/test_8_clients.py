@@ -5,7 +5,7 @@ import math
 from collections.abc import Sequence
 
 import pytest
-from experiments.balancers.failover import await_takeover
+from experiments.balancers.failover import find_successor
 from experiments.clients.default_publisher import DefaultPublisherResult
 from experiments.clients.reconnection import (
     await_more_subscriptions,
@@ -182,7 +182,7 @@ def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(rmq_stage, r
         subscriptions = await_more_subscriptions(cluster, workload.queues, than=queue_consumers)
         with rmq_stage.chaos.inject(keepalived_stopped(holder, rmq_stage.vip)):
             moved_at = find_injection_time(rmq_stage.events)
-            if await_takeover(rmq_stage, rmq_stage.vip.other(holder)):
+            if find_successor(rmq_stage, holder):
                 workload.await_progress(within=seconds(15))
             expiry = watch_stale_subscriptions(cluster, workload.queues, expected=subscriptions, since=moved_at)
         workload.await_progress(within=seconds(15))

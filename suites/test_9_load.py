@@ -154,7 +154,6 @@ def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
 def test_a_thousand_clients_reconnect_after_the_vip_moves(pytestconfig, rmq_stage, rmq_budget, rmq_diagnose):
     """Kill the VIP holder's host, so that all its clients reconnect at once."""
     holder = rmq_stage.vip.holder()
-    successor = rmq_stage.vip.other(holder)
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"), quiet_clients=False).shorten_heartbeats()
 
     with workload.running():
@@ -166,7 +165,7 @@ def test_a_thousand_clients_reconnect_after_the_vip_moves(pytestconfig, rmq_stag
         old_connections |= storm.list_connections(workload)  # a client may have reconnected meanwhile
 
         with rmq_stage.chaos.inject(balancer_host_killed(holder, rmq_stage.vip)):
-            rmq_stage.vip.await_holder(successor, within=seconds(10))
+            successor = rmq_stage.vip.await_successor(holder, within=seconds(10))
             # The takeover time is infinity if the timeline does not show the move yet.
             moved_at = min(takeover_time(rmq_stage, successor, began), clock.now())
             new_connections = storm.await_clients(workload, stale=old_connections)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.dialling import PortState
-from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
@@ -19,19 +19,27 @@ from pytest_rmqha.stack.vip import VRRP_PROTOCOL, Vip, match_advertisements
 # Prints "PID (PROGRAM) STATE PARENT ..." for each process, and tolerates those that exit meanwhile.
 LIST_PROCESSES_SCRIPT = "cat /proc/[0-9]*/stat 2>/dev/null; true"
 ZOMBIE = "Z"
+HAPROXY_START = 10.0  # seconds until a started HAProxy has checked its servers
 
 Action = Callable[[], object]
 
 
 def _is_healthy(balancer: Balancer, vip: Vip) -> bool:
-    """Return whether both programs run, every enabled server was checked and is UP, and the VIP has one holder."""
+    """Return whether each enabled server was checked and is UP, keepalived is ready, and the VIP has one holder."""
     try:
         states = balancer.in_service()
         unchecked = balancer.unchecked()
         is_up = set(states.values()) == {"UP"} and not unchecked
-        return is_up and balancer.runs("keepalived") and len(vip.holders()) == 1
+        if not is_up or not balancer.runs("keepalived"):
+            return False
+        return not vip.readiness.is_recovering(balancer) and len(vip.holders()) == 1
     except HarnessError:
         return False
+
+
+def _allow_for_rise(budget: Budget, vip: Vip) -> Budget:
+    """Return the time for a recovery. It is longer only if keepalived's own timers would use it up."""
+    return max(budget, seconds(vip.readiness.longest_recovery + HAPROXY_START))
 
 
 def _is_unresponsive(balancer: Balancer) -> bool:
@@ -71,7 +79,7 @@ def _make_fault(
         heal=heal,
         in_effect=in_effect,
         is_gone=lambda: _is_healthy(balancer, vip),
-        gone_within=seconds(30),
+        gone_within=_allow_for_rise(seconds(30), vip),
         targets=(balancer.service,),
         undone=lambda: balancer.state() == ServiceState.RUNNING,
         kinds=(kind,),
@@ -101,7 +109,8 @@ def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
 
 def host_killed(balancer: Balancer, vip: Vip) -> Fault:
     """Kill the balancer's host, so that it stops answering. The heal boots it again."""
-    return proxy_killed(balancer, lambda: _is_healthy(balancer, vip))
+    fault = proxy_killed(balancer, lambda: _is_healthy(balancer, vip))
+    return replace(fault, gone_within=_allow_for_rise(fault.gone_within, vip))
 
 
 killed = host_killed

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.base.waiting import Budget, await_match, matches_in_time, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.stack.cluster import Cluster, Node
@@ -13,6 +14,7 @@ from pytest_rmqha.workload.workload import Access, Workload
 LOAD_USER = "rmqha-load"
 MAX_PLACED = 20
 """The number of publishers after which ``place_publishers`` gives up."""
+SAMPLES_PER_BROKER = 3
 
 
 def build_access(stack: LeasedStack, cluster: Cluster, host: str | None) -> Access:
@@ -41,6 +43,31 @@ def _format_entry_point(front: str, cluster: Cluster) -> str:
     if cluster.nodes[0].services.amqp_at_vip and any(node.address == front for node in cluster.nodes):
         return f"{front},{front}"
     return front
+
+
+def sample_clients(cluster: Cluster, workload: Workload, down: Sequence[Node], within: Budget) -> Counter[Node]:
+    """Connect a few idle clients, count them by broker, and close them. The brokers that are ``down`` are not asked."""
+    roles = [f"sample.{number}" for number in range(SAMPLES_PER_BROKER * len(cluster.nodes))]
+
+    def are_connected() -> bool:
+        states = workload.status()["roles"]
+        return all(states[role]["connected"] for role in roles)
+
+    workload.open()
+    try:
+        for role in roles:
+            workload.idle(role)
+        matches_in_time(are_connected, bool, what="a sample of clients to connect", within=within, every=0.05)
+        brokers = cluster.clients(excluded=down)
+    finally:
+        workload.wire.ask("reset", within=30)
+    return Counter(cluster.node(brokers[role]) for role in roles if role in brokers)
+
+
+def select_serving(cluster: Cluster, sample: Counter[Node]) -> tuple[Node, ...]:
+    """Return the brokers with at least half of an even share of the sample. An empty sample excludes none."""
+    even_share = sample.total() / len(cluster.nodes)
+    return tuple(node for node in cluster.nodes if sample[node] >= even_share / 2)
 
 
 def place_publishers(

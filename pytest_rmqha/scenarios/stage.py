@@ -8,6 +8,7 @@ safety checks, and reads the stage's flags to decide whether the stack must be r
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -15,6 +16,7 @@ from typing import Any
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind, Timeline
+from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.checkers.vip import interruptions, stretches
@@ -291,6 +293,23 @@ class Stage:
         ``patience`` is their confirm timeout in seconds (None: the client's default).
         """
         return clients.place_publishers(self.cluster, workload, queue, node, patience)
+
+    def sample_clients(self, *, down: Sequence[Node] = (), within: Budget = seconds(5)) -> Counter[Node]:
+        """Count by broker where a few new clients of the entry point land. A running workload is not disturbed."""
+        if self.stack.wire is None:
+            raise HarnessError("the load client is not connected: the stack never became healthy")
+        access = clients.build_access(self.stack, self.cluster, None)
+        workload = Workload(SessionWire(self.stack.wire, "sample"), self.timeline, access, ())
+        return clients.sample_clients(self.cluster, workload, down, within)
+
+    def find_serving_brokers(self) -> tuple[Node, ...]:
+        """Return the brokers that new clients reach now. With ``backup`` servers or ``balance source``, that is one."""
+        return clients.select_serving(self.cluster, self.sample_clients())
+
+    def choose_broker_with_clients(self, preferred: Node) -> Node:
+        """Return the victim of a fault against clients: ``preferred`` if clients reach it, or else one that they do."""
+        serving = self.find_serving_brokers()
+        return preferred if preferred in serving else serving[-1]
 
     def find_serving_balancers(self) -> tuple[Balancer, ...]:
         """Return the HAProxy balancers that clients reach: the VIP's holders, or all of them if there is no VIP."""

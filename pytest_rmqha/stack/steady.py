@@ -108,6 +108,8 @@ class SteadyState:
         ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs
         before each poll and may raise to end the wait. ``metadata`` is passed to ``problems``, and ``extend`` to
         ``await_match``. Set ``may_end_early`` only if nothing will drain a queue or restart a broker.
+
+        A healthy stack's balancers are then given the time that keepalived needs to be ready for the next fault.
         """
         problems: list[Problem] = []
         within = extend_for_queues(within, self.queue_count)
@@ -140,6 +142,8 @@ class SteadyState:
             symptoms = [problem.symptom for problem in problems]
             with blaming(symptoms, self.find_hosts(problems)):
                 raise error(f"{summary}: {details}") from None
+        if self.vip is not None:
+            self.vip.readiness.wait(self.balancers)
 
     def await_start(
         self, *, within: Budget, what: str, check: Callable[[], None] = lambda: None, queues_grow: bool = False

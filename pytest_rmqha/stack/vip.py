@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pytest_rmqha.base.waiting import Budget, await_match, seconds, truncate, with_grace
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.readiness import Readiness
 
 VRRP_PROTOCOL = 112
 AH_PROTOCOL = 51
@@ -31,6 +32,7 @@ class Vip:
     address: str
     balancers: tuple[Balancer, ...]
     router_id: int | None = None
+    readiness: Readiness = field(default_factory=Readiness, repr=False, compare=False)
 
     def held_by(self, balancer: Balancer) -> bool:
         """Return whether the balancer is running and has the address on one of its interfaces."""
@@ -65,8 +67,21 @@ class Vip:
         return holder
 
     def other(self, balancer: Balancer) -> Balancer:
-        """Return the first balancer that is not this one."""
+        """Return the first other balancer. Among three, use ``await_successor`` to see who takes over."""
         return next(peer for peer in self.balancers if peer != balancer)
+
+    def await_successor(self, former: Balancer, *, within: Budget) -> Balancer:
+        """Wait until another balancer alone holds the address, and return it. A time-out raises InvariantNotUpheld."""
+        (successor,) = await_match(
+            self.holders,
+            lambda holders: len(holders) == 1 and former not in holders,
+            what=f"another balancer to take the VIP {self.address} over from {former}",
+            within=with_grace(within),
+            every=0.1,
+            ignore=(ToolFailed,),
+            error=InvariantNotUpheld,
+        )
+        return successor
 
     def await_holder(self, balancer: Balancer, *, within: Budget) -> None:
         """Wait until only ``balancer`` holds the address. A time-out raises InvariantNotUpheld."""

@@ -99,6 +99,12 @@ HARMLESS: tuple[Harmless, ...] = (
         scenarios=BROKERS,
     ),
     Harmless(
+        id="H14",
+        what="`balance source`",
+        edits=(Replaced(CFG, "    balance roundrobin\n", "    balance source\n", times=2),),
+        scenarios=("G5", "G6"),
+    ),
+    Harmless(
         id="other-vrid",
         what="another VRID on both",
         edits=tuple(Replaced(file, "virtual_router_id 111", "virtual_router_id 112") for file in (LB1_CONF, LB2_CONF)),

@@ -103,12 +103,12 @@ ALL: tuple[Mutant, ...] = (
         because=r"connections_through_the_vip: 0 of",
     ),
     Mutant(
-        id="H14",
-        bad="`balance source`",
+        id="H14a",
+        bad="a broker's server is `disabled`, so it can never get a client",
         bites="S",
-        edits=(Replaced(CFG, "    balance roundrobin\n", "    balance source\n", times=2),),
+        edits=(Replaced(CFG, "198.18.40.42:5672 check\n", "198.18.40.42:5672 check disabled\n"),),
         scenarios=("G6",),
-        because=r"connections_are_spread.*100 %",
+        because=r"connections_are_spread.*rmq3 received no connections",
     ),
     Mutant(
         id="H17",

@@ -150,7 +150,8 @@ class _Case:
         culprits = []
         if Symptom.RETURN in self.symptoms:  # it takes the VIP if its partner advertises elsewhere
             culprits = [host for host in self.balancers if self._has_unknown_address(host)]
-        elif Symptom.TAKE_OVER in self.symptoms:  # it keeps the VIP if its partner's check fails
+        elif Symptom.TAKE_OVER in self.symptoms and len(self.balancers) == 2:
+            # It keeps the VIP if its only partner's check fails.
             culprits = [host for host, state in self.balancers.items() if state.check_never_passed]
         return culprits[0] if len(culprits) == 1 else misbehaving
 

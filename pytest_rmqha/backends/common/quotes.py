@@ -12,6 +12,7 @@ from typing import NamedTuple
 from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.readiness import SCRIPT_RESULT
 
 MAX_BROKER_LINES = 2
 
@@ -21,8 +22,6 @@ _NUMBER = re.compile(r"\d+")
 # "Sat Jan 31 23:59:59 2026: (VI_1) Entering BACKUP STATE"
 _KEEPALIVED = re.compile(r"^\w{3} \w{3} [ \d]\d [\d:.]+ \d{4}: (.+)", re.MULTILINE)
 _VRRP_STATE = re.compile(r"entering \w+ state", re.IGNORECASE)
-# "VRRP_Script(check_haproxy) failed"
-_SCRIPT_RESULT = re.compile(r"VRRP_Script\((.+?)\) (succeeded|failed|timed_out)")
 # "Unknown keyword 'prority'"
 _COMPLAINT = re.compile(
     r"invalid|unknown|mismatch|unable|cannot|can't|error|disabling|ignoring|unsafe|expect|exist"
@@ -132,7 +131,7 @@ class BalancerState:
     @property
     def check_never_passed(self) -> bool:
         """Return whether a tracked script has never passed here. A correct one may fail just after each start."""
-        results = _SCRIPT_RESULT.findall(self.log)
+        results = SCRIPT_RESULT.findall(self.log)
         tracked = {script for script, _ in results}
         passed = {script for script, result in results if result == "succeeded"}
         return passed != tracked
@@ -177,7 +176,7 @@ def quote_keepalived(own: BalancerState, healthy: BalancerState) -> Iterator[Quo
     shared = {_strip_numbers(line) for line in healthy.keepalived_messages}
     messages = own.keepalived_messages
     complaints = [line for line in messages if _COMPLAINT.search(line) and _strip_numbers(line) not in shared]
-    results = [line for line in messages if _SCRIPT_RESULT.match(line)]
+    results = [line for line in messages if SCRIPT_RESULT.match(line)]
     states = [line for line in messages if _VRRP_STATE.search(line)]
 
     lines = []

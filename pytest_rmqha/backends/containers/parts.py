@@ -56,6 +56,7 @@ from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Detour, Link, Links
+from pytest_rmqha.stack.readiness import Readiness
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
 
@@ -220,8 +221,11 @@ class Parts(RunningStack):
         programs = {self._make_balancer(spec): spec.program for spec in self.topology.balancers}
         self.entry_proxies = tuple(programs)
         self.balancers = tuple(balancer for balancer, program in programs.items() if program == HAPROXY)
-        self.vip = Vip(self.topology.vip, self.balancers) if self.topology.vip else None
-        self.other_vips = tuple(Vip(address, self.balancers) for address in self.configuration.other_vips)
+        readiness = Readiness(max(self.configuration.rise_time, self.tested.configuration.rise_time))
+        self.vip = Vip(self.topology.vip, self.balancers, readiness=readiness) if self.topology.vip else None
+        self.other_vips = tuple(
+            Vip(address, self.balancers, readiness=readiness) for address in self.configuration.other_vips
+        )
 
         self.proxies = None
         self.links = None

@@ -46,6 +46,7 @@ from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.links import Link, Links
 from pytest_rmqha.stack.member import CLIENT
+from pytest_rmqha.stack.readiness import Readiness
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
 
@@ -122,8 +123,11 @@ class ServerStack(RunningStack):
         self.cluster = Cluster(self.nodes, self.timeline)
         self.balancers = tuple(self._make_balancer(spec, servers[spec.service]) for spec in self.topology.balancers)
         self.entry_proxies = self.balancers
-        self.vip = Vip(self.topology.vip, self.balancers, self.inspection.router_id) if self.topology.vip else None
-        self.other_vips = tuple(Vip(address, self.balancers) for address in files.other_vips)
+        readiness = Readiness(files.rise_time)
+        self.vip = None
+        if self.topology.vip:
+            self.vip = Vip(self.topology.vip, self.balancers, self.inspection.router_id, readiness)
+        self.other_vips = tuple(Vip(address, self.balancers, readiness=readiness) for address in files.other_vips)
         self.links = self._make_links(servers)
         self.steady = SteadyState(
             cluster=self.cluster,

@@ -501,13 +501,3 @@ def collect_backends(frontends: Iterable[Section]) -> set[str]:
     for frontend in frontends:
         names.update(list_backends(frontend))
     return names
-
-
-def find_backup_servers(haproxy: ConfigFile) -> frozenset[str]:
-    """Return "backend/server" for each backup server."""
-    names = []
-    for section in read_sections(haproxy):
-        for server in section.servers:
-            if server.is_backup:
-                names += section.qualify_names(server)
-    return frozenset(names)

@@ -57,6 +57,10 @@ class TrackedChecks:
     ignored: Mapping[str, IgnoredCheck] = field(default_factory=dict)
     unknown: Mapping[str, ReadLine] = field(default_factory=dict)
     """The checks that are tracked before they are defined, each with the line that tracks it."""
+    names: frozenset[str] = frozenset()
+    """All tracked checks, with a weight or without."""
+    is_in_sync_group: bool = False
+    """If so, the instance also follows the checks of the group's other instances."""
 
 
 @dataclass(frozen=True)
@@ -310,7 +314,8 @@ def _find_tracked_checks(
             ignored[check] = IgnoredCheck(weight.line, reason)
         else:
             weights[check] = weight
-    return TrackedChecks(weights, ignored, unknown)
+    names = frozenset(statement.words[0] for statement in (*body, *group) if _tracks_check(statement))
+    return TrackedChecks(weights=weights, ignored=ignored, unknown=unknown, names=names, is_in_sync_group=bool(group))
 
 
 def _explain_ignored_weights(name: str, body: Sequence[Statement], group: Sequence[Statement]) -> str | None:

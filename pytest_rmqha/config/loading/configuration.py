@@ -8,11 +8,13 @@ from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.config.haproxy.check_logins import MEMBER_USER, CheckLogin, find_login
+from pytest_rmqha.config.keepalived.rise_time import read_rise_time
 from pytest_rmqha.config.keepalived.vrrp import find_other_vips
 from pytest_rmqha.config.loading.broker_routes import list_proxy_routes
 from pytest_rmqha.config.loading.endpoints import (
     EntryPort,
     find_services,
+    find_unchecked_management_servers,
     find_unrelated_servers,
     format_header_lines,
     list_entry_ports,
@@ -185,15 +187,22 @@ class Configuration:
     def site(self) -> SiteSettings:
         return read_site_settings(self.topology, self.members, self.other_vips)
 
+    @cached_property
+    def rise_time(self) -> float:
+        """The longest time, in seconds, that keepalived's timers keep a recovered balancer from taking a VIP."""
+        return max(map(read_rise_time, self.balancers.values()), default=0.0)
+
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
-        """Return "backend/server" for a balancer's HAProxy servers that do not stand for a broker."""
+        """Return "backend/server" for a balancer's HAProxy servers whose state says nothing about a broker."""
         hosts: set[str] = set()
         for broker in self.topology.brokers:
             hosts.update((broker.service, broker.hostname, broker.address))
         broker_files = self.brokers.values()
         ports = {*amqp_ports(broker_files), *management_ports(broker_files)}
         environment = dict(self.topology.member(balancer).environment)
-        return find_unrelated_servers(self.members[balancer], environment, hosts, ports, plugin_ports(broker_files))
+        files = self.members[balancer]
+        unrelated = find_unrelated_servers(files, environment, hosts, ports, plugin_ports(broker_files))
+        return unrelated | find_unchecked_management_servers(files, environment, management_ports(broker_files))
 
     @cached_property
     def node_names(self) -> Mapping[str, str]:

@@ -313,6 +313,21 @@ def find_unrelated_servers(
     return frozenset(names)
 
 
+def find_unchecked_management_servers(
+    files: Sequence[ConfigFile], environment: Mapping[str, str], ports: Collection[int]
+) -> frozenset[str]:
+    """Return "backend/server" for management servers without a health check. No AMQP client depends on them."""
+    haproxy = find_haproxy_config(files)
+    if haproxy is None:
+        return frozenset()
+    names: set[str] = set()
+    for section in read_sections(haproxy, environment):
+        for server in section.servers:
+            if server.port in (*ports, *DEFAULT_MANAGEMENT_PORTS) and not server.is_checked:
+                names.update(section.qualify_names(server))
+    return frozenset(names)
+
+
 class _ServerOwner(Enum):
     BROKER = auto()
     OTHER_SERVICE = auto()

@@ -28,6 +28,7 @@ class Symptom(StrEnum):
     SILENT_CLIENT = "silent client"  # a dead client is noticed too late
     CONNECTIONS_SERVED = "connections served"  # new connections do not reach a broker
     CONNECTIONS_SPREAD = "connections spread"  # connections are spread unevenly over the brokers
+    UNUSED_BROKER = "unused broker"  # a broker gets no clients, even when the others are down
     MARKED_DOWN = "marked down"  # HAProxy notices a failed broker too late
     SESSIONS = "sessions"  # clients are not moved away from a failed broker
     PARTITION = "partition"  # the brokers react to a partition wrongly or too late

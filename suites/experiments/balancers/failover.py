@@ -8,12 +8,12 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from experiments.balancers.vip_members import find_instances
 from experiments.baseline.balancer_failover import LONGEST_WATCH, preemption_window
 from experiments.events import find_last_event, list_events
 from experiments.waits import await_stable, count_confirms, makes_progress
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.config.keepalived.parser import read
-from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.model.expectations.problems import blaming
 from pytest_rmqha.testing import (
     Balancer,
@@ -46,12 +46,11 @@ GARP_DELAY = 5.0
 
 
 def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]) -> Balancer:
-    """Keep a fault on the VIP's holder until its peer has taken over and serves the workload. Return the old holder."""
+    """Keep a fault on the VIP's holder until a peer has taken over and serves the workload. Return the old holder."""
     holder = stage.vip.holder()
-    successor = stage.vip.other(holder)
     with workload.running():
         with stage.chaos.inject(make_fault(holder, stage.vip)):
-            if await_takeover(stage, successor):
+            if successor := find_successor(stage, holder):
                 with blaming([Symptom.CONNECTIONS_SERVED], [successor.service]):
                     workload.await_progress(within=seconds(15))
         await_preemption(stage, holder)
@@ -101,11 +100,8 @@ def may_preempt(stage: Stage, balancer: Balancer) -> bool:
     """Return whether the balancer is a server that may take the VIP back. On a copy, G8 rules that out."""
     if stage.is_disposable:
         return False
-    short_name = balancer.hostname.partition(".")[0]
-    vrrp = read_vrrp(stage.stack.config_files[balancer.service], short_name)
-    if not vrrp:
-        return False
-    return any(stage.vip.address in instance.vips and not instance.never_preempts for instance in vrrp.instances)
+    instance = find_instances(stage, stage.vip).get(balancer)
+    return instance is not None and not instance.never_preempts
 
 
 def await_preemption(stage: Stage, balancer: Balancer) -> None:
@@ -129,14 +125,13 @@ def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:
     return earliest
 
 
-def await_takeover(stage: Stage, successor: Balancer) -> bool:
-    """Wait until ``successor`` alone holds the VIP. Return False on a timeout."""
+def find_successor(stage: Stage, former: Balancer) -> Balancer | None:
+    """Wait until another balancer alone holds the VIP, and return it. Return None on a timeout."""
     with stage.timeline.waiting("the VIP to be taken over"):
         try:
-            stage.vip.await_holder(successor, within=TAKEN_WITHIN)
+            return stage.vip.await_successor(former, within=TAKEN_WITHIN)
         except InvariantNotUpheld:
-            return False
-    return True
+            return None
 
 
 def watch_holders_during_outage(stage: Stage, workload: Workload, duration: float) -> set[str]:

@@ -15,7 +15,6 @@ from typing import NamedTuple
 from experiments.balancers import balancer_logs as logs
 from experiments.balancers.failover import takeover_time
 from experiments.events import find_last_injection
-from experiments.probes.backup_servers import backup_brokers
 from experiments.probes.logins import Login, probe_login
 from pytest_rmqha.base import dialling
 from pytest_rmqha.config.loading.origin import SECONDS
@@ -100,7 +99,6 @@ class MonitoringResult:
     shares: dict[str, dict[str, int]]  # step -> node name -> new connections that it received
     lasting: dict[str, int]  # node name -> connections from before the kill, counted after the restart
     slowstart: float  # seconds; beyond LONGEST_RAMP, the distribution after the restart was measured too early
-    has_backups: bool
     logs: BalancerLogs | None  # None without a VIP failover
 
 
@@ -137,7 +135,6 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
     workload = stage.workload_led_by(keeper)
     holder = stage.vip.holder() if _has_vip_pair(stage) else None
     ramp = slowstart(_list_balancer_lines(stage))
-    has_backups = bool(backup_brokers(stage))
     snapshots = SnapshotRecorder(stage)
     shares: dict[str, dict[str, int]] = {}
 
@@ -153,8 +150,7 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
         shares[BACK] = _open_connections(stage, workload, BACK)
         lasting = _count_connections(stage, BEFORE)
         undisturbed_until = clock.now()
-        if holder:
-            _kill_haproxy(stage, workload, holder, snapshots)
+        successor = _kill_haproxy(stage, workload, holder, snapshots) if holder else None
 
     return MonitoringResult(
         history=workload.history,
@@ -164,8 +160,9 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
         shares=shares,
         lasting=lasting,
         slowstart=ramp,
-        has_backups=has_backups,
-        logs=_read_logs(stage, workload.history, holder, undisturbed_until) if holder else None,
+        logs=_read_logs(stage, workload.history, holder, successor, undisturbed_until)
+        if holder and successor
+        else None,
     )
 
 
@@ -193,20 +190,22 @@ def _await_slowstart(stage: Stage, ramp: float) -> None:
             watch_for(ramp, what)
 
 
-def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots: SnapshotRecorder) -> None:
-    """Kill HAProxy on the holder, and take a snapshot during and after that fault."""
-    other = stage.vip.other(holder)
+def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots: SnapshotRecorder) -> Balancer:
+    """Kill HAProxy on the holder, and take a snapshot during and after that fault. Return the successor."""
+    standbys = [balancer for balancer in stage.balancers if balancer != holder]
     with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
-        snapshots.take(MOVED, (other,), since=_find_injection_time(stage))
-        stage.vip.await_holder(other, within=seconds(15))
+        snapshots.take(MOVED, standbys, since=_find_injection_time(stage))
+        successor = stage.vip.await_successor(holder, within=seconds(15))
         workload.await_progress(within=seconds(15))
     snapshots.take(AFTER, stage.balancers, since=clock.now())
     workload.await_progress(within=seconds(15))
+    return successor
 
 
-def _read_logs(stage: Stage, history: History, holder: Balancer, undisturbed_until: float) -> BalancerLogs:
+def _read_logs(
+    stage: Stage, history: History, holder: Balancer, successor: Balancer, undisturbed_until: float
+) -> BalancerLogs:
     """Read the balancers' logs. HAProxy was killed on ``holder`` after the time ``undisturbed_until``."""
-    successor = stage.vip.other(holder)
     address = f"{stage.vip.address}:{stage.services.front.port}"
     injection = find_last_injection(stage.events)
     killed_at = injection.ended

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from experiments.balancers.vip_members import list_untried_standbys
 from experiments.deselection import deselect_with_notes
 from pytest_rmqha.config.haproxy.parser import get_word, parse_duration, read_sections
 from pytest_rmqha.config.source.config_file import find_haproxy_config
@@ -63,6 +64,7 @@ class Reload:
     holders: tuple[str, str]  # of the VIP, before and after
     vip_moves: int
     cutting_lines: tuple[Location, ...]  # the settings that end sessions on purpose
+    untried: tuple[Note, ...] = ()
 
     def list_risks(self) -> list[Note]:
         """Return a known risk for each line that cuts the sessions, or one for a cut that no line explains."""
@@ -118,6 +120,7 @@ def reload_haproxy(stage: Stage) -> Reload | None:
         holders=(holder, stage.find_vip_holder()),
         vip_moves=stage.count_vip_moves(),
         cutting_lines=tuple(stage.stack.suspects([Symptom.RELOAD])),
+        untried=tuple(list_untried_standbys(stage, "a reload of HAProxy")),
     )
 
 

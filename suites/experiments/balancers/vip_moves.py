@@ -23,7 +23,7 @@ class VipFailover:
     events: tuple[Event, ...]
     window: tuple[float, float]  # the start and end of the scenario
     moves: int  # of the VIP, without an expected preemption
-    took: float  # seconds from the fault until the other balancer held the VIP
+    took: float  # seconds from the fault until another balancer held the VIP
     old_holder: str
     slow_host: str  # the balancer that contributed more to that time
 
@@ -36,7 +36,8 @@ def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
         moves -= 1
 
     injected_at = find_event(stage.events, EventKind.FAULT_INJECTED).at
-    new_holder = stage.vip.other(old_holder)
+    standbys = [balancer for balancer in stage.balancers if balancer != old_holder]
+    new_holder = min(standbys, key=lambda standby: takeover_time(stage, standby, injected_at))
     return VipFailover(
         events=events,
         window=window,

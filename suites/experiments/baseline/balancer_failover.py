@@ -1,6 +1,8 @@
 """Fails over each balancer: the VIP holder's host is killed and restarted, then HAProxy is frozen on each holder.
 
-All faults are silent, because a clean shutdown would hide slow timers and checks that only test for a process.
+These faults are silent, because a clean shutdown would hide slow timers and checks that only test for a process.
+Among three balancers, the VIP only moves between the two with the highest priority. It is *handed over* to the third
+by stopping keepalived on the others. Each further VIP that carries AMQP makes the same round, with clients of its own.
 Heartbeats are short, so that the broker soon requeues the messages of abandoned consumer connections.
 
 *Preemption* is a restarted balancer taking the VIP back, which interrupts clients a second time.
@@ -11,23 +13,28 @@ are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is n
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import NamedTuple, cast
 
+from experiments.balancers.vip_members import find_amqp_port, is_preempted, list_members
 from experiments.events import find_last_injection, list_events
+from experiments.probes.amqp_ports import AmqpPort, probe_port
 from experiments.waits import makes_progress
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.testing import (
+    NOT_TESTED,
     Balancer,
     BudgetSpent,
     EventKind,
     Fault,
     History,
     InvariantNotUpheld,
+    Note,
     NoVerdict,
     Stage,
     Symptom,
@@ -39,6 +46,7 @@ from pytest_rmqha.testing import (
     experiment,
     matches_in_time,
     seconds,
+    watch_for,
 )
 from pytest_rmqha.workload.history import PROBER
 
@@ -62,19 +70,24 @@ class TakeoverCause(StrEnum):
 
     HOST_KILLED = "host killed"
     HAPROXY_FROZEN = "haproxy frozen"
+    HANDED_OVER = "keepalived stopped"
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class Takeover:
-    """One VIP takeover."""
+    """The move of one VIP."""
 
+    address: str
     failed: str
     how: TakeoverCause
-    successor: str
+    successors: tuple[str, ...]  # the balancer that took the VIP, or else all that should have been able to
     taken_after: float | None  # seconds until the successor alone held the VIP; None on a timeout
-    served: bool  # whether clients were then served
-    others: Mapping[str, float | None] = field(default_factory=dict)  # taken_after for the host's other VIPs
-    slow_host: str = ""  # the balancer that contributed more to the delay
+    slow_hosts: tuple[str, ...]  # the balancers that contributed most to the delay
+    served: bool | None = None  # whether clients were then served; None if this VIP had none
+
+    @property
+    def has_worked(self) -> bool:
+        return self.taken_after is not None and self.served is not False
 
 
 class HolderChanges(NamedTuple):
@@ -88,7 +101,8 @@ class HolderChanges(NamedTuple):
 class Takeovers:
     """All takeovers, and the effect of the first balancer's return."""
 
-    history: History
+    histories: tuple[History, ...]  # one for each VIP that had clients
+    notes: tuple[Note, ...]  # on what could not be tried
     turns: tuple[Takeover, ...]
     after_return: HolderChanges
     watched: float  # seconds that the VIP was watched after the return
@@ -96,45 +110,58 @@ class Takeovers:
 
 @experiment(
     seconds=29,
-    faults=[vip_faults.host_killed, vip_faults.haproxy_frozen],
+    faults=[vip_faults.host_killed, vip_faults.haproxy_frozen, vip_faults.keepalived_stopped],
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER],
     under_load=True,
 )
 def fail_over_each_balancer(stage: Stage) -> Takeovers:
     """Kill the VIP's holder under load and watch its return, then freeze HAProxy on each holder in turn."""
-    vip = stage.vip
     watched = _read_preemption_window(stage)
     _await_pending_preemption(stage, watched)
-    workload = _start_workload(stage)
 
-    first = vip.holder()
-    successor = vip.other(first)
-    kill = vip_faults.killed(first, vip)
-    turns = [_run_takeover(stage, workload, kill, TakeoverCause.HOST_KILLED, first, successor)]
-    after_return = _watch_return(stage, turns[0], watched)
+    main = VipRound(stage, stage.vip, _start_workload(stage))
+    first = stage.vip.holder()
+    main.kill_host(first)
+    after_return = _watch_return(stage, main.turns[0], watched)
+    # The other VIPs must leave a dead host too, whatever they carry.
+    for balancer in stage.balancers:
+        if balancer != first and any(vip.held_by(balancer) for vip in stage.other_vips):
+            main.kill_host(balancer)
+    main.try_each_balancer()
 
-    # With VIPs on both hosts, killing the successor moves the other addresses.
-    if any(other.holder() == successor for other in stage.other_vips):
-        kill = vip_faults.killed(successor, vip)
-        turns.append(_run_takeover(stage, workload, kill, TakeoverCause.HOST_KILLED, successor, first))
-        _await_end_of_watch(stage, clock.now(), BETWEEN_FAULTS)
-
-    for _ in stage.balancers:  # each has its own check script
-        holder = vip.holder()
-        frozen = vip_faults.haproxy_frozen(holder, vip)
-        turns.append(_run_takeover(stage, workload, frozen, TakeoverCause.HAPROXY_FROZEN, holder, vip.other(holder)))
+    histories = [main.workload.collect()]
+    turns = list(main.turns)
+    notes = list(main.notes)
+    for vip in stage.other_vips:
+        port = find_amqp_port(stage, vip)
+        if port is None or not probe_port(stage, stage.workload(), port, seconds(5)):
+            why = "is meant for another service" if port is None else "did not serve the test client"
+            notes.append(Note(NOT_TESTED, f"a failure of HAProxy behind a VIP that {why}", (vip.address,)))
+            continue
+        further = VipRound(stage, vip, _start_workload(stage, port))
+        further.try_each_balancer()
+        histories.append(further.workload.collect())
+        turns += further.turns
+        notes += further.notes
 
     return Takeovers(
-        history=workload.collect(),
+        histories=tuple(histories),
+        notes=tuple(notes),
         turns=tuple(turns),
         after_return=after_return,
         watched=watched,
     )
 
 
-def _start_workload(stage: Stage) -> Workload:
-    queue = stage.quorum("quorum.turns", home=stage.cluster.nodes[0])
+def _start_workload(stage: Stage, port: AmqpPort | None = None) -> Workload:
+    """Start clients at this port of a further VIP, or else at the entry point."""
+    name = f"quorum.turns.{port.host}" if port else "quorum.turns"
+    queue = stage.quorum(name, home=stage.cluster.nodes[0])
+    if any(balancer.shares_host for balancer in stage.balancers):  # a replica dies with its balancer
+        stage.cluster.await_written(queue)
     workload = stage.workload(queue).shorten_heartbeats()
+    if port:
+        workload.access = replace(workload.access, host=port.host, port=port.endpoint.port, tls=port.endpoint.tls)
     workload.prepare()
     workload.consume(queue)
     workload.publish(queue, rate=workload.rate, window=500)
@@ -143,47 +170,129 @@ def _start_workload(stage: Stage) -> Workload:
     return workload
 
 
-def _run_takeover(
-    stage: Stage, workload: Workload, fault: Fault, how: TakeoverCause, failed: Balancer, successor: Balancer
-) -> Takeover:
-    """Keep the fault on ``failed`` until ``successor`` holds its VIPs and serves clients, or the time is up."""
-    # A check on HAProxy need not move a VIP that another program serves.
-    moving = [other for other in stage.other_vips if how == TakeoverCause.HOST_KILLED and other.held_by(failed)]
-    with stage.chaos.inject(fault):
-        began = find_last_injection(stage.events).at
-        with stage.timeline.waiting("the VIP to be taken over"):
-            taken = _await_takeover(stage.vip, successor, began)
-            others = {other.address: _await_takeover(other, successor, began) for other in moving}
-        served = taken is not None and _is_served(stage, workload)
-    slow_host = find_slow_balancer(stage.events, stage.vip.address, str(failed), str(successor))
+@dataclass
+class VipRound:
+    """Moves one VIP from balancer to balancer under the ``workload`` of its clients, and records each takeover."""
+
+    stage: Stage
+    vip: Vip
+    workload: Workload
+    turns: list[Takeover] = field(default_factory=list)
+    notes: list[Note] = field(default_factory=list)
+    _next_fault_at: float = 0.0
+
+    def kill_host(self, balancer: Balancer) -> None:
+        """Kill the balancer's host. Every VIP that it holds must move."""
+        self._await_calm()
+        held = [vip for vip in (self.vip, *self.stage.other_vips) if vip.held_by(balancer)]
+        self._fail_over(vip_faults.killed(balancer, self.vip), TakeoverCause.HOST_KILLED, balancer, held)
+
+    def try_each_balancer(self) -> None:
+        """Let each balancer hold the VIP, and freeze its HAProxy then, because each has its own check script."""
+        members = list_members(self.stage, self.vip)
+        outsiders = [balancer for balancer in self.vip.balancers if balancer not in members]
+        self._note_untried(outsiders, "it does not declare that VIP")
+
+        untried = list(members)
+        while untried and all(turn.has_worked for turn in self._own_turns):
+            self._await_calm()
+            holder = self.vip.holder()
+            balancer = holder if holder in untried else untried[0]
+            untried.remove(balancer)
+            if balancer == holder or self._make_holder(balancer, holder):
+                freeze = vip_faults.haproxy_frozen(balancer, self.vip)
+                self._fail_over(freeze, TakeoverCause.HAPROXY_FROZEN, balancer, [self.vip])
+        self._note_untried(untried, "an earlier takeover had failed")
+
+    @property
+    def _own_turns(self) -> list[Takeover]:
+        return [turn for turn in self.turns if turn.address == self.vip.address]
+
+    def _make_holder(self, standby: Balancer, holder: Balancer) -> bool:
+        """Hand the VIP over to a standby. Return whether it still holds the VIP once its peers are back."""
+        has_served = any(str(standby) in turn.successors for turn in self._own_turns)
+        is_futile = has_served and is_preempted(self.stage, self.vip, standby)
+        if not is_futile:
+            self._hand_over(standby, holder)
+            if not self.turns[-1].has_worked:
+                return False
+            self._await_calm()
+        if self.vip.holder() != standby:
+            self._note_untried([standby], "a peer takes the VIP back from it")
+            return False
+        return True
+
+    def _hand_over(self, standby: Balancer, holder: Balancer) -> None:
+        """Stop keepalived on all other balancers. The holder comes last, so that the VIP moves only once."""
+        with ExitStack() as faults:
+            for rival in list_members(self.stage, self.vip):
+                if rival not in (standby, holder):
+                    faults.enter_context(self.stage.chaos.inject(vip_faults.keepalived_stopped(rival, self.vip)))
+            stop = vip_faults.keepalived_stopped(holder, self.vip)
+            self._fail_over(stop, TakeoverCause.HANDED_OVER, holder, [self.vip])
+
+    def _fail_over(self, fault: Fault, how: TakeoverCause, failed: Balancer, vips: Sequence[Vip]) -> None:
+        """Keep the fault on ``failed`` until others hold these VIPs and serve the clients, or the time is up."""
+        with self.stage.chaos.inject(fault):
+            with self.stage.timeline.waiting("the VIP to be taken over"):
+                takeovers = [_await_takeover(self.stage, vip, how, failed) for vip in vips]
+            self._next_fault_at = clock.now() + BETWEEN_FAULTS
+            for takeover in takeovers:
+                if takeover.address == self.vip.address and takeover.taken_after is not None:
+                    takeover = replace(takeover, served=self._is_served())
+                self.turns.append(takeover)
+
+    def _is_served(self) -> bool:
+        """Return whether clients make progress or, if AMQP is not behind the VIP, the management API answers."""
+        if self.vip == self.stage.vip and self.stage.services.amqp_at_vip is None:
+            what = "the management API to answer through the VIP"
+            return matches_in_time(
+                self.stage.name_through_the_vip, bool, what=what, within=seconds(10), ignore=(ToolFailed, KeyError)
+            )
+        return makes_progress(self.workload, seconds(10))
+
+    def _await_calm(self) -> None:
+        """Wait for a preemption that is due, and keep the next outage apart from the last."""
+        if is_preempted(self.stage, self.vip, self.vip.holder()):
+            matches_in_time(
+                self.vip.holder,
+                lambda holder: not is_preempted(self.stage, self.vip, holder),
+                what="the preferred balancer to take the VIP back",
+                within=seconds(min(_read_preemption_window(self.stage), LONGEST_WATCH)),
+            )
+            self._next_fault_at = clock.now() + BETWEEN_FAULTS
+        remaining = self._next_fault_at - clock.now()
+        if remaining > 0:
+            watch_for(remaining, "the clients to settle after the last failover")
+
+    def _note_untried(self, balancers: Sequence[Balancer], why: str) -> None:
+        if balancers:
+            text = f"a failure of HAProxy while the balancer holds {self.vip.address}, because {why}"
+            self.notes.append(Note(NOT_TESTED, text, tuple(map(str, balancers))))
+
+
+def _await_takeover(stage: Stage, vip: Vip, how: TakeoverCause, failed: Balancer) -> Takeover:
+    """Wait until whichever balancer takes the VIP after the latest fault."""
+    try:
+        successors = [vip.await_successor(failed, within=TAKEN_WITHIN)]
+        taken_after = clock.now() - find_last_injection(stage.events).at
+    except InvariantNotUpheld:
+        struck: set[str] = set()
+        for fault in stage.chaos.active:
+            struck.update(fault.targets)
+        successors = [balancer for balancer in list_members(stage, vip) if balancer.service not in struck]
+        taken_after = None
+
+    names = tuple(map(str, successors))
+    slow_hosts = {find_slow_balancer(stage.events, vip.address, str(failed), name) for name in names}
     return Takeover(
+        address=vip.address,
         failed=str(failed),
         how=how,
-        successor=str(successor),
-        taken_after=taken,
-        served=served,
-        others=others,
-        slow_host=slow_host,
+        successors=names,
+        taken_after=taken_after,
+        slow_hosts=tuple(sorted(slow_hosts)),
     )
-
-
-def _await_takeover(vip: Vip, successor: Balancer, since: float) -> float | None:
-    """Return the seconds from ``since`` until the successor alone holds the VIP, or None on a timeout."""
-    try:
-        vip.await_holder(successor, within=TAKEN_WITHIN)
-    except InvariantNotUpheld:
-        return None
-    return clock.now() - since
-
-
-def _is_served(stage: Stage, workload: Workload) -> bool:
-    """Return whether clients make progress or, if AMQP is not behind the VIP, whether the management API answers."""
-    if stage.services.amqp_at_vip is None:
-        what = "the management API to answer through the VIP"
-        return matches_in_time(
-            stage.name_through_the_vip, bool, what=what, within=seconds(10), ignore=(ToolFailed, KeyError)
-        )
-    return makes_progress(workload, seconds(10))
 
 
 def _await_pending_preemption(stage: Stage, within: float) -> None:
@@ -213,7 +322,7 @@ def _watch_return(stage: Stage, takeover: Takeover, duration: float) -> HolderCh
         return HolderChanges(why_unknown=reason)
 
     _await_end_of_watch(stage, clock.now(), duration)
-    return _count_holder_changes(stage, takeover.successor)
+    return _count_holder_changes(stage, takeover.successors[0])
 
 
 def _count_holder_changes(stage: Stage, successor: str) -> HolderChanges:

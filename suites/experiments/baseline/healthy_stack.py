@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from experiments.probes.backup_servers import backup_brokers, describe_unready
+from experiments.probes.amqp_ports import list_listeners
 from experiments.probes.certificates import TlsPort, read_tls_ports
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
@@ -20,13 +20,13 @@ from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_conf
 from pytest_rmqha.model.protocols import ClientWire
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
+    Node,
     Note,
     Stage,
     Symptom,
     ToolFailed,
     Workload,
     experiment,
-    format_count,
     poll_until,
     seconds,
 )
@@ -118,29 +118,22 @@ class HealthyStack:
     endpoints_answered: int  # endpoints that answered
     guest_by_amqp: GuestLogin
     unread: tuple[str, ...]  # haproxy.cfg lines whose port could not be determined
-    waiting: tuple[str, ...] = ()  # backup brokers
-    not_ready: tuple[str, ...] = ()  # one message per backup broker that is not UP
+    not_ready: tuple[str, ...] = ()  # one message per broker without clients that a balancer does not have UP
     notes: tuple[Note, ...] = ()
     holders: tuple[str, ...] = ()  # the balancers that clients reach
     tls_ports: tuple[TlsPort, ...] = ()
 
     def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
         """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
-        return _describe_imbalance(self.by_broker, self.nodes, self.waiting, busiest_share)
+        return _describe_imbalance(self.by_broker, self.nodes, busiest_share)
 
 
-def _describe_imbalance(
-    by_broker: Mapping[str, int], brokers: Sequence[str], backups: Sequence[str], busiest_share: int
-) -> tuple[str, ...]:
-    active = [broker for broker in brokers if broker not in backups]
-    problems = [f"{broker} received no connections" for broker in active if not by_broker.get(broker)]
-    for broker in backups:
-        if count := by_broker.get(broker):
-            problems.append(f"{broker} is a backup but received {format_count(count, 'connection')}")
+def _describe_imbalance(by_broker: Mapping[str, int], brokers: Sequence[str], busiest_share: int) -> tuple[str, ...]:
+    problems = [f"{broker} received no connections" for broker in brokers if not by_broker.get(broker)]
     total = max(sum(by_broker.values()), CONNECTIONS)
     for broker, count in by_broker.items():
         share = round(100 * count / total)
-        if share > busiest_share and len(active) > 1:
+        if share > busiest_share and len(brokers) > 1:
             problems.append(f"{broker} received {share} % of the connections (limit {busiest_share} %)")
     return tuple(problems)
 
@@ -154,8 +147,7 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
     """Open connections, read the user's queues, and probe the endpoints and their certificates."""
     workload = stage.workload()
     workload.prepare()
-    backups = backup_brokers(stage)
-    served, by_broker = _sample_connections(stage, workload, [node.name for node in backups])
+    served, by_broker = _sample_connections(stage, workload)
     is_reachable = served > 0
     if not is_reachable:
         is_reachable = _connect_idle_clients(workload.wire, {"direct": stage.cluster.nodes[0].address}) > 0
@@ -174,15 +166,29 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
         endpoints_answered=endpoints_answered,
         guest_by_amqp=guest_by_amqp,
         unread=unread,
-        waiting=tuple(node.name for node in backups),
-        not_ready=describe_unready(stage, backups),
+        not_ready=describe_unready(stage, [node for node in stage.cluster.nodes if not by_broker[node.name]]),
         notes=reported.notes,
         holders=tuple(map(str, stage.find_serving_balancers())),
         tls_ports=read_tls_ports(stage.stack),
     )
 
 
-def _sample_connections(stage: Stage, workload: Workload, backups: Sequence[str]) -> tuple[int, Counter[str]]:
+def describe_unready(stage: Stage, brokers: Sequence[Node]) -> tuple[str, ...]:
+    """Describe each of these brokers that a balancer could not route clients to. That includes the standbys."""
+    problems = []
+    for node in brokers:
+        amqp_ports = {listener.port for listener in list_listeners(stage.stack)}
+        for balancer in stage.balancers:
+            all_states = balancer.backends()
+            states: set[str] = set()
+            for port in amqp_ports:
+                states.update(all_states[server] for server in balancer.servers_of(node, port))
+            if states != {"UP"}:
+                problems.append(f"{balancer} reports {node} as {', '.join(sorted(states)) or 'missing or disabled'}")
+    return tuple(problems)
+
+
+def _sample_connections(stage: Stage, workload: Workload) -> tuple[int, Counter[str]]:
     """Return how many connections of the last batch opened, and the connections of all batches by broker.
 
     An uneven sample grows until chance cannot explain it: from 3.3 on, HAProxy's default algorithm is ``random``.
@@ -194,7 +200,7 @@ def _sample_connections(stage: Stage, workload: Workload, backups: Sequence[str]
         served = _connect_idle_clients(workload.wire, {f"{prefix}{number}": None for number in range(CONNECTIONS)})
         by_broker.update(_count_by_broker(stage, prefix, served))
         workload.stop(role="*", within=30)
-        if served < CONNECTIONS or not _describe_imbalance(by_broker, brokers, backups, BUSIEST_SHARE):
+        if served < CONNECTIONS or not _describe_imbalance(by_broker, brokers, BUSIEST_SHARE):
             break
     return served, by_broker
 

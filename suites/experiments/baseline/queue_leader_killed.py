@@ -27,7 +27,6 @@ from typing import TypeVar
 from experiments.baseline.shovels import ShovelResults, fail_over_shovels, follow_shovels
 from experiments.events import find_last_injection
 from experiments.node_failure.leader_killed import LEADER_KILL, get_victim
-from experiments.probes.backup_servers import sole_active_broker
 from experiments.waits import note_early_end
 from experiments.workloads.queue_load import Messages, QueueLoad, to_target
 from experiments.workloads.user_queues import (
@@ -157,7 +156,9 @@ def _run_rounds(stage: Stage, kinds: Sequence[Kind]) -> tuple[list[Round], list[
     """Kill one broker per round. Return the rounds, of which there is at least one, and the kinds left untested."""
     pending = list(kinds)
     rounds: list[Round] = []
-    first_victim = sole_active_broker(stage)  # backup servers take clients only if this broker is killed
+    serving = stage.find_serving_brokers()
+    # The other brokers are put to the test only if one with clients is killed.
+    first_victim = None if serving == stage.cluster.nodes else serving[0]
     max_rounds = len(stage.cluster.nodes) + 1
     for number in range(max_rounds):
         required_victim = first_victim if number == 0 else None

@@ -64,8 +64,9 @@ class Reconnections:
 @experiment(seconds=25, faults=[killed])
 def kill_broker_of_clients(stage: Stage) -> Reconnections:
     """Kill a broker that serves a consumer, and a publisher for each method of connecting."""
-    keeper, victim, third, *_ = stage.cluster.nodes
     cluster = stage.cluster
+    victim = stage.choose_broker_with_clients(cluster.nodes[1])
+    keeper, third, *_ = cluster.others(victim)
     publishers_queue = stage.replicated("ha.load", home=keeper)
     consumers_queue = stage.replicated(QUEUE, home=keeper)
     workload = stage.workload(publishers_queue, consumers_queue)

@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from urllib.parse import quote
 
-from experiments.probes.backup_servers import sole_active_broker
 from experiments.waits import poll_for_last_answer, time_match
 from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.faults.membership import running_by_itself
@@ -98,7 +97,8 @@ def choose_victim(stage: Stage, position: str) -> Node:
     """
     nodes = stage.cluster.nodes
     without_script = [node for node in nodes if not node.has_start_script]
-    first = sole_active_broker(stage) or (without_script or nodes)[0]
+    serving = stage.find_serving_brokers()
+    first = serving[0] if len(serving) == 1 else (without_script or nodes)[0]
     return first if position == "first" else stage.cluster.others(first)[-1]
 
 

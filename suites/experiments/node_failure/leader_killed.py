@@ -17,7 +17,6 @@ from experiments.events import find_last_event, list_down_events, list_events
 from experiments.node_failure.failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
-from experiments.probes.backup_servers import sole_active_broker
 from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
 from experiments.waits import await_counter
 from pytest_rmqha.scenarios.experiment import Companion, Steps
@@ -120,14 +119,14 @@ class _Outage:
 
 
 def get_victim(cluster: Cluster) -> Node:
-    """Return the second broker. Most other experiments strike the last."""
+    """Return the second broker, which is killed if it has clients. Most other experiments strike the last."""
     return cluster.nodes[1]
 
 
 @experiment(seconds=34, faults=[killed], symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
 def kill_leader_node(stage: Stage) -> LeaderKilled:
     """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
-    kill = killed(stage.cluster, get_victim(stage.cluster))
+    kill = killed(stage.cluster, stage.choose_broker_with_clients(get_victim(stage.cluster)))
     return run_alone(stage.chaos, _observe_kill(stage, kill), kill)
 
 
@@ -215,9 +214,9 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
 
 
 def _has_suitable_victim(stage: Stage, kill: Fault) -> bool:
-    """Refuse the last broker, whose health check V12 measures already, and one that has all the clients."""
+    """Refuse the last broker, whose health check V12 measures already, and one that has no clients."""
     victim = stage.cluster.node(kill.targets[0])
-    return victim not in (stage.cluster.nodes[-1], sole_active_broker(stage))
+    return victim != stage.cluster.nodes[-1] and victim in stage.find_serving_brokers()
 
 
 LEADER_KILL = Companion(experiment=kill_leader_node, steps=_observe_kill, accepts=_has_suitable_victim)

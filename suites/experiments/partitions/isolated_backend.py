@@ -33,6 +33,7 @@ from pytest_rmqha.testing import (
     isolated,
     matches_in_time,
     poll_until,
+    require,
     seconds,
 )
 from pytest_rmqha.workload.workload import Counters
@@ -80,9 +81,8 @@ def isolate_metadata_leader_silently(stage: Stage) -> IsolatedBackend:
 def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silently: bool) -> IsolatedBackend:
     """Isolate a broker with this role in the metadata store, wait for the balancers, and then connect new clients."""
     cluster = stage.cluster
-    leader = move_metadata_leader_from(cluster.nodes[0], cluster)
-    keeper, follower, *_ = cluster.others(leader)
-    victim = leader if role == "leader" else follower
+    victim = choose_victim(stage, role)
+    keeper = cluster.others(victim)[0]
     workload = stage.workload(stage.quorum("quorum.load", home=keeper), patience=CONFIRM_TIMEOUT)
     pinned_queue = stage.quorum("quorum.pinned", home=victim)
 
@@ -112,7 +112,7 @@ def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silent
     return IsolatedBackend(
         history=workload.history,
         victim=str(victim),
-        led_the_metadata=victim == leader,
+        led_the_metadata=role == "leader",
         drained_after=drained_after,
         waiting=waiting,
         held=held,
@@ -120,6 +120,24 @@ def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silent
         attempted_while_cut=attempted - attempted_before,
         confirmed_while_cut=confirmed - confirmed_before,
     )
+
+
+def choose_victim(stage: Stage, role: Literal["leader", "follower"]) -> Node:
+    """Return a broker that clients reach, after giving it this role in the metadata store if necessary."""
+    cluster = stage.cluster
+    leader = move_metadata_leader_from(cluster.nodes[0], cluster)
+    preferred = leader if role == "leader" else cluster.others(leader)[1]
+    victim = stage.choose_broker_with_clients(preferred)
+    if victim == preferred:
+        return victim
+
+    if role == "leader":
+        give_metadata_leadership(victim, cluster)
+        has_role = metadata_leader(cluster) == victim
+    else:
+        has_role = move_metadata_leader_from(victim, cluster) != victim
+    require(has_role, f"{victim}, which has the clients, could not be made the {role} of the metadata store")
+    return victim
 
 
 def metadata_leader(cluster: Cluster) -> Node:

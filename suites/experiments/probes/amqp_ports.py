@@ -240,7 +240,7 @@ def _locate(binds: Sequence[Bind]) -> tuple[Location, ...]:
     return tuple(dict.fromkeys(locations))
 
 
-def await_health_checks(stage: Stage, down: Node) -> bool:
+def await_health_checks(stage: Stage, *down: Node) -> bool:
     """Return whether HAProxy notices the fault, and the end of the previous one, in time.
 
     Only then does it route as in an outage.
@@ -249,7 +249,9 @@ def await_health_checks(stage: Stage, down: Node) -> bool:
     def is_settled() -> bool:
         for balancer in stage.balancers:
             states = balancer.in_service()
-            victim_servers = balancer.servers_of(down)
+            victim_servers: set[str] = set()
+            for node in down:
+                victim_servers |= balancer.servers_of(node)
             up = {server for server, state in states.items() if state.startswith("UP")}
             checked = {server for server, state in states.items() if state != "no check"}
             wrongly_up = up & victim_servers
@@ -258,7 +260,7 @@ def await_health_checks(stage: Stage, down: Node) -> bool:
                 return False
         return True
 
-    what = f"the balancers to notice that {down} is down"
+    what = f"the balancers to notice the loss of {format_list(down)}"
     with stage.timeline.waiting(what):
         return matches_in_time(is_settled, bool, what=what, within=NOTICED_WITHIN, every=0.1, ignore=(HarnessError,))
 

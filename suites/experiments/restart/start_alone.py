@@ -64,6 +64,7 @@ time, whereas a peer that refuses the cookie answers at once.
 
 # A row of /proc/net/tcp in the state LISTEN (0A), with its address and port: "0: 00000000:1628 00000000:0000 0A ..."
 LISTENING = re.compile(r"^\s*\d+:\s+([0-9A-F]+):([0-9A-F]{4})\s+\S+\s+0A\s", re.MULTILINE)
+USER_COLUMN = 7
 # Addresses in that table are hexadecimal. These are the length of an IPv4 address, "::ffff:" and "::1".
 IPV4_DIGITS = 8
 IPV4_MAPPED_PREFIX = "0" * 16 + "FFFF0000"
@@ -211,7 +212,22 @@ def listening_ports(node: Node) -> frozenset[int]:
     table = node.read_sockets()
     if "local_address" not in table:
         raise ToolFailed(f"could not read the listening ports of {node}: {table.strip()[:100]!r}")
+    if node.hosts is not None and node.hosts.is_shared(node.service):
+        table = _select_own_listeners(table, node)
     return frozenset(int(port, 16) for address, port in LISTENING.findall(table) if not _is_loopback(address))
+
+
+def _select_own_listeners(table: str, node: Node) -> str:
+    """Return the rows of the user who listens on the distribution port, which a broker opens before any client port."""
+    rows_by_user: dict[str, list[str]] = {}
+    broker_user = ""
+    for row in table.splitlines():
+        if listener := LISTENING.match(row):
+            user = row.split()[USER_COLUMN]
+            rows_by_user.setdefault(user, []).append(row)
+            if int(listener[2], 16) == node.distribution_port:
+                broker_user = user
+    return "\n".join(rows_by_user.get(broker_user, []))
 
 
 def _is_loopback(address: str) -> bool:

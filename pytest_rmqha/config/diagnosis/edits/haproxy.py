@@ -123,11 +123,6 @@ def use_tcp_mode(match: Match, _: Configuration) -> Iterator[Change]:
     yield from _override(match, "mode tcp")
 
 
-@edit("Spread the connections over all brokers.", caution="A client that reconnects may then reach another broker.")
-def balance_evenly(match: Match, _: Configuration) -> Iterator[Change]:
-    yield from _override(match, "balance roundrobin")
-
-
 @edit("Retry a failed connection on another broker.")
 def retry_connections(match: Match, _: Configuration) -> Iterator[Change]:
     if match.number:

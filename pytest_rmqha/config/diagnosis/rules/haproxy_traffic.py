@@ -318,7 +318,6 @@ rule(
     symptoms=[Symptom.CONNECTIONS_SPREAD],
     message="can send all clients to one broker",
     fix="Use balance roundrobin or leastconn.",
-    edit=edits.balance_evenly,
     example=Example(before=haproxy_cfg("balance source"), after=haproxy_cfg("balance leastconn")),
 )
 
@@ -352,10 +351,10 @@ def has_uneven_weight(line: str, context: Context) -> bool:
 
 rule(
     id="haproxy.server-disabled",
-    pattern=r"\s*server\s.*\sdisabled\b",
-    symptoms=[Symptom.CONNECTIONS_SPREAD],
+    pattern=r"\s*server\s.*\s(disabled|weight\s+0)\b",
+    symptoms=[Symptom.CONNECTIONS_SPREAD, Symptom.UNUSED_BROKER],
     message="this broker gets no connections",
-    fix="Remove disabled from the server.",
+    fix="Remove disabled or weight 0 from the server.",
     example=Example(before=haproxy_cfg(server=f"{SERVER_LINE} disabled"), after=haproxy_cfg()),
 )
 rule(

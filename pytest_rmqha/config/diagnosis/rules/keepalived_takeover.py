@@ -16,6 +16,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     SCRIPT_PATH,
     VIP,
     Example,
+    FileTexts,
     block,
     check_script,
     keepalived_conf,
@@ -263,6 +264,30 @@ rule(
     edit=edits.ask_haproxy,
     example=Example(before=keepalived_conf(track=""), after=keepalived_conf(track="chk")),
 )
+
+
+def _with_second_instance(*lines: str) -> FileTexts:
+    second = block("vrrp_instance two", block("virtual_ipaddress", "198.18.0.8"), *lines)
+    return {name: f"{text}{second}\n" for name, text in keepalived_conf().items()}
+
+
+@finder_rule(
+    id="keepalived.instance-without-check",
+    pattern=r"\s*vrrp_instance\b",
+    symptoms=[Symptom.TAKE_OVER],
+    message="this instance tracks no check, so its VIP does not move when HAProxy fails",
+    fix="Track the check of HAProxy in this instance too.",
+    example=Example(before=_with_second_instance(), after=_with_second_instance(block("track_script", "chk"))),
+)
+def find_instances_without_check(context: Context) -> Iterator[Place]:
+    """Yield each instance without a check, if another has one. ``no-tracked-check`` reports a file without any."""
+    if not any(instance.tracked.names for instance in context.instances):
+        return
+    for instance in context.instances:
+        if instance.is_complete and not instance.tracked.names and not instance.tracked.is_in_sync_group:
+            yield Place.at_line(instance.line)
+
+
 rule(
     id="keepalived.tracks-process-only",
     pattern=r"\s*track_process\b",

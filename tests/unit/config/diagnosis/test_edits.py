@@ -65,7 +65,6 @@ RULE_BY_CASE = {
     "H05": "haproxy.short-idle-timeout",
     "H11": "haproxy.checks-another-port",
     "H12": "haproxy.http-mode",
-    "H14": "haproxy.uneven-algorithm",
     "H17": "haproxy.retries-off",
     "H20": "haproxy.bind-misses-vip",
     "H23": "haproxy.address-in-heading",

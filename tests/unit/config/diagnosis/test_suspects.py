@@ -33,7 +33,7 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
         ("H12", "connections served", "haproxy.cfg:9: mode http"),
         ("H20", "connections served", "haproxy.cfg:24: bind 198.18.40.43:5672"),
         ("R22a", "connections served", "server rmq1 198.18.40.40:5672 check send-proxy"),
-        ("H14", "connections spread", "balance source"),
+        ("H14a", "unused broker", "disabled"),
         ("K06", "take-over", "lb1/keepalived.conf:25: advert_int 10"),
         ("K09", "take-over", "lb2/keepalived.conf: track_script is not set (the VIP does not move when HAProxy fails)"),
         ("K10", "take-over", "weight -20"),

@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.haproxy.binds import listens, read_binds
-from pytest_rmqha.config.haproxy.parser import find_backup_servers, split_words
+from pytest_rmqha.config.haproxy.parser import read_sections, split_words
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.source.findings import UNCHECKED
 from tests.support.rewritten import file, generate_variants
@@ -83,12 +83,19 @@ def test_line_is_split_into_words(line: str, words: list[str]) -> None:
     assert split_words(line) == words
 
 
+def list_backups(cfg):
+    names = []
+    for section in read_sections(cfg):
+        names += [server.name for server in section.servers if server.is_backup]
+    return names
+
+
 def test_backup_servers_are_recognised() -> None:
     text = (
         "backend b\n  server one :5672 check\n  server two :5672 check backup # x\n  server backup :5672\n"
         "listen l\n  default-server backup\n  server four :1\n  server five :1 no-backup\n  #server six :1 backup\n"
     )
-    assert find_backup_servers(file("haproxy.cfg", text)) == {"b/two", "l/four"}
+    assert list_backups(file("haproxy.cfg", text)) == ["two", "four"]
 
 
 CHECKED = "backend web\n  option httpchk {}\n  server rmq1 192.0.2.1:15672 check\n"
@@ -174,7 +181,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
             ("server", 7200),
         ]
         assert (listens([cfg]).ports, listens([cfg]).unparsed) == (frozenset({5672, 8404}), ())
-        assert find_backup_servers(cfg) == {"amqp/a"}
+        assert list_backups(cfg) == ["a"]
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from pytest_rmqha.backends.containers.preflight import read, script
 from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
-from pytest_rmqha.config.haproxy.parser import find_backup_servers
+from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.config.loading.site_settings import SiteSettings
@@ -61,7 +61,8 @@ def test_splitting_haproxy_cfg_into_two_files_changes_nothing(data: st.DataObjec
 
     (text,) = join_haproxy_configs(files)
     assert listens(files).ports == {5672, 8404}
-    assert find_backup_servers(text) == {"amqp/a"}
+    (amqp,) = [section for section in read_sections(text) if section.servers]
+    assert [server.name for server in amqp.servers if server.is_backup] == ["a"]
     assert [(side, seconds) for _, side, seconds in find_idle_timeouts(text)] == [("client", 5), ("server", 10800)]
 
 

@@ -1,0 +1,79 @@
+"""Reads from keepalived's log whether a balancer could take a VIP.
+
+A running keepalived is not enough. After HAProxy has returned, a check with ``rise 10`` must pass ten times, and until
+then the balancer stays in the FAULT state, or has a lower priority.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from pytest_rmqha.base import clock
+from pytest_rmqha.base.waiting import matches_in_time, seconds
+from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.stack.balancers import Balancer
+
+STARTED = "Starting Keepalived"
+# "VRRP_Script(check_haproxy) failed (exited with status 7)"
+SCRIPT_RESULT = re.compile(r"VRRP_Script\((.+?)\) (succeeded|failed|timed_out)")
+# "(VI_1) Entering BACKUP STATE (init)"
+INSTANCE_STATE = re.compile(r"\(([^()\s]+)\):? entering (\w+) state", re.IGNORECASE)
+LOG_LINES = 2000
+SLACK = 5.0  # seconds beyond keepalived's own timers
+
+
+def find_obstacle(log: str) -> str:
+    """Return the line of the log that shows keepalived not to be ready, or "" if there is none."""
+    start = ""  # until an instance has entered a state
+    scripts: dict[str, str] = {}
+    instances: dict[str, str] = {}
+    for line in log.splitlines():
+        if STARTED in line:
+            start = line
+            scripts.clear()
+            instances.clear()
+        elif result := SCRIPT_RESULT.search(line):
+            scripts[result[1]] = "" if result[2] == "succeeded" else line
+        elif state := INSTANCE_STATE.search(line):
+            instances[state[1]] = line if state[2].upper() == "FAULT" else ""
+            start = ""
+
+    obstacles = [line for line in (*scripts.values(), *instances.values(), start) if line]
+    return obstacles[0] if obstacles else ""
+
+
+@dataclass
+class Readiness:
+    """Tells a keepalived that is still recovering from one whose check fails for good.
+
+    Only the first is worth a wait. The second is for a promise to judge, so it must not stop the run.
+    """
+
+    rise_time: float = 0.0
+    """The longest time, in seconds, that keepalived's timers need once HAProxy answers."""
+    _first_seen: dict[tuple[str, str], float] = field(default_factory=dict, init=False)
+
+    @property
+    def longest_recovery(self) -> float:
+        return self.rise_time + SLACK
+
+    def is_recovering(self, balancer: Balancer) -> bool:
+        """Return whether keepalived is not ready, but its timers may yet make it so. Ask only once HAProxy answers."""
+        obstacle = find_obstacle(balancer.service_control.logs(balancer.service, LOG_LINES))
+        if not obstacle:
+            return False
+        # The line has a time stamp, so each failure is a new key.
+        first_seen = self._first_seen.setdefault((balancer.service, obstacle), clock.now())
+        return clock.now() - first_seen < self.longest_recovery
+
+    def wait(self, balancers: Sequence[Balancer]) -> None:
+        """Wait until none of these balancers is recovering."""
+        matches_in_time(
+            lambda: [balancer for balancer in balancers if self.is_recovering(balancer)],
+            lambda recovering: not recovering,
+            what="keepalived to be ready to take the VIP",
+            within=seconds(self.longest_recovery),
+            ignore=(HarnessError,),
+        )

@@ -448,7 +448,7 @@ def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_bu
 
     rmq_note(*failovers.notes)
     limit = rmq_budget.of(BALANCER_FAILOVER, "failover")
-    verdicts = []
+    verdicts: list[Verdict] = []
     for takeover in failovers.turns:
         verdicts += check_takeover(takeover, limit, rmq_diagnose)
     judge(*verdicts)

@@ -115,7 +115,10 @@ def _is_helper(function: FunctionType) -> bool:
 
 
 def _find_named(function: FunctionType) -> Iterator[FunctionType]:
-    """Yield the plain functions that a function's code names, as in ``kill(...)`` or ``faults.kill(...)``."""
+    """Yield the plain functions that a function's code names, as in ``kill(...)`` or ``faults.kill(...)``.
+
+    A class of the function's own module stands for its methods.
+    """
     names = _list_global_and_attribute_names(function)
     closure_names = function.__code__.co_freevars
     scope = _read_scope(function)
@@ -125,6 +128,9 @@ def _find_named(function: FunctionType) -> Iterator[FunctionType]:
     modules = [value for value in values if isinstance(value, ModuleType)]
     for module in modules:
         values += [vars(module)[name] for name in names if name in vars(module)]
+    own_classes = [value for value in values if isinstance(value, type) and value.__module__ == function.__module__]
+    for own_class in own_classes:
+        values += vars(own_class).values()
     yield from _select_functions(values)
 
 

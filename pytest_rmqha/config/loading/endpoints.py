@@ -320,10 +320,11 @@ def find_unchecked_management_servers(
     haproxy = find_haproxy_config(files)
     if haproxy is None:
         return frozenset()
+    port_suffixes = tuple(f":{port}" for port in (*ports, *DEFAULT_MANAGEMENT_PORTS))
     names: set[str] = set()
     for section in read_sections(haproxy, environment):
         for server in section.servers:
-            if server.port in (*ports, *DEFAULT_MANAGEMENT_PORTS) and not server.is_checked:
+            if server.address.endswith(port_suffixes) and not server.is_checked:
                 names.update(section.qualify_names(server))
     return frozenset(names)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable
-from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -13,7 +12,6 @@ import pytest
 
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.config.loading.member_files import load_member_files
-from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.topology import Services
 from tests.mutation.mutant import REFERENCE
 from tests.mutation.mutants import BY_ID
@@ -102,9 +100,9 @@ def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
 def test_management_only_vip_is_probed_with_management_requests(
     experiment: Any, fake_clock: FakeClock, name: str
 ) -> None:
-    stage = SimpleNamespace(services=Services(amqp_at_vip=None), name_through_the_vip=lambda: name)
+    stage = SimpleNamespace(services=Services(amqp_at_vip=None), name_through_the_vip=lambda: name, vip=VIP)
 
-    assert experiment("baseline.balancer_failover")._is_served(stage, None) is bool(name)
+    assert experiment("baseline.balancer_failover").VipRound(stage, VIP, None)._is_served() is bool(name)
 
 
 Counted = Callable[..., tuple[int, str | None]]
@@ -113,7 +111,7 @@ Counted = Callable[..., tuple[int, str | None]]
 @pytest.fixture
 def counted(experiment: Any, fake_clock: FakeClock, timeline: Timeline) -> Counted:
     def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str | None]:
-        turn = SimpleNamespace(failed="lb1", successor="lb2", taken_after=taken_after)
+        turn = SimpleNamespace(failed="lb1", successors=("lb2",), taken_after=taken_after)
         stage = stage_of(experiment, REFERENCE, timeline)
         stage.timeline = SimpleNamespace(events=timeline.events, waiting=Timeline().waiting)
         result: tuple[int, str | None] = experiment("baseline.balancer_failover")._watch_return(stage, turn, watched)
@@ -171,32 +169,3 @@ def test_recently_restarted_balancer_is_given_time_to_settle(
     experiment("baseline.balancer_failover")._await_pending_preemption(stage, within)
 
     assert fake_clock.at == pytest.approx(begins)
-
-
-@pytest.mark.parametrize(("how", "moves"), [("host killed", True), ("haproxy frozen", False)])
-def test_other_vips_of_a_dead_host_must_move_too(
-    experiment: Any, monkeypatch: pytest.MonkeyPatch, how: str, moves: bool
-) -> None:
-    """The host also has an address that another program serves, and one that its partner already held."""
-
-    def never(_heir: str, **_: Any) -> None:
-        raise InvariantNotUpheld("nobody took it")
-
-    def vip(address: str, holder: str, await_holder: Any = lambda _heir, **_: None) -> Any:
-        return SimpleNamespace(address=address, held_by=lambda b: b == holder, await_holder=await_holder)
-
-    module = experiment("baseline.balancer_failover")
-    monkeypatch.setattr(module, "_is_served", lambda *_: True)
-    events = (SimpleNamespace(kind="fault.injected", at=100.0),)
-    stage = SimpleNamespace(
-        vip=vip(VIP, "lb1"),
-        other_vips=(vip("192.0.2.101", "lb1", never), vip("192.0.2.102", "lb2")),
-        chaos=SimpleNamespace(inject=lambda _fault: nullcontext()),
-        timeline=SimpleNamespace(waiting=lambda _: nullcontext()),
-        events=events,
-    )
-
-    turn = module._run_takeover(stage, None, None, how, "lb1", "lb2")
-
-    assert turn.taken_after is not None
-    assert turn.others == ({"192.0.2.101": None} if moves else {})

@@ -43,8 +43,8 @@ def sample(monkeypatch):
 
     def take(choose):
         clients = BalancedClients(choose)
-        _, by_broker = experiment._sample_connections(clients, clients, ())
-        return by_broker.total(), experiment._describe_imbalance(by_broker, BROKERS, (), experiment.BUSIEST_SHARE)
+        _, by_broker = experiment._sample_connections(clients, clients)
+        return by_broker.total(), experiment._describe_imbalance(by_broker, BROKERS, experiment.BUSIEST_SHARE)
 
     return take
 

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.faults.vip import haproxy_killed
+from pytest_rmqha.stack.vip import Vip
 
 
 @pytest.mark.parametrize(("pid_afterwards", "was_killed"), [(43, True), (42, False)])
@@ -17,7 +18,7 @@ def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(
     unit = stage.manager.describe_unit.return_value
     unit.main_pid = 42
     kill = importlib.import_module("experiments.balancers.failover").HaproxyKill(stage, haproxy_killed)
-    fault = kill.make_fault(Mock(service="edge1"), Mock())
+    fault = kill.make_fault(Mock(service="edge1"), Vip("198.18.0.9", ()))
     assert not fault.in_effect()
 
     fault.inject()

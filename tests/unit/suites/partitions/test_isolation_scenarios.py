@@ -95,6 +95,7 @@ def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monke
     module = suite("experiments.partitions.isolated_backend")
     monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
     stage = make_stage(world, "{rabbitmq_metadata,rabbit@host2}", "4.3")
+    stage.choose_broker_with_clients = lambda preferred: preferred
 
     assert module.isolate_backend(stage, role, silently=silently).victim == victim
     assert stage.injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]

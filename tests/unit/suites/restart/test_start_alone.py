@@ -47,6 +47,17 @@ def script_ports(world: World, fake_clock: FakeClock, *steps: tuple[float, set[i
     world.apis[0].mute = True
 
 
+@pytest.mark.parametrize("of_broker", [set(), {25672}, {25672, 5672}])
+def test_ports_of_a_proxy_on_the_same_host_are_not_the_brokers(experiment, of_broker):
+    world = World()
+    world.hosts.is_shared = lambda _service: True
+    users = {5673: 0, 18888: 0} | dict.fromkeys(of_broker, 101)
+    rows = [f"0: 00000000:{port:04X} 00000000:0000 0A 0:0 0:0 0 {user} 0 1\n" for port, user in users.items()]
+    world.containers.says = lambda _service, _command: Answer(out=TCP_TABLE_HEADER + "".join(rows))
+
+    assert experiment.listening_ports(world.nodes[0]) == of_broker
+
+
 def test_listening_ports_exclude_loopback(experiment: Any) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(

@@ -1,0 +1,100 @@
+"""Clients that stay with one broker: the victim of a fault has some, and G6 tries each of the other brokers."""
+
+import importlib
+from collections import Counter
+from contextlib import contextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, UnsupportedSetting
+from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.testing import skip_diagnosis
+from tests.mutation.scenarios import SUITES
+from tests.support.fakes import FakeStack, World
+
+
+@pytest.fixture
+def suite(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module
+
+
+class OrderedBackends:
+    """A stage whose balancer sends all clients to the first of the ``servers`` whose ports are open."""
+
+    objectives = Objectives()
+
+    def __init__(self, *servers):
+        self.cluster = World().cluster
+        self.chaos = self
+        self.servers = servers
+        self.closed = set()
+
+    @contextmanager
+    def inject(self, fault):
+        self.closed.update(fault.targets)
+        yield
+        self.closed.difference_update(fault.targets)
+
+    def sample_clients(self, **_):
+        available = [server for server in self.servers if server not in self.closed]
+        return Counter({self.cluster.node(server): 9 for server in available[:1]})
+
+
+@pytest.fixture
+def judge_spares(suite, monkeypatch):
+    experiment = suite("experiments.baseline.spare_brokers")
+
+    def judge(stage, is_noticed=True):
+        monkeypatch.setattr(experiment, "await_health_checks", lambda *_: is_noticed)
+        spares = experiment.try_spare_brokers(stage)
+        suite("test_0_promises").judge_spare_brokers(spares, SimpleNamespace(holders=()), skip_diagnosis)
+        return [str(node) for node in spares.closed]
+
+    return judge
+
+
+def test_each_backup_is_reached_by_taking_down_those_before_it(judge_spares):
+    stage = OrderedBackends("rmq2", "rmq3", "rmq1")
+
+    assert judge_spares(stage) == ["rmq2", "rmq3"]
+    assert not stage.closed
+
+
+def test_broker_that_can_never_get_a_client_fails(judge_spares):
+    with pytest.raises(InvariantNotUpheld, match="rmq3 received no connections, even with rmq1, rmq2 down"):
+        judge_spares(OrderedBackends("rmq1", "rmq2"))
+
+
+def test_fault_that_the_health_checks_miss_blames_no_broker(judge_spares):
+    with pytest.raises(UnsupportedSetting, match="health checks do not notice"):
+        judge_spares(OrderedBackends("rmq1"), is_noticed=False)
+
+
+def test_sample_without_clients_is_no_evidence(judge_spares):
+    with pytest.raises(NoVerdict, match="no new client was served"):
+        judge_spares(OrderedBackends())
+
+
+def test_broker_without_clients_must_be_up_on_the_standby_too(suite, monkeypatch):
+    experiment = suite("experiments.baseline.healthy_stack")
+    world = World()
+    monkeypatch.setattr(experiment, "list_listeners", lambda _stack: [world.nodes[0].services.amqp])
+    world.pages["lb1"].servers["amqp/rmq3"] = "UP"
+
+    problems = experiment.describe_unready(SimpleNamespace(balancers=world.balancers, stack=None), world.nodes[1:])
+
+    assert problems == ("lb2 reports rmq3 as missing or disabled",)
+
+
+@pytest.mark.parametrize(
+    ("counts", "victim"), [((3, 3, 3), "rmq2"), ((9, 0, 0), "rmq1"), ((0, 1, 8), "rmq3"), ((0, 0, 0), "rmq2")]
+)
+def test_preferred_victim_is_replaced_if_clients_rarely_reach_it(counts, victim):
+    world = World()
+    stage = Stage("test", FakeStack(world), world.cluster, chaos=None, started=0.0)
+    stage.sample_clients = lambda: Counter(dict(zip(world.nodes, counts, strict=True)))
+
+    assert str(stage.choose_broker_with_clients(world.cluster.node("rmq2"))) == victim

@@ -126,6 +126,7 @@ class Wire:
         sent_at = now()
         if verb in RESERVED:
             arguments["within"] = max(1.0, within - RESERVED[verb])
+            within = arguments["within"] + RESERVED[verb]  # the client may use all of a short limit before it answers
 
         future = self._send(request_id, verb, arguments)
         try:

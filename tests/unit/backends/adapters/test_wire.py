@@ -140,6 +140,17 @@ def test_second_wire_ignores_answers_meant_for_the_first(peer: Peer) -> None:
     second.pool.shutdown()
 
 
+def test_answer_to_a_short_stop_is_awaited_beyond_the_clients_own_limit(peer):
+    pending = peer.pool.submit(peer.wire.ask, "stop", within=0, stream="p")
+    request = peer.request()
+    with pytest.raises(TimeoutError):
+        pending.result(0.2)
+
+    peer.say(frame(line(id=request["id"], ok=True)))
+
+    assert pending.result(WAIT_TIMEOUT)["ok"]
+
+
 @pytest.mark.parametrize(
     ("verb", "within", "expected"), [("stop", 35, 23), ("stop", 15, 3), ("stop", 2, 1), ("republish", 30, 28)]
 )

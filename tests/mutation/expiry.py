@@ -9,19 +9,23 @@ from pathlib import Path
 
 from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant, write_reference
-from tests.mutation.scenarios import collect_sources
+from tests.mutation.scenarios import collect_sources, index_tests
+from tests.mutation.shapes import Shape, build_files
 
 
 @functools.cache
-def fingerprint(change: Mutant | Harmless) -> str:
+def fingerprint(change: Mutant | Harmless | Shape) -> str:
     """Return a hash of the case, its reference configuration and the source code of its scenarios."""
+    if isinstance(change, Shape):
+        text = repr(build_files(change)) + collect_sources(sorted(index_tests()))
+        return hashlib.sha256(text.encode()).hexdigest()[:12]
     digest = hashlib.sha256(repr(change).encode())
     digest.update(_read_reference(change.line))
     digest.update(collect_sources(change.scenarios).encode())
     return digest.hexdigest()[:12]
 
 
-def is_current(change: Mutant | Harmless, result: Result | None) -> bool:
+def is_current(change: Mutant | Harmless | Shape, result: Result | None) -> bool:
     return result is not None and result.asked_of == fingerprint(change)
 
 

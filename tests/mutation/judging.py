@@ -10,7 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.base.location import format_locations
+from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
+from pytest_rmqha.results.overall import OpenReason, RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import parse_manifest
 
 # The outcomes, as stored in results.json.
@@ -40,6 +42,7 @@ class Result:
     - ``preflight_said`` is the preflight's first report.
     - ``asked_of`` is the fingerprint of the case at the time of the run.
     - ``fix`` is what the edits of ``rmqha fix`` have achieved on a detected mistake, and ``fix_rules`` has their ids.
+    - Only a shape has a ``verdict``, with the promises that ``failed`` or are ``undecided``.
     """
 
     change: str
@@ -57,9 +60,15 @@ class Result:
     blamed: tuple[str, int | None, str] | None = None
     fix: str = ""
     fix_rules: str = ""
+    verdict: str = ""
+    failed: Sequence[str] = ()
+    undecided: Sequence[str] = ()
 
     def as_dict(self) -> dict[str, Any]:
-        return asdict(self)
+        fields = asdict(self)
+        if not self.verdict:
+            del fields["verdict"], fields["failed"], fields["undecided"]
+        return fields
 
 
 def _list_failures(record: ScenarioRecord) -> Sequence[Check | Error]:
@@ -141,6 +150,28 @@ def judge_harmless(change: str, manifest: Mapping[str, Any] | None, output: str,
     if not_run:
         return Result(change, FALSE_ALARM, line=f"did not run: {' '.join(not_run)}", ran=result.ran)
     return replace(result, outcome=PASSED_GATE)
+
+
+def judge_shape(shape: str, manifest: Mapping[str, Any] | None, output: str) -> Result:
+    """Classify a whole gate on a sound stack. Only SAFE passes."""
+    if manifest is None:
+        return Result(shape, NO_VERDICT, line=_find_error_message(output))
+    run = parse_manifest(manifest)
+    overall = overall_result(run)
+    outcomes = {RunVerdict.SAFE: PASSED_GATE, RunVerdict.NOT_SAFE: FALSE_ALARM}
+    undecided = overall.find_open(OpenReason.UNDECIDED)
+    ids: list[str] = []
+    for record in run.scenarios:
+        ids += record.ids
+    return Result(
+        change=shape,
+        outcome=outcomes.get(overall.verdict, NO_VERDICT),
+        line=" ".join(format_final_lines(run))[:MAX_MESSAGE_LENGTH],
+        ran=tuple(dict.fromkeys(ids)),
+        verdict=name_result(overall),
+        failed=overall.failed,
+        undecided=undecided.ids if undecided else (),
+    )
 
 
 def with_preflight(result: Result, manifest: Mapping[str, Any] | None) -> Result:

@@ -1,11 +1,11 @@
-"""``python -m tests.mutation.run_mutants [ID ...]`` runs the gate on mutants, harmless changes and public stacks.
+"""``python -m tests.mutation.run_mutants [ID ...]`` runs the gate on mutants and on sound stacks.
 
 Each case gets its own stack, and the gate runs in a subprocess, as it would for a user. Each result is saved to
 results.json at once, so an interrupted benchmark loses nothing, and several can run side by side. The tables in
 README.md are generated from that file.
 
 The control of a release series (its unchanged reference) runs first, unless it has a current, passing result. If a
-control does not pass, the benchmark stops.
+control does not pass, the benchmark stops. A shape is not an edit of the reference, so it needs no control.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.scenarios import build_selection, index_tests
+from tests.mutation.shape_runs import run_shape
+from tests.mutation.shapes import SHAPES, Shape
 from tests.mutation.together import share_stack
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -42,6 +44,7 @@ TIMEOUT = 1500
 """Seconds after which a run counts as hung. A complete gate takes at most 720."""
 Change = Mutant | Harmless
 CASES = {change.id: change for change in (*MUTANTS, *HARMLESS, *PUBLIC_STACKS)}
+SHAPES_BY_ID = {shape.id: shape for shape in SHAPES}
 
 
 def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None = None) -> Result:
@@ -106,6 +109,7 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("ids", nargs="*", metavar="ID", help="cases to run (default: every mutant)")
     parser.add_argument("--harmless", action="store_true", help="without ids, run the harmless changes")
     parser.add_argument("--public", action="store_true", help="without ids, run the public stacks")
+    parser.add_argument("--shapes", action="store_true", help="without ids, run the whole gate on each shape")
     parser.add_argument("--whole", action="store_true", help="run the whole gate, not only each case's scenarios")
     parser.add_argument("--missing", action="store_true", help="skip the cases that have a current result")
     parser.add_argument("--budget-scale", default="1", help="as --rmq-budget-scale, for a busy machine")
@@ -115,21 +119,39 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--table", action="store_true", help="only update README.md from the stored results")
 
     options = parser.parse_args(arguments)
-    unknown = [name for name in options.ids if name not in CASES]
+    known = [*CASES, *SHAPES_BY_ID]
+    unknown = [name for name in options.ids if name not in known]
     if unknown:
-        parser.error(f"no change is called {', '.join(unknown)}; there are {', '.join(CASES)}")
+        parser.error(f"no change is called {', '.join(unknown)}; there are {', '.join(known)}")
     return options
 
 
 def select_cases(options: argparse.Namespace) -> list[Change]:
     if options.ids:
-        return [CASES[name] for name in options.ids]
+        return [CASES[name] for name in options.ids if name in CASES]
     cases: list[Change] = []
     if options.harmless:
         cases += HARMLESS
     if options.public:
         cases += PUBLIC_STACKS
-    return cases or list(MUTANTS)
+    if cases or options.shapes:
+        return cases
+    return list(MUTANTS)
+
+
+def select_shapes(options: argparse.Namespace) -> list[Shape]:
+    if options.ids:
+        return [SHAPES_BY_ID[name] for name in options.ids if name in SHAPES_BY_ID]
+    return list(SHAPES) if options.shapes else []
+
+
+def run_shapes(shapes: Sequence[Shape], results: dict[str, Result], options: argparse.Namespace) -> None:
+    """Run the shapes, adding to ``results`` and saving them."""
+    for shape in shapes:
+        result = run_shape(shape, budget_scale=options.budget_scale, evidence=options.evidence)
+        results[shape.id] = result
+        save_result(shape.id, result)
+        report(f"bench: {shape.id:<22} {result.outcome:<24} {result.seconds:>6.1f} s  {result.line[:160]}")
 
 
 def run_cases(cases: Sequence[Change], results: dict[str, Result], options: argparse.Namespace) -> bool:
@@ -151,29 +173,36 @@ def run_cases(cases: Sequence[Change], results: dict[str, Result], options: argp
 def main(arguments: Sequence[str] | None = None) -> int:
     options = parse_arguments(arguments)
     cases = select_cases(options)
+    shapes = select_shapes(options)
     results = read_results()
     if options.missing:
         cases = [change for change in cases if not is_current(change, results.get(change.id))]
+        shapes = [shape for shape in shapes if not is_current(shape, results.get(shape.id))]
     if options.list:
         for change in cases:
             report(f"{change.id:<22} {' '.join(change.scenarios):<24} {_describe(change)}")
+        for shape in shapes:
+            report(f"{shape.id:<22} {'the whole gate':<24} {shape.what}")
         return 0
 
     controls_passed = True
     if not options.table:
         cases = with_control(cases, results)
         controls_passed = run_cases(cases, results, options)
+        if controls_passed:
+            run_shapes(shapes, results, options)
     with _lock_files():
         table.write(PAGE, read_results())
     if not controls_passed:
         report("bench: the unchanged reference did not pass, so no other case was run")
         return 1
 
-    finished = [change for change in cases if change.id in results]
+    selected: list[Change | Shape] = [*cases, *shapes]
+    finished = [change for change in selected if change.id in results]
     unexpected = [change.id for change in finished if not _is_expected(change, results[change.id])]
     unexpected_ids = ", ".join(unexpected) or "none"
-    report(f"bench: {len(finished)} of {len(cases)} have a result; unexpected: {unexpected_ids}")
-    return 1 if unexpected or len(finished) < len(cases) else 0
+    report(f"bench: {len(finished)} of {len(selected)} have a result; unexpected: {unexpected_ids}")
+    return 1 if unexpected or len(finished) < len(selected) else 0
 
 
 def with_control(cases: Sequence[Change], results: Mapping[str, Result]) -> list[Change]:
@@ -193,7 +222,7 @@ def _has_passed(control: Harmless, stored: Result | None) -> bool:
     return stored is not None and stored.outcome == judging.PASSED_GATE and is_current(control, stored)
 
 
-def _is_expected(change: Change, result: Result) -> bool:
+def _is_expected(change: Change | Shape, result: Result) -> bool:
     """Return whether the outcome is acceptable. A mutant may be missed only if its ``missed`` explains why."""
     if result.outcome == judging.MISSED:
         return isinstance(change, Mutant) and bool(change.missed)

@@ -15,6 +15,7 @@ from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS, NOT_FILES
 from tests.mutation.predicting import list_confirmed, predict_case
 from tests.mutation.public_stacks import PUBLIC_STACKS
+from tests.mutation.shapes import SHAPES
 
 Change = Mutant | Harmless
 BEGIN = "<!-- bench: begin -->"
@@ -50,7 +51,8 @@ def write(page: Path, results: Mapping[str, Result]) -> None:
     _, end, after = rest.partition(END)
     if not begin or not end:
         raise ValueError(f"{page} needs the markers {BEGIN} and {END} around its results")
-    body = "\n".join([*_format_summary(results), "", *_format_table(results), "", *_format_gaps()])
+    parts = [_format_summary(results), _format_table(results), _format_shapes(results), _format_gaps()]
+    body = "\n\n".join("\n".join(lines) for lines in parts)
     page.write_text(f"{before}{BEGIN}\n{body}\n{END}{after}", encoding="utf-8")
 
 
@@ -146,6 +148,23 @@ def _classify_suspect(change: Change, result: Result | None) -> str:
         return ""
     locations = [Location(*result.blamed)] if result.blamed else []
     return SUSPECTS[blame.classify_first_suspect(change, locations)]
+
+
+def _format_shapes(results: Mapping[str, Result]) -> Iterator[str]:
+    outcomes = [results[shape.id].outcome for shape in SHAPES if shape.id in results]
+    yield f"{outcomes.count(judging.PASSED_GATE)} of the {len(SHAPES)} shapes passed the whole gate:\n"
+    yield "| shape | RabbitMQ | stack | verdict | time | failed | undecided |"
+    yield "|---|---|---|---|---|---|---|"
+    for shape in SHAPES:
+        cells = [shape.id, shape.line, shape.what]
+        if result := results.get(shape.id):
+            verdict = result.verdict or result.outcome
+            if not is_current(shape, result):
+                verdict += f" {EXPIRED}"
+            cells += [verdict, f"{result.seconds:.0f} s", ", ".join(result.failed), ", ".join(result.undecided)]
+        else:
+            cells += [NOT_RUN, "", "", ""]
+        yield f"| {' | '.join(cells)} |"
 
 
 def _format_gaps() -> Iterator[str]:

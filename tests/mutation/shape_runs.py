@@ -1,0 +1,71 @@
+"""Runs the whole gate on a shape of stack, with the command that a user would run."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import IO
+
+from tests.live import imitation
+from tests.mutation import judging
+from tests.mutation.expiry import fingerprint
+from tests.mutation.judging import Result
+from tests.mutation.shapes import Shape
+
+TIMEOUT = 3600
+"""Seconds after which a run counts as hung."""
+CLEAN_UP_TIMEOUT = 180
+
+
+def run_shape(shape: Shape, *, budget_scale: str, evidence: Path | None = None) -> Result:
+    """Run the gate. With ``evidence``, its files, output and reports go to a new folder under it while it runs."""
+    if evidence is None:
+        with tempfile.TemporaryDirectory(prefix="rmqha-gate-") as scratch:
+            return _run_in(Path(scratch), shape, budget_scale)
+
+    folder = evidence / shape.id
+    attempt = 1
+    while folder.exists():
+        attempt += 1
+        folder = evidence / f"{shape.id}-{attempt}"
+    return _run_in(folder.resolve(), shape, budget_scale)
+
+
+def _run_in(folder: Path, shape: Shape, budget_scale: str) -> Result:
+    asked_of = fingerprint(shape)
+    shape.write(folder / shape.id)
+    command = [sys.executable, "-m", "pytest_rmqha.cli", "verify", shape.id, f"--budget-scale={budget_scale}"]
+    log = folder / "output.txt"
+    with log.open("w", encoding="utf-8") as output:
+        if shape.is_compose:  # it names official images, and the benchmark must not need a registry
+            _execute([sys.executable, imitation.__file__, "nginx", shape.line], folder, output)
+            command += [f"--image={imitation.management(shape.line)}", f"--balancer-image={imitation.plain('nginx')}"]
+        began = time.monotonic()
+        _execute(command, folder, output)
+    seconds = round(time.monotonic() - began, 1)
+
+    manifest = judging.load_manifest(folder / "reports", without=f"{folder}/")
+    text = log.read_text(encoding="utf-8").replace(f"{folder}/", "")
+    return replace(judging.judge_shape(shape.id, manifest, text), seconds=seconds, asked_of=asked_of)
+
+
+def _execute(command: Sequence[str], folder: Path, output: IO[str]) -> None:
+    """Run a command without RMQ_* variables. If it hangs, interrupt it first, so that it removes its containers."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("RMQ_")}
+    environment["PYTHONUNBUFFERED"] = "1"
+    with subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=subprocess.STDOUT) as process:
+        try:
+            process.wait(TIMEOUT)
+        except subprocess.TimeoutExpired:
+            process.send_signal(signal.SIGINT)
+            try:
+                process.wait(CLEAN_UP_TIMEOUT)
+            except subprocess.TimeoutExpired:
+                process.kill()

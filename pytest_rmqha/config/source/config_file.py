@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import stat
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -33,6 +34,8 @@ TARGETS: Mapping[str, Mapping[str, str]] = {"broker": BROKER_TARGETS, "balancer"
 """The standard path in the container of each main file, by role and file name."""
 DROP_INS: Mapping[str, str] = {"broker": "/etc/rabbitmq/conf.d/*.conf", "balancer": "/etc/haproxy/conf.d/*.cfg"}
 """Files read in name order after the main file (rabbit_env.erl; ``-f`` in HAProxy's haproxy.service.in)."""
+_IN_HOST_FOLDER = re.compile(r"[^/]+/(?:usr/local/)?etc/(?:haproxy|rabbitmq)/.+")
+"""Matches ``edge1/etc/haproxy/conf.d/amqp.cfg``."""
 
 
 @dataclass(frozen=True)
@@ -49,6 +52,12 @@ class ConfigFile:
     def short_origin(self) -> str:
         """Return the origin as ``FOLDER/FILE``, which is how reports name the file."""
         return "/".join(self.origin.parts[-2:])
+
+    @property
+    def origin_with_host(self) -> str:
+        """Return ``HOST/etc/...`` for a file in the copy of a server's ``/etc``, and otherwise ``short_origin``."""
+        in_host_folder = _IN_HOST_FOLDER.search(self.origin.as_posix())
+        return in_host_folder[0] if in_host_folder else self.short_origin
 
     @property
     def is_generated(self) -> bool:

@@ -295,6 +295,13 @@ class ScenarioRecord:
         return (*checks, self.exception)
 
     @property
+    def is_untestable(self) -> bool:
+        """Whether the configuration itself leaves the test undecided, so that repeating it cannot help."""
+        if self.exception is None or self.outcome not in (UNDECIDED, HARNESS):
+            return False
+        return self.exception.type in ("UnsupportedSetting", "UserInputError")
+
+    @property
     def safety_failures(self) -> tuple[Check, ...]:
         failed = (check for check in self.checks if check.outcome == FAILED and not check.accepted)
         return tuple(check for check in failed if check.name in SAFETY_CHECKS or check.counts_lost)
@@ -734,8 +741,7 @@ class Manifest(StackIdentity):
     @property
     def untestable(self) -> list[Error]:
         """The errors of tests that the configuration itself leaves undecided, so that repeating them cannot help."""
-        errors = (record.exception for record in self.scenarios if record.outcome in (UNDECIDED, HARNESS))
-        return [error for error in errors if error and error.type in ("UnsupportedSetting", "UserInputError")]
+        return [record.exception for record in self.scenarios if record.exception and record.is_untestable]
 
     def as_dict(self) -> dict[str, Any]:
         """Return the manifest as plain data, without the keys that were never set."""

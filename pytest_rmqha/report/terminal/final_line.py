@@ -22,9 +22,9 @@ from pytest_rmqha.report.repeated_suspects import list_suspects
 from pytest_rmqha.report.upgrade import view_upgrade
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
-from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, RunProblem, ScenarioRecord
+from pytest_rmqha.results.model import ACCEPTED, FAILED, SKIPPED, SUCCESSFUL, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
-from pytest_rmqha.results.problems import collect_problems
+from pytest_rmqha.results.problems import collect_problems, collect_test_problems
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
@@ -161,17 +161,36 @@ def _explain_undecided(manifest: Manifest, result: OverallResult) -> list[str]:
         reason = _format_reason(checks[0].message)
         return [f"a demonstration failed a safety check ({_format_ids(unsafe.ids)}){reason}."]
     if manifest.untestable:
-        error = manifest.untestable[0]
-        message = error.message.rstrip(". ")
-        return [f"this configuration prevents a verdict: {message}.", *_refer_to(error.locations)]
+        return _explain_untestable(manifest)
     if undecided := result.find_open(OpenReason.UNDECIDED):
         promises = _count_promises(undecided.ids, "undecided")
-        return [f"{promises}.", *_suggest_resume(manifest, result)]
+        return [f"{promises}.", *_quote_first_reason(manifest), *_suggest_resume(manifest, result)]
     if changed := result.find_open(OpenReason.SERVERS_CHANGED):
         return [f"the servers are not as they were: {changed.detail}."]
     if blind := result.find_open(OpenReason.BLIND_DEMONSTRATION):
         return [f"a demonstration did not show its effect ({_format_ids(blind.ids)}), so a loss could go unseen."]
     return ["the servers are not known to be clean."]
+
+
+def _explain_untestable(manifest: Manifest) -> list[str]:
+    """Return what prevents a verdict. If other tests were judged, name the scenarios that it concerns."""
+    error = manifest.untestable[0]
+    scope = ""
+    if any(record.outcome in SUCCESSFUL for record in manifest.scenarios):
+        ids = list_ids(record for record in manifest.scenarios if record.exception == error)
+        scope = f" on {_format_ids(ids)}"
+    message = error.message.rstrip(". ")
+    return [f"this configuration prevents a verdict{scope}: {message}.", *_refer_to(error.locations)]
+
+
+def _quote_first_reason(manifest: Manifest) -> list[str]:
+    """Return why the first undecided promise was not judged, if the run has recorded a reason."""
+    for record in manifest.scenarios:
+        is_undecided = record.outcome not in (FAILED, *SUCCESSFUL)
+        if record.kind == PROMISE and is_undecided and record.problems:
+            problem = collect_test_problems(record)[0]
+            return [f"{_format_ids(record.ids)}{_format_reason(problem.message)}."]
+    return []
 
 
 def _suggest_resume(manifest: Manifest, result: OverallResult) -> list[str]:
@@ -185,6 +204,8 @@ def _can_resume_help(manifest: Manifest) -> bool:
     """Return whether the same input can still become SAFE. A run cannot be resumed with corrected files or tests."""
     needs_edit = manifest.untestable or manifest.uncollected or manifest.refused or manifest.exit_status == WRONG_USE
     if needs_edit:
+        return False
+    if manifest.missing_parts or any(record.outcome == SKIPPED for record in manifest.scenarios):
         return False
     if manifest.merged or manifest.cluster or manifest.setting("upgrade_first"):
         return False

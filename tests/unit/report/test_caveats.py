@@ -84,6 +84,8 @@ def test_an_unsupported_setting_is_undecided_and_named_once(status):
         ({"uncollected": ["test_broken.py"]}, False),
         ({"refused": ["haproxy.cfg:3: error: unknown keyword"]}, False),
         ({"exit_status": 4}, False),
+        ({"changes": {"outcome": "skipped"}}, False),
+        ({"missing_parts": [{"kind": "file", "name": "a", "version": "", "location": {"file": "a.conf"}}]}, False),
     ],
 )
 def test_resume_is_advised_only_where_the_same_input_can_become_safe(fields, is_advised):

@@ -110,6 +110,20 @@ def test_undecided_run_is_neither_safe_nor_unsafe() -> None:
     )
 
 
+def test_undecided_promise_is_named_with_its_reason() -> None:
+    starved = record("N2", "undecided", error="NoVerdict: this machine was starved")
+
+    assert render_final_lines(KILL, starved).endswith("N2: this machine was starved. Continue with --rmq-resume=run-1.")
+
+
+def test_untestable_promise_is_named_without_advice_to_resume() -> None:
+    untestable = record("G8", "undecided", error="UnsupportedSetting: preempt_delay is too long")
+
+    assert render_final_lines(KILL, record("N2", HARNESS), untestable) == (
+        "UNDECIDED: no promise failed, but this configuration prevents a verdict on G8: preempt_delay is too long."
+    )
+
+
 def test_demonstration_never_counts_against_the_configuration() -> None:
     failed_demonstration = record("S1", FAILED, kind=DEMONSTRATION, reason="nothing was lost")
     assert render_final_lines(KILL, failed_demonstration).startswith(

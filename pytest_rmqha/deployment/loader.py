@@ -13,6 +13,8 @@ from pytest_rmqha.base.advice import (
 )
 from pytest_rmqha.base.escaping import concatenate
 from pytest_rmqha.base.masking.known import exempt_path
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.local_proxies import describe_local_proxies
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment
@@ -74,6 +76,7 @@ def import_source(source: Source) -> Deployment:
         _reject_overlooked_cluster(deployment, source.overrides)
     if deployment.is_inferred:
         deployment = account_for_files(deployment)
+        deployment = _assume_local_clients(deployment)
     return apply_stated_state(deployment, source.overrides)
 
 
@@ -118,6 +121,12 @@ def _explain_unusable_path(given_path: Path) -> UserInputError:
     if command := format_unpack_command(path, target):
         remedy = [advise(Command(f"{command}\n{verify_command(target).line}"), when="to unpack it")]
     return UserInputError("deployment", f"{given_path}, which is another kind of file", expected, remedy)
+
+
+def _assume_local_clients(deployment: Deployment) -> Deployment:
+    members = Configuration.of_deployment(deployment).members
+    assumptions = describe_local_proxies(deployment.topology, members)
+    return replace(deployment, assumptions=(*deployment.assumptions, *assumptions))
 
 
 def _add_collected(deployment: Deployment, record: collected.Collected) -> Deployment:

@@ -109,6 +109,14 @@ class Topology:
         return tuple(member.address for member in members)
 
     @property
+    def standalone_proxies(self) -> tuple[BalancerSpec, ...]:
+        """Return the proxies with neither a VIP nor a broker on their host, which may be an application's."""
+        if self.vip:
+            return ()
+        broker_addresses = {broker.address for broker in self.brokers}
+        return tuple(proxy for proxy in self.balancers if proxy.address not in broker_addresses)
+
+    @property
     def members(self) -> tuple[BrokerSpec | BalancerSpec, ...]:
         return (*self.brokers, *self.balancers)
 

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pytest_rmqha.backends.adapters.haproxy import STATS_FILE
 from pytest_rmqha.backends.containers import project, restart_loop
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import Engine
-from pytest_rmqha.backends.containers.adapters.hosts import ContainerHosts, Host
+from pytest_rmqha.backends.containers.adapters.hosts import ROUTE_TO_LOOPBACK, ContainerHosts, Host
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, allocate, list_names, render_hosts_file
 from pytest_rmqha.backends.containers.disks import mount_disks
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -161,12 +161,19 @@ class Composition:
         names += self.configuration.site.names.items()
         distinct_names = tuple(dict.fromkeys(names))
 
+        loopback_ports: dict[int, str] = {}
+        for service in services:
+            loopback_ports |= self.configuration.site.loopback_ports.get(service, {})
+        if loopback_ports:
+            spec = replace(spec, sysctls=(*spec.sysctls, ROUTE_TO_LOOPBACK))
+
         return Host(
             spec=spec,
             services=services,
             hosts_file=render_hosts_file(spec.hosts_file, distinct_names),
             redirects=self._plan_redirects(services),
             replaced_nameservers=self._list_absent_nameservers(services),
+            loopback_ports=loopback_ports,
         )
 
     def _plan_client_host(self) -> Host:

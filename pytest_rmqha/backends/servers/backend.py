@@ -93,6 +93,9 @@ def fetch_images(_settings: Settings, _topology: Topology, _say: Callable[[str],
 
 
 def _refuse_unsupported(files: Configuration, topology: Topology) -> None:
+    if files.site.loopback_ports:
+        got = "a proxy that offers AMQP only on loopback"
+        raise UserInputError("servers", got, "one that the load client can reach", "test a copy with rmqha verify")
     if files.site.trust_files:
         got = "a listener that requires client certificates"
     elif any(balancer.program != HAPROXY for balancer in topology.balancers):

@@ -52,6 +52,7 @@ class TopologyFacts:
     balancer_addresses: Mapping[str, str]  # by service
     vip: str = ""  # the VIP under test, if any
     is_joined_by_hand: bool = False  # commands or a script join the brokers, instead of peer discovery
+    standalone_proxies: frozenset[str] = frozenset()  # the addresses of those whose clients may be on the same host
 
     @classmethod
     def of_topology(cls, topology: Topology) -> TopologyFacts:
@@ -59,6 +60,7 @@ class TopologyFacts:
             balancer_addresses={balancer.service: balancer.address for balancer in topology.balancers},
             vip=topology.vip or "",
             is_joined_by_hand=topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT,
+            standalone_proxies=frozenset(proxy.address for proxy in topology.standalone_proxies),
         )
 
 

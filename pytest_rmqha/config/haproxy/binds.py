@@ -321,7 +321,8 @@ def find_listener(host: str, port: int, sections: Sequence[Section]) -> Listener
     for bind in list_bind_lines(sections):
         ports = parse_port_range(bind.address)
         bound_host = bind.address.rpartition(":")[0]
-        if ports and ports.includes(port) and not bound_host.startswith(LOOPBACK):
+        is_reachable = host.startswith(LOOPBACK) or not bound_host.startswith(LOOPBACK)
+        if ports and ports.includes(port) and is_reachable:
             listeners_by_host.setdefault(bound_host, Listener(bind.section, bind.line, port))
     for candidate in (host, *WILDCARD_HOSTS, *listeners_by_host):  # any other may be a name of the host
         if candidate in listeners_by_host:

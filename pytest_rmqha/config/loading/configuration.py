@@ -18,6 +18,7 @@ from pytest_rmqha.config.loading.endpoints import (
     list_entry_ports,
 )
 from pytest_rmqha.config.loading.folder import load_members
+from pytest_rmqha.config.loading.local_proxies import describe_local_proxies
 from pytest_rmqha.config.loading.origin import (
     defer_export,
     describe_omitted_files,
@@ -217,5 +218,6 @@ class Configuration:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
         if self.topology.vip:
             lines += format_header_lines(services)
+        lines += describe_local_proxies(self.topology, self.members)
         lines += describe_untested_files(self.own, self.topology)
         return lines

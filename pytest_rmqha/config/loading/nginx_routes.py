@@ -45,8 +45,11 @@ class _Directive:
             yield from child.walk()
 
 
-def read_nginx_routes(files: Sequence[ConfigFile]) -> Iterator[PortRoute]:
-    """Yield the routes of every TCP port that other hosts can reach. The files of another program have none."""
+def read_nginx_routes(files: Sequence[ConfigFile], *, with_loopback: bool = False) -> Iterator[PortRoute]:
+    """Yield the routes of every TCP port that other hosts can reach, or of all ``with_loopback``.
+
+    The files of another program have none.
+    """
     directives: list[_Directive] = []
     for file in files:
         directives += _parse(file).walk()
@@ -59,6 +62,8 @@ def read_nginx_routes(files: Sequence[ConfigFile]) -> Iterator[PortRoute]:
         if stream_sends_proxy and not server.find_all("proxy_protocol"):  # the server inherits the setting
             server.children.append(_Directive(server.file, server.line, words=["proxy_protocol", "on"]))
         for route in _list_ports(server):
+            if route.host.startswith(LOOPBACK) and not with_loopback:
+                continue
             for block in (server, *server.find_all("location")):
                 yield from _follow_block(route, block, upstreams)
 
@@ -92,7 +97,7 @@ def _list_ports(server: _Directive) -> Iterator[PortRoute]:
     for listen in server.find_all("listen"):
         _, address, *options = listen.words
         match = _LISTEN.fullmatch(address)
-        if match is None or address.startswith(LOOPBACK) or "udp" in options or "quic" in options:
+        if match is None or "udp" in options or "quic" in options:
             continue
         ports = range(int(match["first"]), int(match["last"] or match["first"]) + 1)
         for port in ports[:MAX_PORTS_PER_RANGE]:

@@ -15,7 +15,9 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.config.haproxy.binds import FAMILY, WILDCARD_HOSTS, Bind, read_binds
 from pytest_rmqha.config.haproxy.parser import Section, SectionLine, find_amqp_sections, get_word, read_sections
+from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths
+from pytest_rmqha.config.loading.local_proxies import ProxyPort, find_local_proxies
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, read_listeners
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
@@ -78,6 +80,8 @@ class SiteSettings:
     """By service, the files against which client certificates are verified."""
     nameservers: dict[str, list[Address]] = field(default_factory=dict)
     """By service, the name servers that the copy stands in for."""
+    loopback_ports: dict[str, dict[int, str]] = field(default_factory=dict)
+    """By the service of a local proxy, the loopback address of each port that the test clients must reach."""
     names: dict[str, str] = field(default_factory=dict)
     """The names that HAProxy asks a name server for, each with the address of the broker that it stands for."""
     limits: dict[str, list[BrokerSetting]] = field(default_factory=dict)
@@ -149,6 +153,9 @@ def read_site_settings(
         if config := find_haproxy_config(files):
             reader = _HaproxySiteReader(site, balancer, config, amqp_ports(brokers.values()))
             reader.add_settings(files, topology)
+
+    for service, ports in find_local_proxies(topology, members).items():
+        _add_local_proxy(site, service, topology.member(service).address, ports)
 
     if _is_client_certificate_required(all_binds, verifying_listeners):
         _note_trust_files(site)
@@ -275,6 +282,21 @@ def _add_proxy_protocol(site: SiteSettings, binds: Sequence[Bind], addresses: Se
             if bind.host == address or bind.host in WILDCARD_HOSTS:
                 site.expect_proxy.add((address, bind.port))
         site.add_note(_BALANCER_HEADER_NOTE, _format_position(bind.file, bind.line))
+
+
+def _add_local_proxy(site: SiteSettings, service: str, address: str, ports: Sequence[ProxyPort]) -> None:
+    """Add the ports that the proxy's host must pass on to loopback, and an obstacle for one that has only IPv6."""
+    forwarded = site.loopback_ports.setdefault(service, {})
+    ipv4_ports = [port for port in ports if ":" not in port.host]
+    for port in ipv4_ports:
+        forwarded.setdefault(port.port, port.host if is_ipv4(port.host) else "127.0.0.1")
+        if port.expects_proxy:
+            site.expect_proxy.add((address, port.port))
+            site.add_note(_BALANCER_HEADER_NOTE, _format_position(port.file, port.line))
+    for port in ports:
+        if port.port not in forwarded:
+            why = "the test clients can reach a loopback address only over IPv4"
+            site.obstacles.append(locate_line(port.file, port.line, why, fix="Also bind to 127.0.0.1 for this run."))
 
 
 class _HaproxySiteReader:

@@ -38,6 +38,8 @@ BRIDGE_MAC = "02:00:00:00:00:01"
 """A bridge without a fixed MAC address changes it as ports come and go, which cuts the links between the brokers."""
 SUBNET_IN_USE = ("overlap", "is already used")  # in the errors of Docker and of Podman
 ADDED_LABEL = "rmqha.added-port"  # marks a host that was added later, and names its port on the switch
+ROUTE_TO_LOOPBACK = ("net.ipv4.conf.all.route_localnet", "1")
+"""The sysctl that a host with ``loopback_ports`` needs. Without it, the kernel drops the redirected packets."""
 FIRST_ADDED_PORT = 500
 FIRST_PORT_INDEX = 100
 """The interface index of port 0, chosen to differ from any on a host.
@@ -56,6 +58,7 @@ class Host:
     redirects: Mapping[tuple[str, int], str] = field(default_factory=dict)  # the new address for an (address, port)
     counted_ports: tuple[int, ...] = ()  # attempts to connect to these are counted in the table rmqha_attempts
     replaced_nameservers: tuple[tuple[str, int], ...] = ()  # the host's own resolver answers in their place
+    loopback_ports: Mapping[int, str] = field(default_factory=dict)  # the loopback address for clients of each port
 
     @property
     def holder(self) -> str:
@@ -288,22 +291,28 @@ class ContainerHosts(HostPower):
 
 
 def _render_nft_commands(host: Host) -> list[str]:
-    """Return the commands that redirect and count the host's outgoing traffic."""
+    """Return the commands that redirect and count the host's traffic. Their rules outlast ``power_off``."""
     redirections = []
     for (address, port), proxy in host.redirects.items():
         redirections.append(f"ip daddr {address} tcp dport {port} dnat to {proxy};")
     for address, port in host.replaced_nameservers:
         redirections.append(f"ip daddr {address} udp dport {port} dnat to {RESOLVER}:53;")
     counters = [f"tcp dport {port} tcp flags syn counter;" for port in host.counted_ports]
+    admissions = []
+    for port, address in host.loopback_ports.items():
+        # The source stays the client's. Replies to a loopback source would pass a fault's rule for oifname != "lo".
+        admissions.append(f"ip daddr {host.spec.address} tcp dport {port} dnat to {address};")
 
     commands = []
+    if admissions:
+        commands.append(_render_table("rmqha_loopback", admissions, hook="prerouting", chain_type="nat", priority=-100))
     if redirections:
-        commands.append(_render_output_table("rmqha_links", redirections, chain_type="nat", priority=-100))
+        commands.append(_render_table("rmqha_links", redirections, hook="output", chain_type="nat", priority=-100))
     if counters:
-        commands.append(_render_output_table("rmqha_attempts", counters, chain_type="filter", priority=0))
+        commands.append(_render_table("rmqha_attempts", counters, hook="output", chain_type="filter", priority=0))
     return commands
 
 
-def _render_output_table(table: str, rules: Sequence[str], *, chain_type: str, priority: int) -> str:
-    chain = f"chain output {{ type {chain_type} hook output priority {priority}; {' '.join(rules)} }}"
+def _render_table(table: str, rules: Sequence[str], *, hook: str, chain_type: str, priority: int) -> str:
+    chain = f"chain {hook} {{ type {chain_type} hook {hook} priority {priority}; {' '.join(rules)} }}"
     return f"nft 'table ip {table} {{ {chain}; }}'"

@@ -119,5 +119,7 @@ class _StackReader:
         haproxy = self.haproxies.get(proxy.service)
         if haproxy is None:
             return UNLIMITED
-        listener = find_listener(self.topology.vip or proxy.address, port, haproxy.sections)
+        loopback_ports = self.files.site.loopback_ports.get(proxy.service, {})
+        address = loopback_ports.get(port) or self.topology.vip or proxy.address
+        listener = find_listener(address, port, haproxy.sections)
         return haproxy.read(listener, down_broker) if listener else UNLIMITED

@@ -29,9 +29,11 @@ from pytest_rmqha.config.diagnosis.rule import (
     rule,
 )
 from pytest_rmqha.config.diagnosis.rules.haproxy_lines import SERVER, get_server_address, is_remote, parse_timeout
+from pytest_rmqha.config.haproxy.binds import FAMILY
 from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_met
 from pytest_rmqha.config.haproxy.parser import BackendServer, Section, get_word, split_words
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
+from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.objectives import BROKER_KILL, HEARTBEAT
 
@@ -173,6 +175,9 @@ def sends_unexpected_header(line: str, context: Context) -> bool:
 )
 def misses_the_vip(line: str, context: Context) -> bool:
     addresses = line.split()[1].split(",")
+    facts = context.stack.facts
+    if facts and context.member.address in facts.standalone_proxies:
+        addresses = [address for address in addresses if not FAMILY.sub("", address).startswith(LOOPBACK)]
     return any(_parse_port(address) not in context.vip_ports for address in addresses)
 
 

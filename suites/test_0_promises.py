@@ -429,7 +429,9 @@ def build_checkers_except_loss(budget: Budgets, diagnose: Diagnoser) -> list[Che
 
 
 def require_every_kind(kills: LeaderKills) -> None:
-    require(not kills.skipped, f"{format_list(kills.skipped)} could not be loaded; the summary has the reasons")
+    reason = f"{format_list(kills.skipped)} could not be loaded; the summary has the reasons"
+    require_testable(not kills.plan.excess, reason)
+    require(not kills.skipped, reason)
     require_testable(kills.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
 
 

@@ -27,8 +27,8 @@ from pytest_rmqha.testing import (
     BROKER_KILL,
     CommandResult,
     Node,
-    NoVerdict,
     ToolFailed,
+    UnsupportedSetting,
     Verdict,
     app_stopped,
     build_checkers,
@@ -238,7 +238,7 @@ def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_bud
     cluster = rmq_stage.cluster
     rams = list_nodes_of_type(cluster, RAM)
     if len(rams) < 2:
-        raise NoVerdict(f"{rams[0]} is the only RAM node; the scenario needs a second one to serve clients")
+        raise UnsupportedSetting(f"{rams[0]} is the only RAM node; the scenario needs a second one to serve clients")
     home, serving_node = rams[:2]
     queue = cluster.declare("durable.on.ram", home=home)
     workload = rmq_stage.workload_led_by(serving_node, host=serving_node.address)

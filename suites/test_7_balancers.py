@@ -48,11 +48,11 @@ from pytest_rmqha.testing import (
     InvariantNotUpheld,
     Node,
     Note,
-    NoVerdict,
     Severity,
     Stage,
     Symptom,
     ToolFailed,
+    UnsupportedSetting,
     Verdict,
     Workload,
     attach_diagnosis,
@@ -461,7 +461,9 @@ def amqp_servers(balancer: Balancer, broker: Node) -> frozenset[str]:
     """Return "backend/server" for each server on the broker's AMQP port, or on any port if there is none."""
     servers = balancer.servers_of(broker, broker.services.amqp.port) or balancer.servers_of(broker)
     if not servers:
-        raise NoVerdict(f"{balancer} has no server at {broker.address}, so its health check cannot be observed")
+        raise UnsupportedSetting(
+            f"{balancer} has no server at {broker.address}, so its health check cannot be observed"
+        )
     return servers
 
 
@@ -684,7 +686,9 @@ def find_master(balancers: Sequence[Balancer]) -> Balancer:
         if match:
             priorities[balancer] = int(match[1])
     if len(set(priorities.values())) < 2:
-        raise NoVerdict("the balancers do not have different priorities; set 'priority' in each keepalived.conf")
+        raise UnsupportedSetting(
+            "the balancers do not have different priorities; set 'priority' in each keepalived.conf"
+        )
     return max(priorities, key=lambda balancer: priorities[balancer])
 
 

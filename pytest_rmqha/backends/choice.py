@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from pytest_rmqha.backends.containers import backend as containers
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.protocol import Backend
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import Settings
 
 
@@ -20,6 +23,13 @@ def get_backend(settings: Settings) -> Backend:
 def is_disposable(settings: Settings) -> bool:
     """Return whether the run has a stack of its own, which it may adapt, damage and rebuild."""
     return "disposable" in get_backend(settings).CAPABILITIES
+
+
+def fetch_missing_images(settings: Settings, topology: Topology, say: Callable[[str], None]) -> None:
+    """Pull or build what MissingImages has reported. Only containers need images."""
+    from pytest_rmqha.backends.containers import machine  # most runs do not need it
+
+    machine.get_images_once(settings, topology, say)
 
 
 def remove_worker_stack(run: str) -> None:

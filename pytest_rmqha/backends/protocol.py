@@ -244,8 +244,7 @@ class ManagedStack(LeasedStack, Protocol):
 class Backend(Protocol):
     """The steps from settings to a stack, in order, and then what a run says about them. A module implements it.
 
-    The steps raise UserInputError for anything that the user must correct. Only ``fetch_images`` and ``make_stack``
-    change something.
+    The steps raise UserInputError for anything that the user must correct. Only ``make_stack`` changes something.
     """
 
     CAPABILITIES: frozenset[str]
@@ -270,9 +269,6 @@ class Backend(Protocol):
 
     def validate_machine(self, settings: Settings, topology: Topology, /) -> None:
         """Refuse a run for which the container engine and its images, or the servers, are not ready."""
-
-    def fetch_images(self, settings: Settings, topology: Topology, say: Callable[[str], None], /) -> None:
-        """Pull or build what MissingImages has reported. Resolve the series again afterwards: an image may state it."""
 
     def make_stack(
         self, settings: Settings, files: Configuration, run: str, reports: Path, say: Callable[[str], None], /

@@ -65,6 +65,8 @@ class BalancerSpec:
     mounts: Pairs = field(default=(), compare=False)
     hosts: Pairs = field(default=(), compare=False)
     program: str = HAPROXY
+    publishes_ports: bool = field(default=False, repr=False, compare=False)
+    """Whether its Compose service has ``ports``, and so expects clients from outside its container."""
 
 
 @dataclass(frozen=True)
@@ -114,7 +116,8 @@ class Topology:
         if self.vip:
             return ()
         broker_addresses = {broker.address for broker in self.brokers}
-        return tuple(proxy for proxy in self.balancers if proxy.address not in broker_addresses)
+        unpublished = [proxy for proxy in self.balancers if not proxy.publishes_ports]
+        return tuple(proxy for proxy in unpublished if proxy.address not in broker_addresses)
 
     @property
     def members(self) -> tuple[BrokerSpec | BalancerSpec, ...]:

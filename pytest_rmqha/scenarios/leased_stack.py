@@ -9,6 +9,7 @@ from typing import Protocol, TypeVar
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
@@ -31,6 +32,8 @@ class DeclaredFiles(Protocol):
 
     @property
     def definitions(self) -> Sequence[ConfigFile]: ...
+    @property
+    def site(self) -> SiteSettings: ...
 
 
 class Guard(Protocol):

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.backends.choice import fetch_missing_images
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.errors import MissingImages
 from pytest_rmqha.model.topology import Topology
@@ -24,7 +24,7 @@ def fetch_images(config: pytest.Config, settings: Settings, topology: Topology, 
     with capture.global_and_fixture_disabled() if capture else contextlib.nullcontext():
         if reporter and not is_worker(config):
             reporter.write("\n", flush=True)  # pytest's "collecting ..." does not end its line
-        get_backend(settings).fetch_images(settings, topology, _print_progress)
+        fetch_missing_images(settings, topology, _print_progress)
 
 
 def _print_progress(text: str) -> None:

@@ -207,12 +207,6 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
         application.require_images(read_application(settings.app))
 
 
-def fetch_images(settings: Settings, topology: Topology, say: Callable[[str], None]) -> None:
-    from pytest_rmqha.backends.containers import machine
-
-    machine.get_images_once(settings, topology, say)
-
-
 def measure_machine() -> MachineSize | None:
     """Return the size of the engine's machine, or None if the engine does not tell it."""
     try:

@@ -88,10 +88,6 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
             raise propose(inspection)
 
 
-def fetch_images(_settings: Settings, _topology: Topology, _say: Callable[[str], None]) -> None:
-    """Do nothing, because servers need no images."""
-
-
 def _refuse_unsupported(files: Configuration, topology: Topology) -> None:
     if files.site.loopback_ports:
         got = "a proxy that offers AMQP only on loopback"

@@ -124,6 +124,7 @@ def _build_balancer_spec(proxy: ProxyCopy, stack: ImportedStack) -> BalancerSpec
         nofile=_read_open_files_limit(proxy.candidate),
         environment=_list_variables(proxy.candidate, proxy.service),
         program=proxy.program,
+        publishes_ports=bool(proxy.candidate.body.get("ports")),
     )
 
 

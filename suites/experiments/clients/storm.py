@@ -18,6 +18,7 @@ from pytest_rmqha.testing import (
     Count,
     NoVerdict,
     Stage,
+    UnsupportedSetting,
     Verdict,
     Workload,
     check,
@@ -93,8 +94,10 @@ def require_clients_through(
     _, last_error = workload.census(ROLE)
     limits = get_client_limits(config)
     needed = CLIENTS + OTHER_CLIENTS
-    cause = explain_excess(limits, needed) or "check maxconn, connection limits and the limits of open files"
-    error = NoVerdict(
+    excess = explain_excess(limits, needed)
+    cause = excess or "check maxconn, connection limits and the limits of open files"
+    error_class = UnsupportedSetting if excess else NoVerdict
+    error = error_class(
         f"precondition not met: only {served} of {CLIENTS} clients were connected through {holder} before the fault "
         f"(last error: {last_error or 'none'}); {cause}"
     )

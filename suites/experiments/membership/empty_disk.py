@@ -31,6 +31,7 @@ from pytest_rmqha.testing import (
     ServiceState,
     Stage,
     ToolFailed,
+    UnsupportedSetting,
     Workload,
     await_match,
     dialling,
@@ -316,4 +317,6 @@ def _require_rejection(stage: Stage, node: Node, ports: Collection[int]) -> None
             unclear.append(str(balancer))
     if unclear or not stage.balancers:
         proxies = format_list(unclear) or "the entry point"
-        raise NoVerdict(f"no test client reached {node}, which is alone, but no health check of {proxies} rejects it")
+        raise UnsupportedSetting(
+            f"no test client reached {node}, which is alone, but no health check of {proxies} rejects it"
+        )

@@ -14,9 +14,9 @@ from pytest_rmqha.testing import (
     Cluster,
     History,
     Node,
-    NoVerdict,
     ServiceState,
     Stage,
+    UnsupportedSetting,
     experiment,
     killed,
     seconds,
@@ -54,7 +54,7 @@ def list_nodes_of_type(cluster: Cluster, kind: str) -> tuple[Node, ...]:
     node_types = read_node_types(cluster)
     nodes = tuple(node for node in cluster.nodes if node_types[str(node)] == kind)
     if not nodes:
-        raise NoVerdict(f"the scenario needs a {kind} node, but the cluster has none")
+        raise UnsupportedSetting(f"the scenario needs a {kind} node, but the cluster has none")
     return nodes
 
 

@@ -33,6 +33,7 @@ from pytest_rmqha.testing import (
     Stage,
     Stream,
     Symptom,
+    UnsupportedSetting,
     Workload,
     await_match,
     clock,
@@ -347,7 +348,7 @@ def _find_servers(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
     by_balancer = {str(balancer): balancer.servers_of(victim) for balancer in stage.balancers}
     lacking = [balancer for balancer, servers in by_balancer.items() if not servers]
     if lacking:
-        raise NoVerdict(f"no server at {victim.address} is configured on {' and '.join(lacking)}")
+        raise UnsupportedSetting(f"no server at {victim.address} is configured on {' and '.join(lacking)}")
     return by_balancer
 
 

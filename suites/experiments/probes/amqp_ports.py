@@ -182,9 +182,11 @@ def _group_amqp_binds(
     reachable_hosts = (*WILDCARD_HOSTS, *vips, *stage.entry_addresses)
 
     groups: dict[tuple[str, ServiceEndpoint], list[Bind]] = {(stack.front, stage.services.front): []}
-    for balancer_binds in binds.values():
+    for balancer, balancer_binds in binds.items():
+        forwarded_ports = stack.configuration.site.loopback_ports.get(balancer.service, {})
         for bind in balancer_binds:
-            if not bind.is_open or bind.host not in reachable_hosts:
+            is_public = bind.is_open and bind.host in reachable_hosts
+            if not is_public and bind.port not in forwarded_ports:
                 continue
             if endpoint := bind.find_route(listeners, DEFAULT_AMQP_PORTS):
                 host = bind.host if bind.host in vips else stack.front

@@ -9,7 +9,7 @@ from pytest_rmqha.config.diagnosis.capacity.judging import SPARE_CONNECTIONS
 from pytest_rmqha.config.diagnosis.capacity.limits import count_clients
 from pytest_rmqha.session.capacity import check_stated_connections, get_client_limits, get_stated_connections
 from pytest_rmqha.session.inapplicable import deselect
-from pytest_rmqha.testing import KNOWN_RISK, Note, Verdict, format_list
+from pytest_rmqha.testing import KNOWN_RISK, Note, UnsupportedSetting, Verdict, format_list
 
 
 def check_agreed_connections(item: pytest.Item) -> Verdict:
@@ -21,6 +21,8 @@ def check_agreed_connections(item: pytest.Item) -> Verdict:
     unread_proxies = get_client_limits(item.config).unread_proxies
     if verdict.outcome is Outcome.HELD and unread_proxies:
         deselect(item, f"requires HAProxy: the limits of {format_list(unread_proxies)} were not read")
+    if verdict.outcome is Outcome.UNDECIDED:  # only the files were read, so another attempt would end alike
+        raise UnsupportedSetting(verdict.reason, verdict.locations)
     return verdict
 
 

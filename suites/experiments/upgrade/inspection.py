@@ -39,6 +39,7 @@ from pytest_rmqha.testing import (
     format_list,
     poll_until,
     require,
+    require_testable,
     seconds,
 )
 
@@ -69,7 +70,9 @@ class Inspector:
         self._refusals = self._declare()
         self._accepted_count = len(self._declarations) - len(self._refusals)
         replies = format_list([refusal.reply for refusal in self._refusals.values()])
-        require(self._accepted_count or not self._refusals, f"every declaration fails before the upgrade: {replies}")
+        require_testable(
+            self._accepted_count or not self._refusals, f"every declaration fails before the upgrade: {replies}"
+        )
 
         parameters = [entry for entry in self.snapshot.state.values() if entry.get("section") == "parameters"]
         self._shovels = list_shovels(stage, parameters)

@@ -1,6 +1,7 @@
 """Clients reach a proxy on loopback from its own host, unless that host has a VIP or a broker."""
 
 import pytest
+import yaml
 
 from pytest_rmqha.backends.containers.adapters.hosts import ROUTE_TO_LOOPBACK, _render_nft_commands
 from pytest_rmqha.backends.containers.composition import Composition
@@ -77,13 +78,17 @@ def test_clients_send_the_header_that_a_local_proxy_expects(tmp_path):
     assert (APP1, 5672) in load(tmp_path, "127.0.0.1:5672 accept-proxy").site.expect_proxy
 
 
-def test_nginx_can_be_a_local_proxy(tmp_path):
+@pytest.mark.parametrize(("published", "forwarded"), [([], {5672: "127.0.0.1"}), (["5672:5672"], None)])
+def test_nginx_can_be_a_local_proxy_unless_it_publishes_ports(tmp_path, published, forwarded):
     config = Shape(id="", what="", balancers=APPS, is_compose=True).write(tmp_path) / "nginx.conf"
     config.write_text(config.read_text().replace("listen 5672", "listen 127.0.0.1:5672"))
+    project = yaml.safe_load((tmp_path / "compose.yaml").read_text())
+    project["services"]["app1"]["ports"] = published
+    (tmp_path / "compose.yaml").write_text(yaml.safe_dump(project))
 
     files = Configuration.of_deployment(load_deployment(tmp_path))
 
-    assert files.site.loopback_ports["app1"] == {5672: "127.0.0.1"}
+    assert files.site.loopback_ports.get("app1") == forwarded
 
 
 def test_only_the_proxys_host_redirects_to_loopback(tmp_path):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -38,6 +39,17 @@ def test_patch_reaches_the_package(monkeypatch):
     assert dialling.probe("127.0.0.1", 1) is not testing.PortState.OPEN
     assert ports == [1]
 """
+TYPED_PROJECT = """
+from typing import assert_type
+
+from pytest_rmqha.testing import Stage, killed, seconds
+
+
+def test_orders(rmq_stage: Stage) -> None:
+    assert_type(rmq_stage.cluster.vhost, str)
+    assert_type(seconds(1).stated, float)
+    killed(rmq_stage.cluster, "rmq1")  # type: ignore[arg-type]
+"""
 NO_ENGINE = """
 
 def pytest_itemcollected(item):
@@ -53,6 +65,14 @@ def test_environment_lacks_the_tools_of_development(fresh: Path, tmp_path: Path)
     script = "from importlib.util import find_spec; print(bool(find_spec('pika')), bool(find_spec('jsonschema')))"
 
     assert run_installed(fresh / "python", "-c", script, cwd=tmp_path).split() == ["True", "False"]
+
+
+def test_mypy_of_a_user_sees_the_types(fresh: Path, tmp_path: Path) -> None:
+    """With --strict, mypy also fails if it does not find the error that the project ignores."""
+    (tmp_path / "test_orders.py").write_text(TYPED_PROJECT)
+    mypy = (sys.executable, "-m", "mypy", "--strict", "--python-executable", fresh / "python")
+
+    run_installed(*mypy, "test_orders.py", cwd=tmp_path)
 
 
 def test_workers_print_no_warning_if_the_package_was_imported_before_pytest(fresh: Path, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Provides isolated environments for tests of bad input, and deselects cases that this machine cannot set up."""
+"""Provides isolated environments for tests of bad input, and skips cases that this machine cannot set up."""
 
 from __future__ import annotations
 
@@ -29,37 +29,19 @@ NEEDS: Mapping[str, tuple[Callable[[], bool], str]] = {
     "mounts": (machine.mounts_are_allowed, "only root may mount, and not in every container"),
     "no_compose": (lambda: not machine.is_compose_system_wide(), "the compose plug-in is where every client finds it"),
 }
-DESELECTED_COUNTS: pytest.StashKey[dict[str, int]] = pytest.StashKey()
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "needs(what): a capability that the test requires of this machine")
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Deselect the tests that need a missing capability, and count them for the summary."""
-    counts = {}
-    unsupported: set[pytest.Item] = set()
-    for capability, (is_available, reason) in NEEDS.items():
-        dependent_items = [item for item in items if _needs(item, capability)]
-        if dependent_items and not is_available():
-            counts[reason] = len(dependent_items)
-            unsupported.update(dependent_items)
-    config.stash[DESELECTED_COUNTS] = counts
-
-    deselected = [item for item in items if item in unsupported]
-    items[:] = [item for item in items if item not in unsupported]
-    if deselected:
-        config.hook.pytest_deselected(items=deselected)
-
-
-def _needs(item: pytest.Item, capability: str) -> bool:
-    return any(capability in marker.args for marker in item.iter_markers("needs"))
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    for reason, count in config.stash.get(DESELECTED_COUNTS, {}).items():
-        terminalreporter.write_line(f"bad input, {count} cases left out: {reason}")
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip a test that needs a missing capability."""
+    for marker in item.iter_markers("needs"):
+        for capability in marker.args:
+            is_available, reason = NEEDS[capability]
+            if not is_available():
+                pytest.skip(reason)
 
 
 @pytest.fixture

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import socket
 import struct
 import threading
@@ -22,8 +21,8 @@ from pytest_rmqha.model.objectives import FAULT_ELSEWHERE, Objectives
 from pytest_rmqha.workload.history import History
 from tests.support.fake_amqp import FakeAmqp
 
-SO_ATTACH_FILTER = 26
-RETURN_NOTHING = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))
+IP_MINTTL = 21  # Linux's option, which the socket module does not name
+HIGHEST_TTL = 255
 
 
 @pytest.fixture
@@ -54,9 +53,11 @@ def publish(session, **options):
 
 
 def drop_packets(receiver):
-    """Make the kernel discard what arrives for this socket, without an acknowledgement or a reset."""
-    program = struct.pack("HP", 1, ctypes.addressof(RETURN_NOTHING))
-    receiver.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
+    """Make the kernel discard what arrives for this socket, without an acknowledgement or a reset.
+
+    Packets are sent with a lower TTL than the socket now demands. Unlike a socket filter, this needs no privilege.
+    """
+    receiver.setsockopt(socket.IPPROTO_IP, IP_MINTTL, HIGHEST_TTL)
 
 
 def list_watchdogs():

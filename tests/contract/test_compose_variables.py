@@ -32,7 +32,8 @@ def interpolate_with_compose(folder: Path, texts: Sequence[str]) -> list[str] | 
         env={"PATH": os.environ["PATH"], "HOME": os.environ["HOME"], **SHELL},
     )
     if result.returncode != 0:
-        assert "interpolat" in result.stderr or ".env" in result.stderr, result.stderr
+        # The error must name the key or the file, so that a Compose that fails for another reason does not count.
+        assert "environment" in result.stderr or ".env" in result.stderr, result.stderr
         return None
     interpolated: Mapping[str, str] = json.loads(result.stdout)["services"]["a"]["environment"]
     return [interpolated[number].replace("$$", "$") for number in environment]

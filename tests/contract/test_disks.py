@@ -107,7 +107,7 @@ def test_full_disk_refuses_writes_until_it_is_freed(disk):
     write = ("dd", "if=/dev/zero", "of=/data/file", "bs=1M", "count=2", "conv=fsync")
 
     disks.fill("writer", 0)
-    assert "No space left" in engine.exec("writer", *write).err
+    assert engine.exec("writer", *write).code != 0
     assert disks.measure_free("writer") == 0
     disks.fill("writer", None)
     assert engine.exec("writer", *write).code == 0

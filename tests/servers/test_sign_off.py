@@ -78,7 +78,7 @@ def test_wrong_name_unknown_key_or_foreign_client_stops_the_run_early(servers, f
 
     assert [run.returncode for run in (wrong_name, unknown_key, foreign_client)] == [4, 4, 4]
     assert CLUSTER in wrong_name.stdout
-    assert "Host key verification failed" in unknown_key.stdout
+    assert "known_hosts already" in unknown_key.stdout
     assert "other clients" in foreign_client.stdout
     assert count_commands(servers) == before
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import textwrap
 
 import pytest
@@ -43,34 +44,36 @@ def edit_file(old: str, new: str) -> str:
     return GOOD.replace(old, new)
 
 
+REJECTED_BY_COMPOSE = {
+    "a tab as indentation": "services:\n\tmq1: {}\n",
+    "an unclosed bracket": edit_file(
+        "{rmqha.role: broker}\n    networks: {stack: {ipv4_address: 198.18.7.11}}", "{rmqha"
+    ),
+    "an empty file": "",
+    "binary content": b"\xff\xfe\x00services",
+    "a misspelt key": edit_file("hostname: mq1", "hostnam: mq1"),
+    "a service without an image": edit_file("    image: rmqha/broker:3.10\n    hostname: mq2\n", "    hostname: mq2\n"),
+    "a network that is not declared": edit_file("{stack: {ipv4_address: 198.18.7.11}}", "[stak]"),
+    "a missing included file": "include: [none.yaml]\n",
+    "a malformed variable": edit_file("hostname: mq1", "hostname: mq1${"),
+}
+
+
+@pytest.mark.parametrize("text", REJECTED_BY_COMPOSE.values(), ids=REJECTED_BY_COMPOSE.keys())
+def test_refusal_quotes_the_error_of_compose(world: World, text: str | bytes) -> None:
+    """The wording differs between versions, so the installed Compose is asked for it."""
+    file = world.write("own.yaml", text)
+    command = ["docker", "compose", "-f", str(file), "config"]
+    compose = subprocess.run(command, capture_output=True, text=True, timeout=30, env=world.environment)
+    last_line = compose.stderr.strip().splitlines()[-1]
+
+    result = world.pytest("--rmq-topology=./own.yaml")
+
+    world.refuses(result, f"ERROR: {FILE}*")
+    assert " ".join(last_line.split()) in result.err
+
+
 CASES = {
-    "a tab as indentation": ("services:\n\tmq1: {}\n", FILE + "yaml: line *"),
-    "an unclosed bracket": (
-        edit_file("{rmqha.role: broker}\n    networks: {stack: {ipv4_address: 198.18.7.11}}", "{rmqha"),
-        FILE + "yaml: *",
-    ),
-    "an empty file": ("", FILE + "empty compose file."),
-    "binary content": (b"\xff\xfe\x00services", FILE + "yaml: *"),
-    "a misspelt key": (
-        edit_file("hostname: mq1", "hostnam: mq1"),
-        FILE + "*services.mq1 Additional property hostnam is not allowed.",
-    ),
-    "a service without an image": (
-        edit_file("    image: rmqha/broker:3.10\n    hostname: mq2\n", "    hostname: mq2\n"),
-        FILE + '*service "mq2" has neither an image nor a build context*',
-    ),
-    "a network that is not declared": (
-        edit_file(
-            "mq1\n    labels: {rmqha.role: broker}\n    networks: {stack:",
-            "mq1\n    labels: {rmqha.role: broker}\n    networks: {stak:",
-        ),
-        FILE + '*service "mq1" refers to undefined network stak*',
-    ),
-    "a missing included file": ("include: [none.yaml]\n", FILE + "*none.yaml: no such file or directory."),
-    "a malformed variable": (
-        edit_file("hostname: mq1", "hostname: mq1${"),
-        FILE + "invalid interpolation format for services.mq1.hostname*",
-    ),
     "brokers of two images": (
         edit_file("image: rmqha/broker:3.10\n    hostname: mq2", "image: rabbitmq:3.13\n    hostname: mq2"),
         (
@@ -187,10 +190,7 @@ CASES = {
     ),
     "a subnet with host bits": (
         edit_file("198.18.7.0/24", "198.18.7.1/24"),
-        (
-            "subnet of network stack in topology own: got 198.18.7.1/24; expected an IPv4 subnet. "
-            "To do: *has host bits set*"
-        ),
+        ("subnet of network stack in topology own: got 198.18.7.1/24; expected an IPv4 subnet. To do: *198.18.7.1/24*"),
     ),
     "one balancer without a VIP": (
         edit_file(

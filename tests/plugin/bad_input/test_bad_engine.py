@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import shutil
 import socket
 from pathlib import Path
@@ -14,6 +16,7 @@ from pytest_rmqha.settings.image_spec import image_specs
 from tests.plugin.bad_input import machine
 from tests.plugin.bad_input.conftest import World
 
+CONNECTION_REFUSED = os.strerror(errno.ECONNREFUSED)
 NEW_ENOUGH = "expected Docker Engine 20.10 or later, which has API 1.41. To do: "
 START_IT = NEW_ENOUGH + "start it (as root on Debian: make engine), or set DOCKER_HOST to its address."
 NO_CLIENT = (
@@ -75,7 +78,7 @@ def test_socket_of_a_stopped_engine_is_reported(world: World) -> None:
 
     world.refuses(
         world.pytest(),
-        f"ERROR: docker engine: got no listener at {stale_socket} (Connection refused); {START_IT}",
+        f"ERROR: docker engine: got no listener at {stale_socket} ({CONNECTION_REFUSED}); {START_IT}",
     )
 
 
@@ -83,7 +86,7 @@ def test_address_without_a_listener_is_reported(world: World) -> None:
     world.environment["DOCKER_HOST"] = "tcp://127.0.0.1:1"
     world.refuses(
         world.pytest(),
-        f"ERROR: docker engine: got no response from tcp://127.0.0.1:1 (Connection refused); {START_IT}",
+        f"ERROR: docker engine: got no response from tcp://127.0.0.1:1 ({CONNECTION_REFUSED}); {START_IT}",
     )
 
 

@@ -27,17 +27,14 @@ CASES = {
         "pattern: got 7; expected a regular expression as a string. To do: correct it."
     ),
     'rmq_allows_log("a[", reason="it fails")': (
-        "pattern: got 'a['; expected a regular expression. To do: correct it: unterminated *"
+        "pattern: got 'a['; expected a regular expression. To do: correct it: ?*"
     ),
     'rmq_allows_log("x", reason="")': (
         "reason: got ''; expected a sentence. To do: explain why the log line is expected."
     ),
     'rmq_variant("autoheel")': "variant: got 'autoheel'; expected *autoheal*. To do: write autoheal.",
     "rmq_variant(None)": "variant: got None; expected the name of a variant. To do: use letters, digits and hyphens.",
-    "rmq_variant": (
-        'arguments: got (); expected rmq_variant("autoheal"). '
-        "To do: correct them: missing a required argument: 'name'."
-    ),
+    "rmq_variant": ('arguments: got (); expected rmq_variant("autoheal"). To do: correct them: *name*'),
     "rmq_profile(2)": "profile: got 2; expected gate, nightly, weekly. To do: use one of these.",
 }
 

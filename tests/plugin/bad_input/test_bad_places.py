@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from functools import partial
 
 import pytest
@@ -10,6 +12,9 @@ from pytest_rmqha.results.runs import folder
 from tests.plugin.bad_input import machine
 from tests.plugin.bad_input.conftest import World
 
+DENIED = os.strerror(errno.EACCES)
+READ_ONLY = os.strerror(errno.EROFS)
+NO_SUCH_FILE = os.strerror(errno.ENOENT)
 WRITABLE = (
     "expected a folder that user id {user} can write to. "
     "To do: give this user the right to write there, or name another place."
@@ -42,7 +47,7 @@ def test_unwritable_reports_folder_is_refused(world: World) -> None:
     place.mkdir(mode=0o755)
     world.refuses(
         world.pytest("--rmq-reports=evidence", changes=(machine.become_nobody,)),
-        f"ERROR: --rmq-reports: got {place}, where nothing can be written (Permission denied in {place}); "
+        f"ERROR: --rmq-reports: got {place}, where nothing can be written ({DENIED} in {place}); "
         + WRITABLE.format(user=machine.NOBODY),
     )
 
@@ -65,7 +70,7 @@ def test_reports_folder_on_a_read_only_disk_is_refused(world: World) -> None:
     place.mkdir()
     world.refuses(
         world.pytest("--rmq-reports=evidence", changes=(partial(machine.read_only_disk, place),)),
-        f"ERROR: --rmq-reports: got {place}, where nothing can be written (Read-only file system in {place}); "
+        f"ERROR: --rmq-reports: got {place}, where nothing can be written ({READ_ONLY} in {place}); "
         + WRITABLE.format(user=0),
     )
 
@@ -129,7 +134,7 @@ def test_dangling_link_in_the_configuration_is_refused(world: World) -> None:
     (world.place / "theirs" / "rabbitmq.conf").symlink_to("/nowhere/rabbitmq.conf")
     world.refuses(
         world.pytest("--rmq-config=theirs"),
-        CONFIGURATION + "make it readable (No such file or directory): */theirs/rabbitmq.conf.",
+        CONFIGURATION + f"make it readable ({NO_SUCH_FILE}): */theirs/rabbitmq.conf.",
     )
 
 
@@ -137,9 +142,9 @@ def test_dangling_link_in_the_configuration_is_refused(world: World) -> None:
 @pytest.mark.parametrize(
     ("private", "remedy"),
     [
-        ("theirs/rabbitmq.conf", "make it readable (Permission denied): */theirs/rabbitmq.conf."),
-        ("theirs/rmq1", "make it readable: */theirs/rmq1: Permission denied."),
-        ("theirs", "make it readable: */theirs: Permission denied."),
+        ("theirs/rabbitmq.conf", f"make it readable ({DENIED}): */theirs/rabbitmq.conf."),
+        ("theirs/rmq1", f"make it readable: */theirs/rmq1: {DENIED}."),
+        ("theirs", f"make it readable: */theirs: {DENIED}."),
     ],
     ids=["a file", "a member's folder", "the folder"],
 )

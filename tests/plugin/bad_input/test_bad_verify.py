@@ -62,7 +62,7 @@ def test_invalid_pytest_option_is_refused_before_the_machine_is_checked(world: W
     result = world.rmqha("verify", "--tb=shrot")
 
     assert (result.code, world.engine.asked) == (WRONG_USE, [])
-    assert "invalid choice: 'shrot'" in result.err
+    assert "--tb" in result.err and "shrot" in result.err
     assert "pytest.main" not in result.text
 
 

@@ -103,7 +103,7 @@ def test_without_the_option_the_chapter_is_deselected_with_a_reason(app: Path) -
         ("      rmqha.role: app\n", "", "at least one service with the label rmqha.role: app"),
         ("rmqha.received", "rmqha.recieved", "one of rmqha.role, rmqha.vhost, rmqha.sent, rmqha.received"),
         ("role: app", "role: worker", "label rmqha.role of service worker"),
-        ("sent (\\S+)", "sent (\\S+", "missing ), unterminated subpattern"),
+        ("sent (\\S+)", "sent (\\S+", "is the message id. To do: correct it ("),
         ("sent (\\S+)", "(sent) (\\S+)", "write other groups as (?:...)"),
         (APP, "", "a mapping with services"),
     ],

@@ -26,7 +26,7 @@ from tests.plugin.conftest import Session
         ("rmq_fresh_cluster(1)", "marker rmq_fresh_cluster: arguments: got (1); expected rmq_fresh_cluster()*"),
         ("rmq_slo(publishin=3)", "marker rmq_slo: budget: got 'publishin'; *write publishing*"),
         ("rmq_slo(publishing=0)", "marker rmq_slo: budget publishing: got 0; *"),
-        ('rmq_allows_log("x")', "marker rmq_allows_log: arguments: *missing a required*reason*"),
+        ('rmq_allows_log("x")', "marker rmq_allows_log: arguments: *correct them: *reason*"),
         ('rmq_allows_log("(", reason="it fails")', "marker rmq_allows_log: pattern: *regular expression*"),
         ('rmq_variant("../x")', "marker rmq_variant: variant: *"),
         ('rmq_profile("night")', "marker rmq_profile: profile: got 'night'; *write nightly*"),

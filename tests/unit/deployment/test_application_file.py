@@ -48,7 +48,7 @@ def test_label_without_its_counterpart_is_noted(read):
         ({"worker": {"image": "shop/worker"}}, "at least one service with the label rmqha.role: app"),
         ({"worker": WORKER, "other": label(role="ap")}, "label rmqha.role of service other"),
         ({"worker": label(send="x")}, "rmqha.send"),
-        ({"worker": label(sent="(")}, "unterminated subpattern"),
+        ({"worker": label(sent="(")}, "is the message id. To do: correct it"),
         ({"worker": label(sent="(a)(b)")}, "write other groups as"),
         ({"worker": label(sent="a*")}, "at least one character"),
         ({f"worker{number}": WORKER for number in range(MAX_SERVICES + 1)}, f"at most {MAX_SERVICES}"),

@@ -11,10 +11,16 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
+from pytest_rmqha.backends.containers.adapters.engine_check import read_buildx_version
 from pytest_rmqha.backends.containers.project import escape
 from pytest_rmqha.config.source.deployment import Build
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.results.runs.identity import USER_BUILD
+
+OLDEST_BUILDX = (0, 17)
+"""Compose refuses an older buildx from 2.40.2 on. Debian 13 has 0.13, and conda-forge's reports 0.0."""
+CLASSIC_BUILDER = {"DOCKER_BUILDKIT": "0"}
+BUILD_YOURSELF = "build the image yourself and name it in the Compose file"
 
 
 def build_images(builds: Mapping[str, Build], bases: Mapping[str, str]) -> dict[str, str]:
@@ -28,14 +34,40 @@ def build_images(builds: Mapping[str, Build], bases: Mapping[str, str]) -> dict[
     service_by_tag = {tag: name for name, tag in tags.items()}
     distinct_sections = {name: sections[name] for name in service_by_tag.values()}
     first_context = min(build.context for build in builds.values())
-    try:
-        with _lock(first_context):
-            _build(distinct_sections, tags)
-    except StackNotUp as error:
-        expected = "a Dockerfile that builds on this engine"
-        remedy = "correct it, or build the image yourself and name it in the Compose file"
-        raise UserInputError(f"build of {', '.join(distinct_sections)}", str(error), expected, remedy) from None
+    with _lock(first_context):
+        _build_with_usable_builder(distinct_sections, tags)
     return tags
+
+
+def _build_with_usable_builder(sections: Mapping[str, Mapping[str, object]], tags: Mapping[str, str]) -> None:
+    """Build with the builder that Compose chooses, or with the classic one if Compose refuses the installed buildx.
+
+    Compose is tried first, because an older one has BuildKit built in, and not every one states its version.
+    """
+    subject = f"build of {', '.join(sections)}"
+    try:
+        _build(sections, tags, variables={})
+        return
+    except StackNotUp as error:
+        if not _is_refusal_of_buildx(error):
+            expected = "a Dockerfile that builds on this engine"
+            raise UserInputError(subject, str(error), expected, f"correct it, or {BUILD_YOURSELF}") from None
+
+    try:
+        _build(sections, tags, variables=CLASSIC_BUILDER)
+    except StackNotUp as error:
+        major, minor = OLDEST_BUILDX
+        got = f"a buildx that Compose refuses as too old, and with the classic builder, {error}"
+        expected = f"buildx {major}.{minor} or later, or a Dockerfile that builds without BuildKit"
+        remedy = f"update buildx if the Dockerfile needs BuildKit; otherwise correct it, or {BUILD_YOURSELF}"
+        raise UserInputError(subject, got, expected, remedy) from None
+
+
+def _is_refusal_of_buildx(error: StackNotUp) -> bool:
+    if "buildx" not in str(error).lower():
+        return False
+    version = read_buildx_version()
+    return version is not None and version < OLDEST_BUILDX
 
 
 def _make_tag(section: Mapping[str, object]) -> str:
@@ -43,7 +75,7 @@ def _make_tag(section: Mapping[str, object]) -> str:
     return USER_BUILD + digest[:16]
 
 
-def _build(sections: Mapping[str, Mapping[str, object]], tags: Mapping[str, str]) -> None:
+def _build(sections: Mapping[str, Mapping[str, object]], tags: Mapping[str, str], variables: Mapping[str, str]) -> None:
     """Build from saved Dockerfiles: the classic builder ignores an inline one, and bake expands ``%{`` in it.
 
     Compose runs in their folder, because bake reads only the context and its working directory without asking.
@@ -54,7 +86,7 @@ def _build(sections: Mapping[str, Mapping[str, object]], tags: Mapping[str, str]
             file = Path(folder).resolve() / f"{number}.Dockerfile"
             file.write_text(str(section["dockerfile"]), encoding="utf-8")
             services[name] = {"image": tags[name], "build": escape({**section, "dockerfile": str(file)})}
-        ComposeProject("rmqha-build", Path(folder), lambda: {"services": services}).build()
+        ComposeProject("rmqha-build", Path(folder), lambda: {"services": services}, variables).build()
 
 
 @contextlib.contextmanager

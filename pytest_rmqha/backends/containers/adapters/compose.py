@@ -127,12 +127,22 @@ class _BoundedCompose(DockerCompose):
 
 
 class ComposeProject:
-    """The Compose project of one run. ``render`` returns its document, and ``folder`` is where Compose runs."""
+    """The Compose project of one run. ``render`` returns its document, and ``folder`` is where Compose runs.
 
-    def __init__(self, name: str, folder: Path, render: Callable[[], Mapping[str, Any]]) -> None:
+    ``variables`` are added to the environment of each command.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        folder: Path,
+        render: Callable[[], Mapping[str, Any]],
+        variables: Mapping[str, str] | None = None,
+    ) -> None:
         self.name = name
         self._folder = folder
         self._render = render
+        self._variables = variables or {}
         self._compose = _BoundedCompose(context=str(folder), compose_file_name=["-"])
         self._compose.run = self._run_up
 
@@ -159,7 +169,7 @@ class ComposeProject:
                 encoding="utf-8",
                 errors="replace",
                 cwd=self._folder,
-                env={**endpoint.cli_environment(), **OVERRIDES, "COMPOSE_PROJECT_NAME": self.name},
+                env={**endpoint.cli_environment(), **OVERRIDES, **self._variables, "COMPOSE_PROJECT_NAME": self.name},
                 start_new_session=True,  # Ctrl-C must reach only pytest, which then tears the stack down
             ) as process,
         ):

@@ -29,6 +29,8 @@ QUOTED_CHARACTERS = 160  # of another program's error message
 
 COMPOSE_VERSION = re.compile(r"v?(?P<major>\d+)\.\S+|dev")
 """Matches ``v2.26.1``, and the ``dev`` of a build from source, such as conda-forge's."""
+BUILDX_VERSION = re.compile(r"\bv?(\d+)\.(\d+)\.\d+")
+"""Matches the version in ``github.com/docker/buildx v0.13.1+ds1``."""
 NUMBER = re.compile(r"\d+")
 """Matches each part of the API version ``1.41``."""
 
@@ -64,6 +66,15 @@ def require_compose() -> str:
     if version["major"] and int(version["major"]) < 2:
         raise UserInputError("compose plug-in", output, "version 2 or later", "update it")
     return output.removeprefix("v")
+
+
+def read_buildx_version() -> tuple[int, int] | None:
+    """Return the major and minor version of the buildx plug-in, or None if it is absent or states none."""
+    code, output = _run_docker("buildx", "version")
+    version = BUILDX_VERSION.search(output)
+    if code != 0 or version is None:
+        return None
+    return int(version[1]), int(version[2])
 
 
 def client(timeout: float) -> docker.DockerClient:

@@ -27,6 +27,9 @@ class Budgets:
     stated: Mapping[str, float] = field(default_factory=dict)
     objectives: Objectives = field(default_factory=Objectives)
 
+    def __repr__(self) -> str:
+        return f"<Budgets with rmq_slo {dict(self.stated)}>" if self.stated else "<Budgets>"
+
     def __call__(self, name: str, default: Budget) -> Budget:
         if name not in BUDGETS:
             raise UserInputError("budget", name, ", ".join(BUDGETS), "use one of these names")

@@ -6,7 +6,7 @@ The topology is read from a Compose file or a deployment, and the endpoints from
 from __future__ import annotations
 
 import itertools
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 
 from pytest_rmqha.errors import UserInputError
 
@@ -92,6 +92,15 @@ class Topology:
     """Whether the machine has no route to the stack."""
     orchestrator: str = ""
     """What schedules the real members, such as "Kubernetes". A copy runs without it."""
+
+    def __repr__(self) -> str:
+        members = ", ".join(member.service for member in self.members)
+        return f"<Topology {self.name}: {members}>"
+
+    def format_fields(self) -> str:
+        """Return every field as text. Stored runs and kept stacks hold digests of it, so its form must not change."""
+        values = [f"{attribute.name}={getattr(self, attribute.name)!r}" for attribute in fields(self)]
+        return f"Topology({', '.join(values)})"
 
     @property
     def hosts(self) -> tuple[HostSpec, ...]:

@@ -101,6 +101,9 @@ class Stage:
     is_discarded: bool = False
     """Whether ``discard_stack`` has been called."""
 
+    def __repr__(self) -> str:
+        return f"<Stage {self.name}>"
+
     @property
     def wire(self) -> ClientWire | None:
         """Return the connection to this scenario's clients, or None if the stack never became healthy."""

@@ -173,6 +173,9 @@ class Settings:
     alerts: Path | None = None
     no_fetch: bool = False
 
+    def __repr__(self) -> str:
+        return f"<Settings for {self.topology_name} on {self.version}, profile {self.profile}, seed {self.seed}>"
+
     @property
     def broker_series(self) -> str:
         """The release series that the brokers must run."""

@@ -44,6 +44,10 @@ class Cluster:
     quorum_size: int = QUORUM_MEMBERS
     """The number of members that the brokers' settings guarantee a quorum queue which states no size."""
 
+    def __repr__(self) -> str:
+        brokers = ", ".join(map(str, self.nodes))
+        return f"<Cluster of {brokers}, vhost {self.vhost}>"
+
     def node(self, name: str) -> Node:
         """Return the node with this service name, host name or Erlang node name."""
         for node in self.nodes:

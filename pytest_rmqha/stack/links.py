@@ -106,6 +106,9 @@ class Links:
 
     all: tuple[Link, ...]
 
+    def __repr__(self) -> str:
+        return f"<Links: {len(self.all)}>"
+
     def close_at_once(self, links: tuple[Link, ...]) -> None:
         """Cut several links so that all ends notice at the same moment.
 

@@ -70,6 +70,9 @@ class RunningStack:
     deleted_queues: set[tuple[str, str]]  # (vhost, name) of the user's queues that the run has deleted
     guard: Guard | None = None  # only servers have one
 
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} of run {self.run}>"
+
     @property
     def line(self) -> Series:
         """The released name of ``series``."""

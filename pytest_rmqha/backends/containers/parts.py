@@ -64,7 +64,7 @@ DIGEST = "rmqha.digest"
 FIRST_DETOUR_PORT = 21000
 
 
-@dataclass
+@dataclass(repr=False)
 class Parts(RunningStack):
     """The components of one stack. Creating it starts nothing."""
 
@@ -338,7 +338,7 @@ class Parts(RunningStack):
 
 def digest(stack: Parts) -> str:
     """Return a SHA-256 that identifies the stack by its Compose file, images and configuration files."""
-    inputs: list[object] = [stack.topology, stack.compose_digest]
+    inputs: list[object] = [stack.compose_digest]
     inputs += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
     inputs += [(name, _read_content(stack.engine, tag)) for name, tag in sorted(stack.built_images.items())]
     if not stack.series.store_is_by_default:
@@ -347,7 +347,8 @@ def digest(stack: Parts) -> str:
         inputs.append((stack.imported.name, stack.imported.sha256))
     for member, files in sorted(stack.config_files.items()):
         inputs += [(member, file.target, file.mode, file.sha256) for file in files]
-    return hashlib.sha256(repr(inputs).encode()).hexdigest()
+    listing = ", ".join([stack.topology.format_fields(), *map(repr, inputs)])
+    return hashlib.sha256(f"[{listing}]".encode()).hexdigest()
 
 
 def _read_content(engine: Engine, tag: str) -> str:

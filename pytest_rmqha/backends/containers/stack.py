@@ -48,7 +48,7 @@ from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.features import read_enabled
 
 
-@dataclass
+@dataclass(repr=False)
 class Stack(Parts):
     """A run's stack. ``up`` brings it to steady state or raises StackNotUp; ``down`` removes it.
 

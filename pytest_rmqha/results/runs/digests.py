@@ -104,7 +104,7 @@ def _summarise_deployment(deployment: Deployment) -> str:
     Paths differ between checkouts, and are left out.
     """
     summary = [
-        repr(replace(deployment.topology, name="")),
+        replace(deployment.topology, name="").format_fields(),
         *_summarise_services(deployment.services),
         deployment.imported.sha256 if deployment.imported else None,
     ]

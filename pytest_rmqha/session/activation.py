@@ -76,12 +76,12 @@ def _names_shipped_suites(config: pytest.Config) -> bool:
 
 def activate_for(config: pytest.Config, items: Sequence[pytest.Item]) -> bool:
     """Activate the plugin if one of these tests uses it. Return whether it is active."""
-    if _IS_USED in config.stash or any(map(_uses_plugin, items)):
+    if _IS_USED in config.stash or any(map(uses_plugin, items)):
         activate(config, is_late=True)
     return _IS_USED in config.stash
 
 
-def _uses_plugin(item: pytest.Item) -> bool:
+def uses_plugin(item: pytest.Item) -> bool:
     """Return whether the test has a marker or a fixture of this plugin. A project's own ``rmq_x`` is neither."""
     if any(mark.name in MARKERS for mark in item.iter_markers()):
         return True

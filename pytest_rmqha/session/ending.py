@@ -23,6 +23,7 @@ from pytest_rmqha.session.stash import (
     DEFECTS,
     FINDINGS,
     MANIFEST,
+    ORDINARY,
     RECORDS,
     RUN,
     SETTINGS,
@@ -45,6 +46,9 @@ def finish(session: pytest.Session) -> None:
         config.stash[CLEAN_STOP].forget_deadline()
     if resumed_run.has_failed(config) and not is_dry_run(config):
         fail_if_successful(session)
+    if config.stash.get(ORDINARY, []) and CONFIGURATION in config.stash:  # a plan, which may have no scenario
+        _check_planned_files(session)
+        return
     if ACCEPTED not in config.stash:  # no scenario was collected, or the run was refused
         return
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_rmqha.results.runs.estimates import FROM_STEPS, REQUESTED, Estimate, estimate_without_history
+from pytest_rmqha.results.runs.estimates import DEFAULT, FROM_STEPS, REQUESTED, Estimate, estimate_without_history
 from pytest_rmqha.scenarios.catalogue import Scenario, Trait
 from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.session.code_inspection import find_experiments, find_faults, get_test_function
@@ -51,6 +51,15 @@ class ExperimentGroup:
         for item in self.items:
             scenarios += item.stash[MARKS].scenarios
         return scenarios
+
+    @property
+    def scenario_tests(self) -> list[pytest.Item]:
+        return [item for item in self.items if item.stash[MARKS].ids]
+
+    @property
+    def ordinary_tests(self) -> list[pytest.Item]:
+        """Return the tests that are not scenarios. Only the groups of a plan have any."""
+        return [item for item in self.items if not item.stash[MARKS].ids]
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -144,6 +153,9 @@ def _estimate(item: pytest.Item, sources: Sequence[FunctionType]) -> Estimate:
     if marks.has(Trait.REHEARSAL) and (steps := estimate_steps(item.config)):
         return Estimate(sum(steps.values()), FROM_STEPS)
     declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
+    uses_stack = "rmq_stack" in getattr(item, "fixturenames", ())
+    if declared is None and not marks.ids and not uses_stack:
+        return Estimate(0, DEFAULT)
     return estimate_without_history(declared, marks.profile)
 
 

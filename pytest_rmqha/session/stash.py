@@ -34,6 +34,8 @@ MANIFEST: pytest.StashKey[Manifest] = pytest.StashKey()
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()
 CHOSEN: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 """The selected scenarios, in running order."""
+ORDINARY: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
+"""The selected tests that use the plugin without being scenarios; set only in a plan that was not refused."""
 ACCEPTED: pytest.StashKey[bool] = pytest.StashKey()
 """Set once collection has ended without a usage error; only then does the session have a run."""
 NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
@@ -49,6 +51,16 @@ def is_command_output(config: pytest.Config) -> bool:
 
 def get_verbosity(config: pytest.Config) -> int:
     return config.stash.get(COMMAND_VERBOSITY, config.get_verbosity())
+
+
+def list_planned_tests(config: pytest.Config) -> list[pytest.Item]:
+    """Return the scenarios and the ordinary tests of a plan, in running order."""
+    scenarios = config.stash.get(CHOSEN, [])
+    ordinary = config.stash.get(ORDINARY, [])
+    if not ordinary:
+        return scenarios
+    planned = {*scenarios, *ordinary}
+    return [item for item in ordinary[0].session.items if item in planned]
 
 
 def is_dry_run(config: pytest.Config) -> bool:

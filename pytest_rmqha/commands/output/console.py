@@ -28,10 +28,13 @@ from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
     COMMAND_VERBOSITY,
+    CONFIGURATION,
     DEFECTS,
     MANIFEST,
+    ORDINARY,
     SETTINGS,
     get_verbosity,
+    list_planned_tests,
 )
 
 COMMAND_OPTION = "--rmqha-command"
@@ -140,7 +143,9 @@ class Console:
 
 
 def has_plan(config: pytest.Config) -> bool:
-    """Return whether the session has planned a run of at least one scenario."""
+    """Return whether the session has planned a run of at least one scenario, or of ordinary tests on a stack."""
+    if config.stash.get(ORDINARY, []) and CONFIGURATION in config.stash:
+        return True
     is_accepted = ACCEPTED in config.stash and MANIFEST not in config.stash
     return is_accepted and config.stash[SETTINGS].plan and bool(config.stash.get(CHOSEN, None))
 
@@ -157,7 +162,7 @@ def _describe_settings(config: pytest.Config) -> list[str]:
 def _format_short_plan(config: pytest.Config, planned: RunPlan) -> list[str]:
     settings = config.stash[SETTINGS]
     width = get_width()
-    chosen = config.stash[CHOSEN]
+    experiments = group_by_experiment(list_planned_tests(config))
     findings = config.stash.get(DEFECTS, [])
 
     lines = plan.format_problems(findings, verbose=False, folder=settings.own_files)
@@ -168,5 +173,5 @@ def _format_short_plan(config: pytest.Config, planned: RunPlan) -> list[str]:
     lines += [*format_faults(planned.experiments, width), ""]
     lines += wrap_all([escape(f"client limit: {state_client_limit(config).text}")], width)
     lines += wrap_all([describe_size(planned)], width)
-    lines += plan.advise_workers(config, group_by_experiment(chosen), ending.load_estimates(config))
+    lines += plan.advise_workers(config, experiments, ending.load_estimates(config))
     return lines + resumed_run.format_earlier_problems(config)

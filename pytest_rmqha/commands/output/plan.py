@@ -18,7 +18,7 @@ from pytest_rmqha.results.model import Deselected
 from pytest_rmqha.scenarios.catalogue import BALANCERS, Scenario, Trait, place
 from pytest_rmqha.session import ending
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
-from pytest_rmqha.session.stash import CHOSEN, CONFIGURATION, DESELECTED, SETTINGS
+from pytest_rmqha.session.stash import CONFIGURATION, DESELECTED, SETTINGS, list_planned_tests
 
 NO_FAULT_PREFIX = "no fault: "
 NO_FAULT = f"{NO_FAULT_PREFIX}checks of the healthy stack"
@@ -37,6 +37,7 @@ class FaultGroup(StrEnum):
     RESOURCES = "resources"
     APPLICATION = "your application"
     OWN = "your scenarios"
+    ORDINARY = "your tests"
 
 
 _GROUP_BY_CHAPTER = {
@@ -81,9 +82,8 @@ class RunPlan:
 def build_plan(config: pytest.Config) -> RunPlan:
     """Return the plan of a session that has selected its scenarios."""
     settings = config.stash[SETTINGS]
-    chosen = config.stash[CHOSEN]
     deselected = config.stash[DESELECTED]
-    groups = group_by_experiment(chosen)
+    groups = group_by_experiment(list_planned_tests(config))
     estimates = ending.load_estimates(config)
     experiments_per_id: Counter[str] = Counter()
     for group in groups:
@@ -94,7 +94,7 @@ def build_plan(config: pytest.Config) -> RunPlan:
         scenario = _choose_main_scenario(group, experiments_per_id)
         experiment = PlannedExperiment(
             fault=_describe_fault(group, scenario),
-            group=_choose_group(scenario) if scenario else FaultGroup.OWN,
+            group=_choose_group(scenario) if scenario else FaultGroup.ORDINARY,
             scenarios=tuple(dict.fromkeys(group.scenarios)),
             tests=len(group.items),
             seconds=estimates.of(group.nodeids, group.estimate).seconds,

@@ -1,4 +1,4 @@
-"""The output of ``--rmq-plan``: the scenarios in running order and their duration. ``-v`` adds each experiment."""
+"""The output of ``--rmq-plan``: the tests in running order and their duration. ``-v`` adds each experiment."""
 
 from __future__ import annotations
 
@@ -41,6 +41,8 @@ from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, CONFIGURATION, SETTING
 from pytest_rmqha.session.upgrade import derive_gate_settings
 from pytest_rmqha.settings.settings import Settings
 
+ORDINARY_TEST = "ordinary test"
+SHARD_OF_ORDINARY_TESTS = 1
 MAX_PLACES = 6
 MIN_SAVING = 30.0
 """The seconds that each further worker must save to be advised."""
@@ -59,18 +61,23 @@ def format_plan(
         for number, (experiment, duration) in enumerate(zip(experiments, durations, strict=True), 1):
             lines += _format_heading(number, experiment, duration)
             lines += _format_scenarios(experiment, derive_gate_settings(settings), tests_per_id)
+            lines += _format_ordinary_tests(experiment)
     else:
-        lines += wrap(f"scenarios (see -v for their faults and tests): {' '.join(tests_per_id)}", get_width())
+        if tests_per_id:
+            lines += wrap(f"scenarios (see -v for their faults and tests): {' '.join(tests_per_id)}", get_width())
+        if ordinary_count := sum(len(experiment.ordinary_tests) for experiment in experiments):
+            lines.append(f"ordinary tests (see -v for their names and faults): {ordinary_count}")
     return [*lines, _format_total(experiments, durations, estimates.bring_up())]
 
 
 def advise_workers(config: pytest.Config, experiments: Sequence[ExperimentGroup], estimates: Estimates) -> list[str]:
     """Return a line with the ``-n`` to use and its saving, if the engine has room for several stacks."""
     settings = config.stash[SETTINGS]
-    can_be_divided = len(experiments) > 1 and not settings.campaign  # each worker would run a whole campaign
+    divisible_count = sum(1 for experiment in experiments if experiment.ids)
+    can_be_divided = divisible_count > 1 and not settings.campaign  # each worker would run a whole campaign
     if not settings.plan or not can_be_divided or not sizing.accepts_workers(config, settings):
         return []
-    most_workers = min(sizing.count_advisable_stacks(settings), len(experiments))
+    most_workers = min(sizing.count_advisable_stacks(settings), divisible_count)
     if most_workers == 1:
         return []
 
@@ -88,10 +95,15 @@ def advise_workers(config: pytest.Config, experiments: Sequence[ExperimentGroup]
 
 def _estimate_longest_shard(experiments: Sequence[ExperimentGroup], durations: Sequence[float], count: int) -> float:
     """Return the seconds of the busiest of ``count`` workers, with the division that a run would use."""
-    shards_by_test = preview_shards([item for experiment in experiments for item in experiment.items], count)
+    scenario_tests = []
+    for experiment in experiments:
+        scenario_tests += experiment.scenario_tests
+    shards_by_test = preview_shards(scenario_tests, count)
+
     seconds_by_shard: defaultdict[int, float] = defaultdict(float)
     for experiment, duration in zip(experiments, durations, strict=True):
-        for shard in shards_by_test[experiment.items[0]]:
+        its_shards = shards_by_test[experiment.scenario_tests[0]] if experiment.ids else [SHARD_OF_ORDINARY_TESTS]
+        for shard in its_shards:
             seconds_by_shard[shard] += duration
     longest = max(seconds_by_shard.values())
     has_idle_clients = any(experiment.has(Trait.IDLE_CLIENTS) for experiment in experiments)
@@ -208,12 +220,13 @@ def _describe_application(file: Path) -> Iterator[str]:
 
 def _format_heading(number: int, experiment: ExperimentGroup, duration: Estimate) -> Iterator[str]:
     all_marks = [item.stash[MARKS] for item in experiment.items]
-    notes = list(dict.fromkeys(marks.kind for marks in all_marks))
+    notes = list(dict.fromkeys(marks.kind if marks.ids else ORDINARY_TEST for marks in all_marks))
     notes += dict.fromkeys(f"variant {marks.variant}" for marks in all_marks if marks.variant)
     if any(marks.fresh_cluster for marks in all_marks):
         notes.append("fresh cluster")
     notes.append(f"{minutes(duration.seconds)} ({duration.source})")
-    yield f"{number:>3} {' '.join(experiment.ids)}  {'; '.join(notes)}  {experiment.name}"
+    ids = " ".join(experiment.ids) or "-"
+    yield f"{number:>3} {ids}  {'; '.join(notes)}  {experiment.name}"
 
     for name, description in experiment.faults:
         title = name.replace("_", " ").strip()
@@ -231,6 +244,11 @@ def _format_scenarios(experiment: ExperimentGroup, settings: Settings, tests_per
             if settings.is_reference:
                 for expectation in describe_expectations(scenario.expects, settings.series):
                     yield f"         on {settings.version}, {expectation}"
+
+
+def _format_ordinary_tests(experiment: ExperimentGroup) -> list[str]:
+    """Name the ordinary tests that observe a shared experiment. Any other is named in its heading."""
+    return [f"    -    {item.nodeid}" for item in experiment.ordinary_tests if item.nodeid != experiment.name]
 
 
 def _format_total(experiments: Sequence[ExperimentGroup], durations: Sequence[Estimate], start_up: Estimate) -> str:

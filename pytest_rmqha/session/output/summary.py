@@ -9,6 +9,7 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.summary import count_deselected, format_deselected, format_summary
 from pytest_rmqha.results.model import Manifest
@@ -26,11 +27,14 @@ from pytest_rmqha.session.stash import (
     DESELECTED,
     FINDINGS,
     MANIFEST,
+    ORDINARY,
     RUN,
     SETTINGS,
     get_verbosity,
     is_dry_run,
+    list_planned_tests,
 )
+from pytest_rmqha.session.uncollected import list_collection_errors
 
 COLOURS = {
     RunVerdict.SAFE: "green",
@@ -52,7 +56,7 @@ class Summary(NamedTuple):
 def has_summary(config: pytest.Config) -> bool:
     chosen = config.stash.get(CHOSEN, [])
     is_refused = bool(chosen) and ACCEPTED not in config.stash  # the usage error says why
-    return not is_refused and bool(chosen or config.stash.get(DESELECTED, []))
+    return not is_refused and bool(chosen or config.stash.get(ORDINARY, []) or config.stash.get(DESELECTED, []))
 
 
 def build_summary(config: pytest.Config) -> Summary:
@@ -75,11 +79,10 @@ def write_lines(reporter: pytest.TerminalReporter, lines: Sequence[str], colour:
 
 def _format_plan(config: pytest.Config) -> list[str]:
     stash = config.stash
-    chosen = stash.get(CHOSEN, [])
     findings = stash.get(DEFECTS, [])
     deselected = stash[DESELECTED]
     verbose = get_verbosity(config) > 0
-    planned = group_by_experiment(chosen) if is_dry_run(config) else []
+    planned = group_by_experiment(list_planned_tests(config)) if is_dry_run(config) else []
 
     lines = plan.format_problems(findings, verbose=verbose, folder=stash[SETTINGS].own_files)
     estimates = ending.load_estimates(config)
@@ -98,7 +101,14 @@ def predict_problems(config: pytest.Config) -> list[str]:
     failure = redundancy.predict_failure(config) if is_dry_run(config) else ""
     findings = config.stash.get(FINDINGS, [])
     refusal = plan.predict_refusal(findings, config.stash[SETTINGS])
-    return [*failure.splitlines(), *refusal.splitlines()]
+    return [*failure.splitlines(), *refusal.splitlines(), *_describe_collection_errors(config)]
+
+
+def _describe_collection_errors(config: pytest.Config) -> list[str]:
+    errors = list_collection_errors(config)
+    if not errors or not is_dry_run(config):
+        return []
+    return [f"This plan is incomplete. Correct the {format_count(len(errors), 'collection error')} above."]
 
 
 def _format_run(config: pytest.Config, manifest: Manifest) -> list[str]:

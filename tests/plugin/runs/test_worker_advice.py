@@ -34,6 +34,12 @@ def test_plan_advises_the_fewest_workers_that_save_the_time(session: Session) ->
     result.stdout.fnmatch_lines(["this engine has room for -n 2: about * min, which saves 3.0 min"])
 
 
+def test_advice_counts_ordinary_tests_for_the_first_worker(session: Session) -> None:
+    ordinary_test = "@experiment(seconds=600)\ndef test_orders(rmq_stage): pass"
+    result = session(SCENARIOS.format(engine=LARGE) + ordinary_test, "--rmq-plan")
+    result.stdout.fnmatch_lines(["this engine has room for -n 2: about 14.? min, which saves 3.0 min"])
+
+
 @pytest.mark.parametrize(
     ("engine", "options"),
     [

@@ -13,7 +13,8 @@ import contextlib
 import os
 import sys
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -38,6 +39,7 @@ class _Observer:
         self.config: pytest.Config | None = None
         self.has_listed_tests = False
         self.help_options: set[str] = set()
+        self.missing_modules: dict[Path, str] = {}
 
     def pytest_addoption(self, parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
         """Keep the command's own ``-o cache_dir`` known after ``-p no:cacheprovider``, or pytest warns about it."""
@@ -53,6 +55,23 @@ class _Observer:
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         self.has_listed_tests = bool(session.items)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_load_initial_conftests(self) -> Generator[None, None, None]:
+        try:
+            return (yield)
+        except Exception as error:  # pytest does not export ConftestImportFailure, which has the path
+            self._note_missing_module(getattr(error, "path", None) or Path.cwd(), error)
+            raise
+
+    def pytest_exception_interact(self, node: pytest.Item | pytest.Collector, call: pytest.CallInfo[object]) -> None:
+        if call.when == "collect" and call.excinfo is not None:
+            self._note_missing_module(node.path, call.excinfo.value)
+
+    def _note_missing_module(self, importer: Path, error: BaseException) -> None:
+        for cause in (error, error.__cause__):
+            if isinstance(cause, ModuleNotFoundError) and cause.name:
+                self.missing_modules[importer] = cause.name
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -95,10 +114,19 @@ def _print_json(config: pytest.Config | None, exit_code: int) -> None:
 def _run(arguments: Sequence[str], observer: _Observer) -> int:
     status = _run_pytest(arguments, observer)
     try:
+        if observer.missing_modules:
+            _explain_missing_modules(observer, arguments)
         return _choose_exit_code(observer, status, arguments)
     except Exception:  # Python would exit with 1, which means NOT SAFE
         traceback.print_exc()
         return pytest.ExitCode.INTERNAL_ERROR
+
+
+def _explain_missing_modules(observer: _Observer, arguments: Sequence[str]) -> None:
+    from pytest_rmqha.commands.pythonpath import explain_missing_modules
+
+    for line in explain_missing_modules(observer.missing_modules, arguments):
+        print(line, file=sys.stderr)
 
 
 def _run_pytest(arguments: Sequence[str], observer: _Observer) -> int:

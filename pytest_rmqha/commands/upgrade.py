@@ -8,6 +8,7 @@ from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.output.spelling import UPGRADE
 from pytest_rmqha.commands.parser import RunParser, asks_for_help
+from pytest_rmqha.commands.words import UPGRADE_FIRST
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.options import OPTIONS
 
@@ -49,7 +50,7 @@ def _translate(typed_words: list[str]) -> list[str]:
         verify.read_words(others, UPGRADE)  # it may be misspelt
         parser.error("the following arguments are required: --to")
 
-    words = [*others, verify.UPGRADE_FIRST, f"--rmq-upgrade-to={known.to}"]
+    words = [*others, UPGRADE_FIRST, f"--rmq-upgrade-to={known.to}"]
     if known.via:
         words.append(f"--rmq-upgrade-via={','.join(known.via)}")
     return words

@@ -11,15 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.commands.output.spelling import (
-    ACCEPT,
-    UPGRADE,
-    VERIFY,
-    format_message,
-    shorten_options,
-    shorten_upgrade_options,
-)
-from pytest_rmqha.commands.verify import UPGRADE_FIRST
+from pytest_rmqha.commands.output.spelling import format_message, shorten_options
+from pytest_rmqha.commands.words import recover_command
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.results.exit_code import NO_VERDICT, WRONG_USE, get_exit_code, get_exit_code_without_run
 from pytest_rmqha.session.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, get_verbosity, is_dry_run
@@ -101,18 +94,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _format_rerun_command(config: pytest.Config) -> str:
-    """Return the ``rmqha`` command that repeats the run, rebuilt from the arguments that it gave to pytest."""
-    words = [str(argument) for argument in config.invocation_params.args]
-    # The command puts the user's arguments after "-p" and the name of this module.
-    first_user_word = words.index(__name__) + 1 if __name__ in words else 0
-    user_words = words[first_user_word:]
-    program = VERIFY
-    if user_words and user_words[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
-        program = ACCEPT
-        user_words[0] = user_words[0].removeprefix("--rmq-servers=")
-    elif UPGRADE_FIRST in user_words and any(word.startswith("--rmq-upgrade-to=") for word in user_words):
-        program = UPGRADE
-        user_words = [shorten_upgrade_options(word) for word in user_words if word != UPGRADE_FIRST]
+    """Return the ``rmqha`` command that repeats the run."""
+    program, user_words = recover_command([str(argument) for argument in config.invocation_params.args])
     return shorten_options(config.stash[SETTINGS].rerun_command(user_words, program))
 
 

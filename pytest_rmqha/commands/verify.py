@@ -18,6 +18,7 @@ from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.output.spelling import UPGRADE, VERIFY, format_message
 from pytest_rmqha.commands.parser import HELP_ALL, RunParser, asks_for_help
 from pytest_rmqha.commands.words import (
+    PLUGIN,
     expand_short_options,
     has_only_own_options,
     may_add_tests,
@@ -35,7 +36,6 @@ from pytest_rmqha.results.runs.folder import refuse_unwritable
 from pytest_rmqha.settings.options import OPTIONS, TASKS
 from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve
 
-UPGRADE_FIRST = "--rmq-upgrade-first"
 INSTALL = "--install-engine"
 JSON = "--json"
 INFO_OPTIONS = {
@@ -51,7 +51,6 @@ INFO_OPTIONS = {
 """These pytest options run no scenario, so they need no engine. The exit code does not depend on this list."""
 STACK_VARIABLES = ("RMQ_DEPLOYMENT", "RMQ_CONFIG", "RMQ_SERVERS")
 LAUNCHER = "pytest_rmqha.commands.launcher"
-PLUGIN = "pytest_rmqha.commands.verification"  # named, not imported: pytest starts in a new interpreter
 INI = Path(__file__).with_name("verification.ini")
 HELP = """\
 Test a copy of a deployment under faults, and write a report into ./reports.

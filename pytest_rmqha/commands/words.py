@@ -12,6 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from pytest_rmqha.commands.operand import interpret_operand
+from pytest_rmqha.commands.output.spelling import ACCEPT, UPGRADE, VERIFY, shorten_upgrade_options
 from pytest_rmqha.commands.parser import (
     CHECK_VARIABLE,
     describe_empty_value,
@@ -23,6 +24,8 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings import paths
 from pytest_rmqha.settings.options import OPTIONS, Option
 
+UPGRADE_FIRST = "--rmq-upgrade-first"
+PLUGIN = "pytest_rmqha.commands.verification"  # named, not imported: pytest starts in a new interpreter
 SHORT = {option.short: option for option in OPTIONS}
 STACK_SELECTORS = ("--rmq-deployment", "--rmq-config", "--rmq-topology")
 """The options that say which stack to test."""
@@ -198,3 +201,14 @@ def may_add_tests(words: Sequence[str]) -> bool:
     if "--pyargs" in words or os.getenv("PYTEST_ADDOPTS"):
         return True
     return any(os.path.lexists(word.partition("::")[0]) for word in words)
+
+
+def recover_command(arguments: Sequence[str]) -> tuple[str, list[str]]:
+    """Return the ``rmqha`` command and its words, given the arguments that it has passed to pytest."""
+    first_user_word = arguments.index(PLUGIN) + 1 if PLUGIN in arguments else 0
+    words = list(arguments[first_user_word:])
+    if words and words[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
+        return ACCEPT, [words[0].removeprefix("--rmq-servers="), *words[1:]]
+    if UPGRADE_FIRST in words and any(word.startswith("--rmq-upgrade-to=") for word in words):
+        return UPGRADE, [shorten_upgrade_options(word) for word in words if word != UPGRADE_FIRST]
+    return VERIFY, words

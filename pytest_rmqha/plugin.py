@@ -90,6 +90,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
         collecting.refuse_deployment_paths(config, collected)
         collecting.settle(config, items)
+        collecting.note_ordinary_tests(config, filter(activation.uses_plugin, items))
     config.stash[activation.ITEMS] = items
 
 

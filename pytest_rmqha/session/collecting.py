@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
@@ -26,7 +26,7 @@ from pytest_rmqha.session.images import fetch_images
 from pytest_rmqha.session.inputs import SessionInputs, load_inputs
 from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.session.output import plan
-from pytest_rmqha.session.stash import ACCEPTED, DESELECTED, ENGINE, NOT_CHOSEN, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, DESELECTED, ENGINE, NOT_CHOSEN, ORDINARY, RUN, SETTINGS, is_dry_run
 from pytest_rmqha.settings import paths
 from pytest_rmqha.settings.settings import Settings
 
@@ -241,6 +241,12 @@ def _check_machine(config: pytest.Config, inputs: SessionInputs, items: Sequence
     except ConsentRequired as proposal:
         proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.load_estimates(config))
         raise
+
+
+def note_ordinary_tests(config: pytest.Config, plugin_tests: Iterable[pytest.Item]) -> None:
+    """Record for a plan which of the tests that use the plugin are not scenarios."""
+    if config.stash[SETTINGS].plan:
+        config.stash[ORDINARY] = [item for item in plugin_tests if not item.stash[MARKS].ids]
 
 
 def note_not_chosen(items: list[pytest.Item]) -> None:

@@ -18,7 +18,7 @@ from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
 from pytest_rmqha.results.model import PASSED
 from pytest_rmqha.results.runs.records import ScenarioRecord
-from pytest_rmqha.session import activation, ending, inapplicable, recorder
+from pytest_rmqha.session import ending, inapplicable, recorder
 from pytest_rmqha.session.beginning import IS_LATE, is_worker
 from pytest_rmqha.session.beginning import read_settings as read_settings  # released as plugin.read_settings
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
@@ -33,7 +33,7 @@ from pytest_rmqha.session.recorder import (
     require_verdict,
     to_no_verdict,
 )
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, ORDINARY, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, RUN, SETTINGS, is_dry_run
 from pytest_rmqha.session.uncollected import narrowed
 
 pytest_plugins = (
@@ -103,9 +103,6 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         server_reports.require_private(config)
     chosen = [item for item in session.items if is_scenario(item)]
     config.stash[CHOSEN] = chosen
-    if settings.plan and activation.ITEMS in config.stash:  # not set after a usage error
-        other_tests = [item for item in session.items if not is_scenario(item)]
-        config.stash[ORDINARY] = [item for item in other_tests if activation.uses_plugin(item)]
     if chosen and not is_dry_run(config) and not is_worker(config):
         _start_run(config, chosen)
 

@@ -278,7 +278,7 @@ def test_image_of_the_compose_file_is_used(world: World) -> None:
     world.write("own.yaml", GOOD.replace("rmqha/broker:3.10", "rabbitmq:3.13"))
     world.engine.images = {spec.tag: [] for spec in image_specs("3.10", {})}
 
-    result = world.pytest("--rmq-topology=./own.yaml")
+    result = world.pytest("--rmq-topology=./own.yaml", "--rmq-no-fetch")
 
     world.refuses(
         result,

@@ -61,6 +61,9 @@ class Balancer(HostedMember):
     """The "backend/server" names of other services, which a run ignores."""
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
 
+    def __repr__(self) -> str:
+        return f"<Balancer {self.service}>"
+
     def __str__(self) -> str:
         return self.service
 

@@ -34,6 +34,9 @@ class Vip:
     router_id: int | None = None
     readiness: Readiness = field(default_factory=Readiness, repr=False, compare=False)
 
+    def __repr__(self) -> str:
+        return f"<Vip {self.address}>"
+
     def held_by(self, balancer: Balancer) -> bool:
         """Return whether the balancer is running and has the address on one of its interfaces."""
         # The watchers poll this, and inspecting the container would cost more than the command.

@@ -10,7 +10,6 @@ from tests.plugin.conftest import Session
 
 FIXTURES = [name for name in vars(fixtures) if name.startswith("rmq_")]
 LONGEST_VALUE = 100
-STILL_LONG = {"rmq_balancers", "rmq_vip"}
 ARGUMENT = re.compile(r"(rmq_\w+) = (.*?)(?=, rmq_\w+ = |$)", re.MULTILINE)  # "rmq_a = 1, rmq_b = 2"
 PASSWORD = "made-up-Zq81xTw04"
 FAILING_TEST = f"""
@@ -54,7 +53,7 @@ def test_failure_shows_each_fixture_in_a_short_line(session: Session) -> None:
     output = result.stdout.str()
     values = dict(ARGUMENT.findall(output))
     assert list(values) == FIXTURES
-    assert {name for name, value in values.items() if len(value) > LONGEST_VALUE} <= STILL_LONG
+    assert {name for name, value in values.items() if len(value) > LONGEST_VALUE} == set()
     assert "<Stage orders>.started" in output
     assert PASSWORD not in output
 

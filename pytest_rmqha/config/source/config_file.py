@@ -34,7 +34,7 @@ TARGETS: Mapping[str, Mapping[str, str]] = {"broker": BROKER_TARGETS, "balancer"
 """The standard path in the container of each main file, by role and file name."""
 DROP_INS: Mapping[str, str] = {"broker": "/etc/rabbitmq/conf.d/*.conf", "balancer": "/etc/haproxy/conf.d/*.cfg"}
 """Files read in name order after the main file (rabbit_env.erl; ``-f`` in HAProxy's haproxy.service.in)."""
-_IN_HOST_FOLDER = re.compile(r"[^/]+/(?:usr/local/)?etc/(?:haproxy|rabbitmq)/.+")
+_IN_HOST_FOLDER = re.compile(r"[^/]+/(?:usr/local/)?etc/(?:haproxy|keepalived|rabbitmq)/.+")
 """Matches ``edge1/etc/haproxy/conf.d/amqp.cfg``."""
 
 
@@ -50,14 +50,9 @@ class ConfigFile:
 
     @property
     def short_origin(self) -> str:
-        """Return the origin as ``FOLDER/FILE``, which is how reports name the file."""
-        return "/".join(self.origin.parts[-2:])
-
-    @property
-    def origin_with_host(self) -> str:
-        """Return ``HOST/etc/...`` for a file in the copy of a server's ``/etc``, and otherwise ``short_origin``."""
+        """Return the name for reports: ``HOST/etc/...`` in the copy of a server's ``/etc``, or else ``FOLDER/FILE``."""
         in_host_folder = _IN_HOST_FOLDER.search(self.origin.as_posix())
-        return in_host_folder[0] if in_host_folder else self.short_origin
+        return in_host_folder[0] if in_host_folder else "/".join(self.origin.parts[-2:])
 
     @property
     def is_generated(self) -> bool:

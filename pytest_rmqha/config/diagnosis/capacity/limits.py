@@ -31,7 +31,7 @@ class LimitLine:
     @property
     def position(self) -> str:
         source, line = self.file.place(self.line)
-        return f"{source.origin_with_host}:{line}" if line else source.origin_with_host
+        return f"{source.short_origin}:{line}" if line else source.short_origin
 
     def __str__(self) -> str:
         return f"{self.position} ({self.text})"

@@ -179,10 +179,12 @@ def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(
         return
 
     rmq_note(describe_preference(baseline, rmq_stack))
-    if rmq_stack.disposable is None:
-        rmq_note(Note(NOT_TESTED, "whether every other broker takes the clients of the preferred one; a copy shows it"))
+    spares = rmq_observe(try_spare_brokers) if rmq_stack.disposable else None
+    if spares and spares.is_conclusive:
+        judge(check_spare_brokers(spares, baseline, rmq_diagnose))
     else:
-        judge_spare_brokers(rmq_observe(try_spare_brokers), baseline, rmq_diagnose)
+        why = "the health checks do not notice closed ports" if spares else "G6 takes no server down"
+        rmq_note(Note(NOT_TESTED, f"whether each other broker takes the preferred one's clients, because {why}"))
     judge(check_backups_are_up(baseline, rmq_diagnose))
 
 
@@ -214,16 +216,15 @@ def describe_preference(baseline: HealthyStack, stack: LeasedStack) -> Note:
     return Note(KNOWN_RISK, text, tuple(f"{line.text} ({line.position})" for line in lines))
 
 
-def judge_spare_brokers(spares: SpareBrokers, baseline: HealthyStack, diagnose: Diagnoser) -> None:
+def check_spare_brokers(spares: SpareBrokers, baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
     down = f"with {format_list(spares.closed)} down"
     if spares.unused:
         reason = f"{format_list(spares.unused)} received no connections, even {down}"
-        require_testable(spares.is_noticed, f"{reason}, but the health checks do not notice that a port is closed")
         diagnosis = diagnose(Symptom.UNUSED_BROKER, baseline.holders)
     else:
         reason = f"every other broker received clients {down}"
         diagnosis = None
-    judge(check("connections_are_spread", not spares.unused, reason, diagnosis, timed=True))
+    return check("connections_are_spread", not spares.unused, reason, diagnosis, timed=True)
 
 
 @pytest.mark.rmq_scenario(

@@ -133,11 +133,11 @@ def test_leader_is_replaced_when_its_host_is_killed(rmq_stage, rmq_budget, rmq_d
 
 
 def choose_host_to_kill(stage: Stage) -> Node:
-    """Return the last broker that does not share its host with the only proxy. G13 covers the loss of that host."""
+    """Return the last broker whose host has neither the VIP nor the only proxy. V2 and G13 kill such a host."""
     candidates = list(stage.cluster.nodes)
-    if len(stage.entry_proxies) == 1:
-        (only_proxy,) = stage.entry_proxies
-        candidates = [node for node in candidates if node.address != only_proxy.address]
+    proxies = stage.stack.vip.holders() if stage.stack.vip else stage.entry_proxies
+    if len(proxies) == 1:
+        candidates = [node for node in candidates if node.address != proxies[0].address]
     return candidates[-1]
 
 

@@ -81,14 +81,17 @@ def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_o
     shares_before = monitoring.shares[BEFORE]
     shares_after = monitoring.shares[BACK]
     underused = [node for node, count in shares_before.items() if count < MINIMUM_SHARE]
-    if underused and not rmq_budget.objectives.is_reference:
-        reason = "clients are not spread evenly even without a fault, which G6 judges"
-        note = Note(NOT_TESTED, f"the spread of connections after a broker's restart, because {reason}")
-        deselect_with_notes(request.node, reason, [note])
-    if underused:
+    victim = monitoring.victim.name
+    if not underused:
+        imbalance = describe_imbalance(shares_after, monitoring.lasting, victim)
+    elif rmq_budget.objectives.is_reference:
         imbalance = f"{', '.join(underused)} received fewer than {MINIMUM_SHARE} before the fault"
+    elif all(shares_before.values()) and victim not in underused:  # weights, or chance
+        imbalance = "" if shares_after[victim] else f"the restarted node {victim} received none of the new connections"
     else:
-        imbalance = describe_imbalance(shares_after, monitoring.lasting, monitoring.victim.name)
+        reason = f"they were uneven even before it ({format_names(shares_before)})"
+        note = Note(NOT_TESTED, f"the spread of connections after a broker's restart, because {reason}")
+        deselect_with_notes(request.node, "requires clients that are spread over the brokers", [note])
 
     reason = (
         f"{NEW_CONNECTIONS} new connections must be spread over all brokers: "

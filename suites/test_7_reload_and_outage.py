@@ -11,11 +11,13 @@ from experiments.waits import time_match
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
+    NOT_TESTED,
     Balancer,
     Count,
     Diagnoser,
     EventKind,
     InvariantNotUpheld,
+    Note,
     PortState,
     Stage,
     Symptom,
@@ -60,7 +62,7 @@ def test_reloading_haproxy_keeps_the_established_sessions(request, rmq_observe, 
     """On SIGUSR2, the old worker must keep its sessions and a new worker accept new ones. The VIP must stay."""
     reload = require_reload(request.node, rmq_observe(reload_haproxy))
 
-    rmq_note(*reload.list_risks())
+    rmq_note(*reload.list_risks(), *reload.untried)
     judge(check_sessions(reload, rmq_diagnose), *check_vip_stays(reload.holders, reload.vip_moves))
     verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
 
@@ -84,7 +86,7 @@ def check_sessions(reload: Reload, diagnose: Diagnoser) -> Verdict:
     situation="all proxies killed, one started again",
 )
 @experiment(seconds=28, faults=[together, proxy_killed])
-def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_budget, rmq_diagnose):
+def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Kill every proxy's host. Start the former standby first, because it must claim the VIP without a peer."""
     proxies = rmq_stage.entry_proxies
     holder = rmq_stage.find_vip_holder()
@@ -108,7 +110,9 @@ def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_b
     limit = rmq_budget.of(BALANCER_FAILOVER, "recovery")
     reason = f"the clients bypass the proxies: {format_count(confirmed, 'message')} confirmed while all were down"
     require(not confirmed, reason)
-    if not kills_brokers:
+    if kills_brokers:
+        rmq_note(Note(NOT_TESTED, "the return of one proxy alone, because brokers share the proxies' hosts"))
+    else:
         action = f"resume once {standby} accepted connections"
         judge(check_time("clients_return_with_one_proxy", took, limit, "the publisher", action, history=history))
     verify(history, *build_safety_checkers(rmq_diagnose))

@@ -134,11 +134,13 @@ def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Experi
     symptoms: set[str] = set()
     for source in sources:
         symptoms.update(get_declaration(source).symptoms)
+    # A check of the healthy stack may follow a finding up with a fault. It must still run before the other faults.
+    checks_healthy_stack = len(sources) > 1 and all(item.stash[MARKS].has(Trait.NO_FAULT) for item in items)
     return ExperimentGroup(
         name=name,
         items=tuple(items),
         estimate=_estimate(items[0], sources),
-        faults=_describe_faults(items[0], sources),
+        faults=_describe_faults(items[0], sources[:1] if checks_healthy_stack else sources),
         symptoms=frozenset(symptoms),
     )
 

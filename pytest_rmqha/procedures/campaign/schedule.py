@@ -189,7 +189,8 @@ class Repertoire:
         followers = [f"follower-{number}" for number in range(1, len(topology.brokers))]
         balancer_count = len(topology.balancers)
         if topology.vip:
-            balancers = (VIP_HOLDER, STANDBY)[:balancer_count]
+            further_standbys = [f"{STANDBY}-{number}" for number in range(2, balancer_count)]
+            balancers = (VIP_HOLDER, STANDBY, *further_standbys)[:balancer_count]
         else:
             balancers = tuple(f"proxy-{number}" for number in range(1, balancer_count + 1))
         return cls(faults=faults, brokers=(LEADER, *followers), balancers=balancers)

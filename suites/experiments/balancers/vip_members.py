@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from experiments.probes.amqp_ports import AmqpPort, list_binds, list_listeners
+from experiments.probes.amqp_ports import AmqpPort, has_access_rules, list_binds, list_listeners
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS
+from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, read_vrrp
 from pytest_rmqha.config.source.config_file import join_haproxy_configs
 from pytest_rmqha.testing import NOT_TESTED, Balancer, Note, Stage, Vip
@@ -51,19 +52,25 @@ def find_amqp_port(stage: Stage, vip: Vip) -> AmqpPort | None:
         candidates = [bind for bind in binds if bind.host in WILDCARD_HOSTS]
     for bind in candidates:
         if endpoint := bind.find_route(listeners, DEFAULT_AMQP_PORTS):
-            return AmqpPort(name=vip.address, host=vip.address, endpoint=endpoint)
+            return AmqpPort(name=vip.address, host=vip.address, endpoint=endpoint, may_refuse=has_access_rules(bind))
     return None
 
 
 def _tracks_another_program(stage: Stage, vip: Vip) -> bool:
+    """Return whether the VIP has checks, none of which names HAProxy or is one of the main VIP's."""
     own_checks = _list_checks(stage, vip)
-    return bool(own_checks) and own_checks.isdisjoint(_list_checks(stage, stage.vip))
+    names_haproxy = any("haproxy" in check.lower() for check in own_checks)
+    return bool(own_checks) and not names_haproxy and own_checks.isdisjoint(_list_checks(stage, stage.vip))
 
 
 def _list_checks(stage: Stage, vip: Vip) -> set[str]:
+    """Return the names and the commands of the checks that the VIP tracks."""
     checks: set[str] = set()
-    for instance in find_instances(stage, vip).values():
+    for balancer, instance in find_instances(stage, vip).items():
         checks |= instance.tracked.names
+        for statement in parse_statements(read(stage.stack.config_files[balancer.service]).lines):
+            if statement.keyword in ("script", "process") and statement.outer_name in instance.tracked.names:
+                checks.add(" ".join(statement.words[1:]))
     return checks
 
 

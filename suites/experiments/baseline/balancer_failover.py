@@ -123,34 +123,55 @@ def fail_over_each_balancer(stage: Stage) -> Takeovers:
     first = stage.vip.holder()
     main.kill_host(first)
     after_return = _watch_return(stage, main.turns[0], watched)
-    # The other VIPs must leave a dead host too, whatever they carry.
-    for balancer in stage.balancers:
-        if balancer != first and any(vip.held_by(balancer) for vip in stage.other_vips):
-            main.kill_host(balancer)
-    main.try_each_balancer()
 
-    histories = [main.workload.collect()]
-    turns = list(main.turns)
-    notes = list(main.notes)
-    for vip in stage.other_vips:
-        port = find_amqp_port(stage, vip)
-        if port is None or not probe_port(stage, stage.workload(), port, seconds(5)):
-            why = "is meant for another service" if port is None else "did not serve the test client"
-            notes.append(Note(NOT_TESTED, f"a failure of HAProxy behind a VIP that {why}", (vip.address,)))
-            continue
-        further = VipRound(stage, vip, _start_workload(stage, port))
-        further.try_each_balancer()
-        histories.append(further.workload.collect())
-        turns += further.turns
-        notes += further.notes
+    rounds = [main]
+    notes: list[Note] = []
+    try:
+        _kill_holders_of_other_vips(stage, main, first)
+        main.try_each_balancer()
+        main.workload.collect()
+        for vip in stage.other_vips:
+            port = find_amqp_port(stage, vip)
+            if obstacle := _explain_untried_vip(stage, port):
+                notes.append(Note(NOT_TESTED, f"a failure of HAProxy behind a VIP that {obstacle}", (vip.address,)))
+                continue
+            further = VipRound(stage, vip, _start_workload(stage, port))
+            rounds.append(further)
+            further.try_each_balancer()
+            further.workload.collect()
+    except (BudgetSpent, NoVerdict):
+        # A failed takeover can leave the stack unfit for the remaining ones. It is the result to report.
+        if not any(vip_round.has_failed for vip_round in rounds):
+            raise
+        notes.append(Note(NOT_TESTED, "the remaining takeovers of the VIPs, because an earlier one had failed"))
 
+    turns: list[Takeover] = []
+    for vip_round in rounds:
+        turns += vip_round.turns
+        notes += vip_round.notes
     return Takeovers(
-        histories=tuple(histories),
+        histories=stage.histories,
         notes=tuple(notes),
         turns=tuple(turns),
         after_return=after_return,
         watched=watched,
     )
+
+
+def _kill_holders_of_other_vips(stage: Stage, main: VipRound, already_killed: Balancer) -> None:
+    """Kill each further host that holds another VIP, because that must leave a dead host whatever it carries."""
+    for balancer in stage.balancers:
+        if balancer != already_killed and any(vip.held_by(balancer) for vip in stage.other_vips):
+            main.kill_host(balancer)
+
+
+def _explain_untried_vip(stage: Stage, port: AmqpPort | None) -> str:
+    """Return why a further VIP with this AMQP port gets no clients, or "" if it must serve them."""
+    if port is None:
+        return "is meant for another service"
+    if port.may_refuse and not probe_port(stage, stage.workload(), port, seconds(10)):
+        return "has access rules, and did not serve the test client"
+    return ""
 
 
 def _start_workload(stage: Stage, port: AmqpPort | None = None) -> Workload:
@@ -203,6 +224,10 @@ class VipRound:
                 freeze = vip_faults.haproxy_frozen(balancer, self.vip)
                 self._fail_over(freeze, TakeoverCause.HAPROXY_FROZEN, balancer, [self.vip])
         self._note_untried(untried, "an earlier takeover had failed")
+
+    @property
+    def has_failed(self) -> bool:
+        return not all(turn.has_worked for turn in self.turns)
 
     @property
     def _own_turns(self) -> list[Takeover]:

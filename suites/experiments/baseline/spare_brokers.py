@@ -21,6 +21,11 @@ class SpareBrokers:
     unused: tuple[Node, ...]  # the brokers that received no client, even then
     is_noticed: bool  # whether the health checks had noticed the last fault
 
+    @property
+    def is_conclusive(self) -> bool:
+        """A balancer that has not noticed the fault has no reason to use another broker."""
+        return self.is_noticed or not self.unused
+
 
 @experiment(seconds=1, faults=[ports_closed], symptoms=[Symptom.UNUSED_BROKER])  # most stacks do not need it
 def try_spare_brokers(stage: Stage) -> SpareBrokers:

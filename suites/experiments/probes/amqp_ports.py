@@ -143,12 +143,12 @@ def _make_entry_port(
     stack: LeasedStack, host: str, endpoint: ServiceEndpoint, binds: Sequence[Bind], *, is_main: bool
 ) -> AmqpPort:
     """Describe a port of the entry point or of another VIP. The main port must always admit the test client."""
-    has_access_rules = any(_has_access_rules(bind) for bind in binds)
+    is_selective = any(has_access_rules(bind) for bind in binds)
     return AmqpPort(
         name="the entry point" if host == stack.front else host,
         host=host,
         endpoint=endpoint,
-        may_refuse=has_access_rules and not is_main,
+        may_refuse=is_selective and not is_main,
         locations=_locate(binds),
     )
 
@@ -161,7 +161,7 @@ def _make_standby_port(
         name=f"the standby {standby}",
         host=standby.address,
         endpoint=endpoint,
-        may_refuse=any(_has_access_rules(bind) for bind in entry_binds),
+        may_refuse=any(has_access_rules(bind) for bind in entry_binds),
         locations=_locate(own_binds or entry_binds),
     )
 
@@ -209,7 +209,7 @@ def _is_public(stage: Stage, port: int) -> bool:
     return any(listener["port"] == port and not listener["ip_address"].startswith(LOOPBACK) for listener in listeners)
 
 
-def _has_access_rules(bind: Bind) -> bool:
+def has_access_rules(bind: Bind) -> bool:
     """Return whether a rule may turn clients away. Those of another public frontend do not apply to this one."""
     if bind.by_request or "strict-sni" in bind.options:
         return True

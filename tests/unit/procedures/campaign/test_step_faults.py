@@ -6,8 +6,10 @@ import pytest
 
 from pytest_rmqha.procedures.campaign import faults
 from pytest_rmqha.procedures.campaign.faults import StepFaults
+from pytest_rmqha.procedures.campaign.schedule import Repertoire
 from tests.support.fakes import World
 from tests.support.schedules import THREE, step
+from tests.support.topologies import make_topology
 
 
 @pytest.fixture
@@ -68,3 +70,7 @@ def test_a_cut_is_not_confirmed_while_the_peer_answers(steps, monkeypatch):
     fault.inject()
 
     assert not fault.in_effect()
+
+
+def test_every_balancer_behind_a_vip_has_a_role():
+    assert Repertoire.of(make_topology(3, balancers=3)).balancers == ("vip-holder", "standby", "standby-2")

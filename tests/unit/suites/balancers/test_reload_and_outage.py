@@ -107,4 +107,4 @@ def test_outage_that_did_not_affect_clients_is_undecided(suite, monkeypatch):
         monkeypatch.setattr(suite, name, Mock())
 
     with pytest.raises(NoVerdict, match="bypass the proxies"):
-        suite.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock(of=lambda *_: 10), Mock())
+        suite.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock(of=lambda *_: 10), Mock(), Mock())

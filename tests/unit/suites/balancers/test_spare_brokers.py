@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, UnsupportedSetting
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.testing import skip_diagnosis
+from pytest_rmqha.testing import judge, skip_diagnosis
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeStack, World
 
@@ -47,13 +47,15 @@ class OrderedBackends:
 def judge_spares(suite, monkeypatch):
     experiment = suite("experiments.baseline.spare_brokers")
 
-    def judge(stage, is_noticed=True):
+    def try_and_judge(stage, is_noticed=True):
         monkeypatch.setattr(experiment, "await_health_checks", lambda *_: is_noticed)
         spares = experiment.try_spare_brokers(stage)
-        suite("test_0_promises").judge_spare_brokers(spares, SimpleNamespace(holders=()), skip_diagnosis)
+        if not spares.is_conclusive:
+            return None
+        judge(suite("test_0_promises").check_spare_brokers(spares, SimpleNamespace(holders=()), skip_diagnosis))
         return [str(node) for node in spares.closed]
 
-    return judge
+    return try_and_judge
 
 
 def test_each_backup_is_reached_by_taking_down_those_before_it(judge_spares):
@@ -69,8 +71,7 @@ def test_broker_that_can_never_get_a_client_fails(judge_spares):
 
 
 def test_fault_that_the_health_checks_miss_blames_no_broker(judge_spares):
-    with pytest.raises(UnsupportedSetting, match="health checks do not notice"):
-        judge_spares(OrderedBackends("rmq1"), is_noticed=False)
+    assert judge_spares(OrderedBackends("rmq1"), is_noticed=False) is None
 
 
 def test_sample_without_clients_is_no_evidence(judge_spares):

@@ -143,6 +143,7 @@ def test_every_vip_of_a_dead_host_must_move(start_round):
     [
         ("*", "*", "haproxy", True),
         ("*", "*", "", True),
+        ("*", "*", "second", True),
         ("*", "*", "nginx", False),
         ("*", SECOND, "", False),
         (MAIN, "*", "haproxy", False),
@@ -154,7 +155,8 @@ def test_further_vip_carries_amqp_unless_it_has_another_purpose(suite, amqp_bind
     stage.stack.topology = make_topology(3, balancers=3)
     amqp = f"listen amqp\n bind {amqp_bind}:5672\n server a rmq1:5672\n"
     web = f"listen web\n bind {web_bind}:80\n server b web1:80\n"
-    instances = format_instance(MAIN, 1) + format_instance(SECOND, 1, check=check)
+    instances = 'vrrp_script second {\n script "killall -0 haproxy"\n}\n'
+    instances += format_instance(MAIN, 1) + format_instance(SECOND, 1, check=check)
     for member in stage.stack.topology.members:
         stage.stack.config_files[member.service] = [file("haproxy.cfg", amqp + web), file("keepalived.conf", instances)]
 

@@ -7,12 +7,15 @@ import contextlib
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.text_layout import get_width
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.report.allure import ENVIRONMENT_FILE, RESULTS_FOLDER
+from pytest_rmqha.report.allure_verdict import has_results_of, write_verdict
 from pytest_rmqha.report.ci.annotations import FORMATS, Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.document import build_document
@@ -23,6 +26,7 @@ from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import Matrix, matrix
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
+from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import manifest
 from pytest_rmqha.results.runs.folder import MANIFEST, find_run_folder
 from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest, read_unaltered
@@ -64,6 +68,12 @@ def _add_merge(commands: argparse._SubParsersAction[argparse.ArgumentParser]) ->
     )
     parser.add_argument("runs", nargs="+", metavar="RUN", help=RUN_HELP)
     parser.add_argument("--into", required=True, metavar="DIR", type=Path, help="a new or empty folder for the result")
+    parser.add_argument(
+        "--alluredir",
+        metavar="DIR",
+        type=Path,
+        help=f"Allure results that get the merged verdict (default: the runs' own, in {RESULTS_FOLDER} beside them)",
+    )
     _add_reports_option(parser)
     parser.set_defaults(run=run_merge)
 
@@ -166,10 +176,7 @@ def print_schema(_: argparse.Namespace) -> int:
 
 
 def run_merge(arguments: argparse.Namespace) -> int:
-    """Write the merged manifest with its checksums and print the verdict.
-
-    Allure takes several result folders itself.
-    """
+    """Write the merged manifest with its checksums and print the verdict."""
     into: Path = arguments.into
     if into.is_file() or (into / MANIFEST).exists():
         raise UserInputError(f"{ASKED_BY} --into", str(into), "a new or empty folder", "name another one")
@@ -178,9 +185,29 @@ def run_merge(arguments: argparse.Namespace) -> int:
     with _keep_private(bool(merged.cluster), [into, into / DOCUMENT, into / manifest.SUMS]):
         manifest.write(into, manifest.serialise(merged))
         page.write(merged, into)
-    print(f"merged: {format_count(len(merged.merged), 'run')}")
+        print(f"merged: {format_count(len(merged.merged), 'run')}")
+        allure_folders = [arguments.alluredir] if arguments.alluredir else _find_allure_results(merged, folders)
+        for results in allure_folders:
+            _update_allure_results(results, merged, into)
     print("\n".join(format_summary(merged, into / DOCUMENT, get_width())))
     return SAFE if merged.exit_status == 0 else get_exit_code(merged)
+
+
+def _find_allure_results(merged: Manifest, run_folders: Sequence[Path]) -> list[Path]:
+    """Return the results that lie beside the merged runs, unless another run has written there since."""
+    candidates = dict.fromkeys(folder.resolve().parent / RESULTS_FOLDER for folder in run_folders)
+    return [results for results in candidates if has_results_of(results, merged)]
+
+
+def _update_allure_results(results: Path, merged: Manifest, merged_folder: Path) -> None:
+    """Write the merged verdict. A failure is only reported, because the exit code is that of the verdict."""
+    try:
+        write_verdict(results, merged, merged_folder)
+    except OSError as error:
+        problem = f"the verdict could not be written to {results} ({error.strerror})"
+        print(f"{ASKED_BY}: {problem}; name a writable copy of the results with --alluredir", file=sys.stderr)
+    else:
+        print(f"Allure results with the merged verdict: {results}")
 
 
 def run_verdict(arguments: argparse.Namespace) -> int:
@@ -276,7 +303,7 @@ def run_allure(arguments: argparse.Namespace) -> int:
 
     The exit code reports whether it was built, not the result of the run.
     """
-    results: Path = (arguments.results or arguments.reports / "allure-results").resolve()
+    results: Path = (arguments.results or arguments.reports / RESULTS_FOLDER).resolve()
     into: Path = (arguments.into or results.parent / "allure-report").resolve()
     if not any(results.glob("*-result.json")):
         remedy = "run rmqha verify, or pytest with --alluredir=DIR, first"
@@ -321,7 +348,7 @@ def _are_private(results: Path) -> bool:
 
     If that run never reached them, only the files' mode says so.
     """
-    environment = results / "environment.properties"
+    environment = results / ENVIRONMENT_FILE
     if environment.is_file() and b"tested=the servers" in environment.read_bytes():
         return True
     return any(file.stat().st_mode & GROUP_AND_OTHERS == 0 for file in results.glob("*-result.json"))

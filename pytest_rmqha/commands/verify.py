@@ -308,5 +308,23 @@ def command_line(words: Sequence[str], settings: Settings, *, reports: bool) -> 
     if reports:
         arguments.append(f"--junitxml={settings.reports / 'junit.xml'}")
         if not any(word.startswith("--alluredir") for word in words):  # never clean a user-supplied folder
-            arguments += [f"--alluredir={settings.reports / 'allure-results'}", "--clean-alluredir"]
+            arguments += _list_allure_options(settings)
     return [*arguments, "-p", PLUGIN, *words]
+
+
+def _list_allure_options(settings: Settings) -> list[str]:
+    """Return the options that replace the previous results, unless they are those of the run to resume."""
+    # These are slow to import, and not needed for a plan or the help.
+    from pytest_rmqha.report.allure import RESULTS_FOLDER
+    from pytest_rmqha.report.allure_verdict import has_results_of
+    from pytest_rmqha.results.runs.resume import read_earlier
+
+    results = settings.reports / RESULTS_FOLDER
+    option = f"--alluredir={results}"
+    try:
+        earlier = read_earlier(settings)
+    except UserInputError:  # the session reports it, and a mistyped name must not cost the results
+        return [option]
+    if earlier is not None and has_results_of(results, earlier):
+        return [option]
+    return [option, "--clean-alluredir"]

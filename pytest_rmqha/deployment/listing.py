@@ -32,8 +32,8 @@ _MANIFEST_FORMAT = re.compile(r'"format":\s*\d')
 """Matches ``"format": 1``, which tells a run's manifest from that of an application."""
 _RUN_NAME = re.compile(r"\d{8}-\d{6}-[0-9a-f]{4}")
 """Matches ``20250131-120000-3fa9``. A run that was killed has no manifest, and is known by its name."""
-_ALLURE_RESULT = re.compile(r"[0-9a-f-]{36}-result\.json")
-"""Matches ``UUID-result.json``, the file that Allure writes for each test."""
+_ALLURE_RESULT = re.compile(r"(?:[0-9a-f-]{36}|rmqha-verdict)-result\.json")
+"""Matches ``UUID-result.json``, the file that Allure writes for each test, and the file of the verdict."""
 
 
 @dataclass

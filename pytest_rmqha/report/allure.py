@@ -9,6 +9,7 @@ import contextlib
 import json
 import re
 import threading
+import uuid
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -21,6 +22,13 @@ from allure_commons.model2 import StatusDetails
 from pytest_rmqha.base.masking.known import mask_file, mask_within
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed
 
+RESULTS_FOLDER = "allure-results"
+"""Where the ``rmqha`` commands put the results, within the reports folder."""
+CATEGORIES_FILE = "categories.json"
+ENVIRONMENT_FILE = "environment.properties"
+END_OF_VERDICT = "# The rows above are replaced with each verdict.\n"
+VERDICT_PREFIX = "Verdict: "
+"""Begins the title and the message of the result that stands for the whole run."""
 EPICS = {"promise": "Tests of promises", "demonstration": "Demonstrations of unsafe settings and client behaviour"}
 ALLURE_MODULES = "allure_commons."
 MEDIA_TYPES = {
@@ -38,6 +46,8 @@ UNSAFE_IN_FILE_NAME = re.compile(r"[^A-Za-z0-9_.-]+")
 """Matches the brackets in ``kill[leader]``."""
 ERROR_MESSAGE = r"^(?:\w+\.)*(?:{class_names})\b[\s\S]*"
 """Matches ``pytest_rmqha.errors.ToolFailed: no answer``, given the class name ``ToolFailed``."""
+VERDICT_MESSAGE = rf"^{VERDICT_PREFIX}[\s\S]*"
+"""Matches ``Verdict: INCOMPLETE. No promise has failed``."""
 
 
 class SecretFilter:
@@ -176,6 +186,7 @@ def categories() -> list[dict[str, Any]]:
         _build_category("Infrastructure: the stack or a tool was unavailable", StackNotUp, ToolFailed),
         _build_category("Harness: undecided for lack of evidence", NoVerdict),
         _build_category("Harness: the test could not be carried out", HarnessError),
+        {"name": "Run: undecided or incomplete", "matchedStatuses": ["broken"], "messageRegex": VERDICT_MESSAGE},
         {"name": "Harness: an unexpected error", "matchedStatuses": ["broken"]},
     ]
 
@@ -183,20 +194,36 @@ def categories() -> list[dict[str, Any]]:
 def write_categories(folder: str | None) -> None:
     """Write ``categories.json``. Call this before anything can fail."""
     if folder:
-        _write(folder, "categories.json", json.dumps(categories(), indent=2) + "\n")
+        write_file(folder, CATEGORIES_FILE, json.dumps(categories(), indent=2) + "\n")
 
 
 def write_environment(folder: str | None, facts: Mapping[str, object]) -> None:
     if folder:
-        lines = (f"{_format_key(name)}={_format_value(fact)}\n" for name, fact in facts.items())
-        _write(folder, "environment.properties", "".join(lines))
+        write_file(folder, ENVIRONMENT_FILE, _format_properties(facts))
+
+
+def write_verdict_rows(folder: Path, rows: Mapping[str, object]) -> None:
+    """Replace the rows of the verdict, with which the environment begins, and keep its other rows."""
+    file = folder / ENVIRONMENT_FILE
+    text = file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
+    _, _, other_rows = text.rpartition(END_OF_VERDICT)
+    write_file(folder, ENVIRONMENT_FILE, _format_properties(rows) + END_OF_VERDICT + other_rows)
 
 
 def write_performance(folder: str | None, name: str, rows: Sequence[Mapping[str, object]]) -> None:
     """Write the metrics of one experiment. Allure 3 reads every ``*-perf.json``."""
     if folder and rows:
         stem = UNSAFE_IN_FILE_NAME.sub("-", name)
-        _write(folder, f"{stem}-perf.json", json.dumps(list(rows), indent=2) + "\n")
+        write_file(folder, f"{stem}-perf.json", json.dumps(list(rows), indent=2) + "\n")
+
+
+def write_file(folder: str | Path, name: str, text: str) -> None:
+    """Replace a file of the results atomically, so that neither a killed run nor another worker leaves half of it."""
+    directory = Path(folder)
+    directory.mkdir(parents=True, exist_ok=True)
+    part = directory / f"{uuid.uuid4()}.part"
+    part.write_text(text, encoding="utf-8", errors="backslashreplace")
+    part.replace(directory / name)
 
 
 def replay(fault_titles: Sequence[str], experiment: str) -> None:
@@ -239,6 +266,10 @@ def _collect_class_names(errors: Sequence[type[Exception]]) -> set[str]:
     return names
 
 
+def _format_properties(facts: Mapping[str, object]) -> str:
+    return "".join(f"{_format_key(name)}={_format_value(fact)}\n" for name, fact in facts.items())
+
+
 def _format_key(name: str) -> str:
     """Replace the characters that end a key in a properties file."""
     return "_".join(str(name).replace("=", " ").replace(":", " ").split())
@@ -246,9 +277,3 @@ def _format_key(name: str) -> str:
 
 def _format_value(fact: object) -> str:
     return " ".join(str(fact).replace("\\", "\\\\").split())
-
-
-def _write(folder: str, name: str, text: str) -> None:
-    directory = Path(folder)
-    directory.mkdir(parents=True, exist_ok=True)
-    (directory / name).write_text(text, encoding="utf-8")

@@ -1,4 +1,4 @@
-"""Ends a session: sets its exit status, and writes the manifest and the sign-off document."""
+"""Ends a session: sets its exit status, and writes the manifest, the sign-off document and Allure's verdict."""
 
 from __future__ import annotations
 
@@ -82,6 +82,7 @@ def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
         config.stash[MANIFEST] = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
     _write_manifest(session)
     _write_document(config, run.folder)
+    _write_allure_verdict(config, run.folder)
 
 
 def _write_manifest(session: pytest.Session) -> None:
@@ -125,7 +126,20 @@ def _write_document(config: pytest.Config, folder: Path) -> None:
     try:
         page.write(read_manifest(folder, asked_by="the sign-off document"), folder)
     except Exception as error:
-        if reporter := config.pluginmanager.get_plugin("terminalreporter"):
-            problem = f"{type(error).__name__}: {error}"
-            command = shlex.join(["rmqha", "report", "verdict", str(folder)])
-            reporter.write_line(f"\nrmqha: no sign-off document: {problem}; try {command}", yellow=True)
+        command = shlex.join(["rmqha", "report", "verdict", str(folder)])
+        _warn(config, f"no sign-off document: {type(error).__name__}: {error}; try {command}")
+
+
+def _write_allure_verdict(config: pytest.Config, folder: Path) -> None:
+    """Replace the verdict so far with the final one. A failure to do so is only reported."""
+    if not config.getoption("allure_report_dir", None):
+        return
+    try:
+        recorder.write_allure_verdict(config, read_manifest(folder, asked_by="the Allure results"))
+    except Exception as error:
+        _warn(config, f"the Allure results lack the final verdict: {type(error).__name__}: {error}")
+
+
+def _warn(config: pytest.Config, text: str) -> None:
+    if reporter := config.pluginmanager.get_plugin("terminalreporter"):
+        reporter.write_line(f"\nrmqha: {text}", yellow=True)

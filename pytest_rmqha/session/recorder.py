@@ -14,6 +14,7 @@ from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict, get_further_errors
+from pytest_rmqha.report.allure_verdict import write_verdict
 from pytest_rmqha.report.upgrade import list_step_properties
 from pytest_rmqha.results.former_names import find_former_nodeid
 from pytest_rmqha.results.model import (
@@ -286,10 +287,22 @@ def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: 
 
 
 def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: int | None = None) -> None:
-    """Write the manifest so far. A write error is ignored here and reported at the end of the session."""
+    """Write the manifest and Allure's verdict so far, which are what a killed run leaves.
+
+    An error in writing either is ignored here and reported at the end of the session.
+    """
+    progress = build_manifest(config, selected, exit_status)
     with contextlib.suppress(OSError):
-        data = manifest.serialise(build_manifest(config, selected, exit_status))
-        manifest.write_running(config.stash[RUN].folder, data)
+        manifest.write_running(config.stash[RUN].folder, manifest.serialise(progress))
+    with contextlib.suppress(Exception):
+        write_allure_verdict(config, progress)
+
+
+def write_allure_verdict(config: pytest.Config, run_manifest: Manifest) -> None:
+    """Write the verdict into ``--alluredir``, if that is set. A worker knows only its part of the run."""
+    results = config.getoption("allure_report_dir", None)
+    if results and not hasattr(config, "workerinput"):
+        write_verdict(config.invocation_params.dir / results, run_manifest, config.stash[RUN].folder)
 
 
 def classify(error: BaseException | None) -> str:

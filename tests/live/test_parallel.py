@@ -17,6 +17,7 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import read_evidence, read_manifest
 from tests.support import sshd
+from tests.support.allure_results import read_test_results
 
 EXPERIMENTS = {
     "N2": "test_stopping_the_leader_hands_its_queues_over_without_loss",
@@ -77,7 +78,7 @@ def test_results_of_two_workers_are_merged_into_one_run(tmp_path: Path, workers:
     assert set(manifest.outages) == set(EXPERIMENTS.values())
     assert {path.stem for path in folder.glob("scenarios/*.svg")} == set(EXPERIMENTS.values())
     assert len(list(folder.glob("workers/*/timeline.jsonl"))) == 2
-    assert len(list(tmp_path.glob("reports/allure-results/*-result.json"))) == 2
+    assert len(read_test_results(tmp_path / "reports/allure-results")) == 2
     assert (tmp_path / "reports/allure-results/environment.properties").is_file()
     assert list_stacks(manifest.run) == []
 

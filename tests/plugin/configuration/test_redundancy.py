@@ -15,6 +15,7 @@ from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.results.runs.manifest import read_manifest
+from tests.support.allure_results import read_test_results
 from tests.support.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 AUTOHEAL = "cluster_partition_handling = autoheal\n"
@@ -152,13 +153,13 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
 
     [folder] = (tmp_path / "reports").glob("*/")
     [record] = read_manifest(folder, asked_by="test").scenarios
-    [allure] = (tmp_path / "allure").glob("*-result.json")
+    [allure] = read_test_results(tmp_path / "allure")
     reason = "the deployment has only one broker, whose loss stops every client"
     assert result.code == 1
     assert f"\nNOT SAFE: 1 promise failed (G14): {reason}. Tested: the deployment {deployment}. The" in result.out
     assert f"  1. {REMEDY}.\n     affects G14\n" in result.out
     assert REMEDY in junit.read_text()
-    assert (record.ids, record.outcome, json.loads(allure.read_text())["status"]) == (("G14",), "failed", "failed")
+    assert (record.ids, record.outcome, allure["status"]) == (("G14",), "failed", "failed")
     assert "<failure" in junit.read_text()
     assert reason in (folder / "verdict.html").read_text()
 

@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.results.runs.manifest import SCHEMA
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from tests.plugin.conftest import Session
+from tests.support.allure_results import read_test_results
 from tests.support.manifests import validate
 
 SCENARIOS = """
@@ -99,7 +100,7 @@ def test_three(): raise KeyboardInterrupt
 """
     session(scenarios, "--alluredir=out")
 
-    results = [json.loads(file.read_text()) for file in (pytester.path / "out").glob("*-result.json")]
+    results = read_test_results(pytester.path / "out")
     statuses = {"N1": "passed", "N2": "broken", "N5": "skipped"}
     assert {entry["name"]: entry["status"] for entry in results} == {
         f"{name}: {CATALOGUE[name].title}": status for name, status in statuses.items()

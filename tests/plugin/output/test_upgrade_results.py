@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.plugin.conftest import CONFTEST
+from tests.support.allure_results import read_test_results
 from tests.support.manifests import validate
 from tests.support.session_scenarios import WITHOUT_ENGINE
 
@@ -45,7 +46,7 @@ def test_each_step_has_its_own_result(session, pytester, options):
     assert properties["rmq.upgrade.outage.seconds"] == "1.5"
     assert "a.conf:2" in properties["rmq.upgrade.changes_behaviour"]
 
-    results = [json.loads(file.read_text()) for file in pytester.path.glob("allure/*-result.json")]
+    results = read_test_results(pytester.path / "allure")
     assert sorted(test["name"] for test in results) == ["R9: step 1 of 2: t1", "R9: step 2 of 2: t2"]
     assert len({test["historyId"] for test in results}) == 2
     pages = [results[0]["descriptionHtml"], manifest.with_name("verdict.html").read_text()]

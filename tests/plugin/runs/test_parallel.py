@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
 from collections.abc import Iterator
@@ -14,6 +13,7 @@ from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import read_evidence, read_manifest
 from tests.plugin.conftest import CONFTEST, HEAD, REQUIRE_NO_PROMISES, Session, in_session
 from tests.support import sshd
+from tests.support.allure_results import read_test_results, read_verdict
 from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 
 BODY = """
@@ -94,8 +94,9 @@ def check_complete_run() -> None:
     assert log.startswith("login with") and "2f9c41d7" not in log
     assert (folder / "verdict.html").is_file()
     assert read_evidence(folder).files >= 5 and not read_evidence(folder).altered
-    results = [json.loads(file.read_text()) for file in Path("allure").glob("*-result.json")]
+    results = read_test_results(Path("allure"))
     assert len({entry["historyId"] for entry in results if "test_plain" not in entry["fullName"]}) == 4
+    assert read_verdict(Path("allure"))["name"] == "Verdict: SAFE"
 
 
 def test_results_of_workers_are_merged_and_a_spare_worker_stays_idle(session: Session) -> None:

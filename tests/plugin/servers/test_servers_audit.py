@@ -9,6 +9,7 @@ from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
+from tests.support.allure_results import read_environment
 
 BODY = """
 from pytest_rmqha.results.model import ServerChange, ServerDifference, ServerHost, ServersReport
@@ -41,8 +42,9 @@ def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word
     [stored] = Path("reports").glob("*/manifest.json")
     assert result.ret == json.loads(stored.read_text())["exit_status"] == status
     result.stdout.fnmatch_lines([f"{word}: *{audit}*the servers of the cluster orders*"])
-    environment = dict(line.split("=", 1) for line in Path("allure/environment.properties").read_text().splitlines())
-    assert environment.keys() == {"tested", "final_audit", "host_mq1"}
+    environment = read_environment(Path("allure"))
+    assert environment["verdict"] == word
+    assert environment.keys() >= {"tested", "final_audit", "host_mq1"}
     assert audit in environment["final_audit"]
     containers = [json.loads(path.read_text()) for path in Path("allure").glob("*-container.json")]
     [attached] = [

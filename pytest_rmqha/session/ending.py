@@ -82,7 +82,7 @@ def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
         config.stash[MANIFEST] = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
     _write_manifest(session)
     _write_document(config, run.folder)
-    _write_allure_verdict(config, run.folder)
+    _write_allure_verdict(config)
 
 
 def _write_manifest(session: pytest.Session) -> None:
@@ -130,12 +130,10 @@ def _write_document(config: pytest.Config, folder: Path) -> None:
         _warn(config, f"no sign-off document: {type(error).__name__}: {error}; try {command}")
 
 
-def _write_allure_verdict(config: pytest.Config, folder: Path) -> None:
+def _write_allure_verdict(config: pytest.Config) -> None:
     """Replace the verdict so far with the final one. A failure to do so is only reported."""
-    if not config.getoption("allure_report_dir", None):
-        return
     try:
-        recorder.write_allure_verdict(config, read_manifest(folder, asked_by="the Allure results"))
+        recorder.write_allure_verdict(config)
     except Exception as error:
         _warn(config, f"the Allure results lack the final verdict: {type(error).__name__}: {error}")
 

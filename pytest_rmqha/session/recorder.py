@@ -291,18 +291,20 @@ def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: 
 
     An error in writing either is ignored here and reported at the end of the session.
     """
-    progress = build_manifest(config, selected, exit_status)
     with contextlib.suppress(OSError):
-        manifest.write_running(config.stash[RUN].folder, manifest.serialise(progress))
+        data = manifest.serialise(build_manifest(config, selected, exit_status))
+        manifest.write_running(config.stash[RUN].folder, data)
     with contextlib.suppress(Exception):
-        write_allure_verdict(config, progress)
+        write_allure_verdict(config)
 
 
-def write_allure_verdict(config: pytest.Config, run_manifest: Manifest) -> None:
+def write_allure_verdict(config: pytest.Config) -> None:
     """Write the verdict into ``--alluredir``, if that is set. A worker knows only its part of the run."""
     results = config.getoption("allure_report_dir", None)
     if results and not hasattr(config, "workerinput"):
-        write_verdict(config.invocation_params.dir / results, run_manifest, config.stash[RUN].folder)
+        folder = config.stash[RUN].folder
+        stored = manifest.read_manifest(folder, asked_by="--alluredir")  # only the stored manifest is masked
+        write_verdict(config.invocation_params.dir / results, stored, folder)
 
 
 def classify(error: BaseException | None) -> str:

@@ -177,9 +177,8 @@ def distinguish(stack: str) -> None:
 def categories() -> list[dict[str, Any]]:
     """Return the categories of unsuccessful tests. The first match applies.
 
-    Allure 2 reads them directly and Allure 3 through ``commands/allurerc.mjs``, so the expressions must work without
-    flags both in Java (full match) and in JavaScript (search). They are anchored, so that an error mentioned later in a
-    message does not match.
+    Allure 2 and 3 read them, so the expressions must work without flags both in Java (full match) and in JavaScript
+    (search). They are anchored, so that an error mentioned later in a message does not match.
     """
     return [
         {"name": "Product: the stack under test is not safe", "matchedStatuses": ["failed"]},
@@ -198,15 +197,15 @@ def write_categories(folder: str | None) -> None:
 
 
 def write_environment(folder: str | None, facts: Mapping[str, object]) -> None:
+    """Replace the rows that follow those of the verdict."""
     if folder:
-        write_file(folder, ENVIRONMENT_FILE, _format_properties(facts))
+        verdict_rows, separator, _ = _read_environment(Path(folder)).rpartition(END_OF_VERDICT)
+        write_file(folder, ENVIRONMENT_FILE, verdict_rows + separator + _format_properties(facts))
 
 
 def write_verdict_rows(folder: Path, rows: Mapping[str, object]) -> None:
     """Replace the rows of the verdict, with which the environment begins, and keep its other rows."""
-    file = folder / ENVIRONMENT_FILE
-    text = file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
-    _, _, other_rows = text.rpartition(END_OF_VERDICT)
+    _, _, other_rows = _read_environment(folder).rpartition(END_OF_VERDICT)
     write_file(folder, ENVIRONMENT_FILE, _format_properties(rows) + END_OF_VERDICT + other_rows)
 
 
@@ -264,6 +263,11 @@ def _collect_class_names(errors: Sequence[type[Exception]]) -> set[str]:
         names.add(error.__name__)
         names |= _collect_class_names(error.__subclasses__())
     return names
+
+
+def _read_environment(folder: Path) -> str:
+    file = folder / ENVIRONMENT_FILE
+    return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
 
 
 def _format_properties(facts: Mapping[str, object]) -> str:

@@ -30,8 +30,6 @@ RESULT_FILE = f"{IDENTITY}-result.json"
 GLOBALS_FILE = f"{IDENTITY}-globals.json"
 DOCUMENT_FILE = f"{IDENTITY}-attachment.html"
 RUN_LABEL = "run"
-MAX_ROWS = 12
-"""The entries of one list that the environment shows. The verdict's own page has all of them."""
 STATUSES = {
     RunVerdict.SAFE: "passed",
     RunVerdict.CONDITIONS: "passed",
@@ -132,6 +130,6 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
 def _build_list_rows(cover_list: CoverList) -> dict[str, str]:
     """Return a row for each entry, with a name such as "known risks 1/3"."""
     rows = {}
-    for number, text in enumerate(cover_list.texts[:MAX_ROWS], start=1):
+    for number, text in enumerate(cover_list.texts, start=1):
         rows[f"{cover_list.label.lower()} {number}/{len(cover_list.texts)}"] = text
     return rows

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.report import allure
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import CONFTEST, HEAD, REQUIRE_NO_PROMISES, Session
 from tests.support.allure_results import read_environment, read_test_results, read_verdict
@@ -100,8 +101,8 @@ def test_stack_that_does_not_start_is_undecided(session):
 )
 def test_killed_run_leaves_nothing_of_the_previous_verdict(session, monkeypatch, endings, word, status):
     session(SCENARIOS_WITH_ENDINGS, ALLUREDIR)
-    with (RESULTS / "environment.properties").open("a") as environment:
-        environment.write("rabbitmq=3.8\n")
+    allure.write_environment(str(RESULTS), {"rabbitmq": "3.8"})
+    check_verdict("SAFE", "passed")
     monkeypatch.setenv("ENDS", endings)
 
     session(SCENARIOS_WITH_ENDINGS, ALLUREDIR)

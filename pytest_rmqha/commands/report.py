@@ -40,11 +40,8 @@ RUN_HELP = "a run's name in the reports folder, or its folder"
 REPORTS_HELP = "folder in which run names are looked up (default: reports)"
 ALLURE = "allure@3.18.0"
 NODE = "node@22"  # Allure's quality gate crashes on Node 20
-ALLURE_SCRIPT = (
-    'allure generate "$RMQHA_RESULTS" --config "$RMQHA_SCRIPTS/allurerc.mjs" --output "$RMQHA_OUT"'
-    ' && node "$RMQHA_SCRIPTS/unfold.mjs" "$RMQHA_OUT/index.html"'
-)
-"""Builds the report and post-processes its page. The paths come in variables, so that none needs quoting."""
+ALLURE_SCRIPT = 'allure generate "$RMQHA_RESULTS" --config "$RMQHA_SCRIPTS/allurerc.mjs" --output "$RMQHA_OUT"'
+"""Builds the report. The paths come in variables, so that none needs quoting."""
 ALLURE_TIMEOUT = 300
 GROUP_AND_OTHERS = 0o077
 
@@ -329,6 +326,7 @@ def _generate_allure(results: Path, into: Path) -> bool:
     """Run Allure through npx, and return whether it has built the report in time."""
     history = into.parent / "allure-history.jsonl"
     variables = {
+        "ALLURE_NO_ANALYTICS": "true",
         "RMQHA_RESULTS": str(results),
         "RMQHA_OUT": str(into),
         "RMQHA_HISTORY": str(history),

@@ -22,7 +22,7 @@ def npx(tmp_path, monkeypatch):
 
 
 def test_pinned_versions_write_beside_the_results(npx, tmp_path):
-    npx(f'test -f "$RMQHA_SCRIPTS/allurerc.mjs" -a -f "$RMQHA_SCRIPTS/unfold.mjs" || exit 1; {BUILDS}')
+    npx(f'test -f "$RMQHA_SCRIPTS/allurerc.mjs" -a "$ALLURE_NO_ANALYTICS" = true || exit 1; {BUILDS}')
 
     assert [cli.main(["report", "allure"]) for _ in range(2)] == [0, 0]
     assert "-p node@22 -p allure@3.18.0" in (tmp_path / "called").read_text()

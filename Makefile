@@ -18,7 +18,7 @@ CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py test_markdow
 FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options rules scenarios public claims report images apps engine environment sshd shellcheck clean
-.PHONY: check docs fast test-images test-contract test-servers test-sabotage
+.PHONY: check docs fast browser test-browser test-images test-contract test-servers test-sabotage
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -34,6 +34,9 @@ sshd:  ## install the OpenSSH server for the tests of remote workers (as root on
 
 shellcheck:  ## install ShellCheck for the tests of upgrade.sh (as root on Debian)
 	@scripts/shellcheck.sh
+
+browser:  ## install Chromium and npm for the tests that open the reports (as root on Debian)
+	@scripts/browser.sh
 
 images: engine environment  ## pull or build the images of the default release series (RMQ_VERSION, RMQ_REGISTRY)
 	@.venv/bin/rmqha images build
@@ -60,11 +63,14 @@ check:  ## run ruff, mypy and the fast tests (needs no engine)
 
 # The set-up steps take turns because each may run apt-get. The sabotage tests run alone, because brokers that compete
 # for the cores miss their time limits.
-test:  ## build the manual, and run ruff, mypy, the unit, plugin, contract, server and sabotage tests, the installed wheel, and a sample of the audit
-	@scripts/steps.sh $(SETUP) "unit lint docs test-images" "test-contract test-servers" test-sabotage
+test:  ## build the manual, and run ruff, mypy, the unit, plugin, browser, contract, server and sabotage tests, the installed wheel, and a sample of the audit
+	@scripts/steps.sh $(SETUP) "unit lint docs test-images test-browser" "test-contract test-servers" test-sabotage
 
 test-images: images
 	$(PY) -m tests.servers.build_image
+
+test-browser:
+	$(PYTEST) tests/browser -q
 
 test-contract:
 	$(PYTEST) tests/contract -q

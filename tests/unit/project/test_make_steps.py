@@ -38,9 +38,10 @@ def test_each_command_runs_once_and_containers_come_last(tmp_path: Path) -> None
     calls = (tmp_path / "calls").read_text().splitlines()
     assert code == 0
     assert len(calls) == len(set(calls))
-    assert set(steps[:8]) == {"engine", "environment", "sshd", "shellcheck", "unit", "lint", "docs", "test-images"}
-    assert set(steps[8:10]) == {"test-contract", "test-servers"}
-    assert steps[10:] == ["test-sabotage", "total"]
+    assert set(steps[:4]) == {"engine", "environment", "sshd", "shellcheck"}
+    assert set(steps[4:9]) == {"unit", "lint", "docs", "test-images", "test-browser"}
+    assert set(steps[9:11]) == {"test-contract", "test-servers"}
+    assert steps[11:] == ["test-sabotage", "total"]
 
 
 @pytest.mark.parametrize(("argument", "step"), [("check", "lint"), ("tests/contract", "test-contract")])

@@ -300,7 +300,8 @@ def test_traffic_after_a_restart_has_reset_the_counter_is_noticed(site):
 
 
 def test_shipped_faults_declare_their_kinds():
-    cluster, member, links, vip = (MagicMock() for _ in range(4))
+    cluster, member, links = (MagicMock() for _ in range(3))
+    vip = Vip("198.18.0.9", ())
     cluster.nodes = (member,)
     manager = Mock(describe_unit=lambda *_: UnitDescription("unit", "running", 7), read_boot=lambda _: ("boot", True))
     faults = {

@@ -26,6 +26,7 @@ from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.faults.vip import haproxy_killed
+from pytest_rmqha.stack.vip import Vip
 from tests.support.fake_servers import BROKERS, FakeConnection
 from tests.support.fake_site import OTHER_VIP, make_queue
 
@@ -352,7 +353,7 @@ def test_heal_and_timer_start_every_unit_that_has_stopped(site):
 
 def test_timer_is_disarmed_although_something_else_has_restarted_haproxy(site):
     services = make_services(site)
-    fault = haproxy_killed(ServerBalancer("edge1", "edge1", OTHER_VIP, services, None, None), None)
+    fault = haproxy_killed(ServerBalancer("edge1", "edge1", OTHER_VIP, services, None, None), Vip(OTHER_VIP, ()))
 
     fault.inject()
     assert services.servers["edge1"].ssh.timers

@@ -86,7 +86,7 @@ def test_line_is_split_into_words(line: str, words: list[str]) -> None:
 def list_backups(cfg):
     names = []
     for section in read_sections(cfg):
-        names += [server.name for server in section.servers if server.is_backup]
+        names += [server.words[1] for server in section.servers if server.is_backup]
     return names
 
 

@@ -62,7 +62,7 @@ def test_splitting_haproxy_cfg_into_two_files_changes_nothing(data: st.DataObjec
     (text,) = join_haproxy_configs(files)
     assert listens(files).ports == {5672, 8404}
     (amqp,) = [section for section in read_sections(text) if section.servers]
-    assert [server.name for server in amqp.servers if server.is_backup] == ["a"]
+    assert [server.words[1] for server in amqp.servers if server.is_backup] == ["a"]
     assert [(side, seconds) for _, side, seconds in find_idle_timeouts(text)] == [("client", 5), ("server", 10800)]
 
 

@@ -19,6 +19,7 @@ from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.certificates import read_chain
 from pytest_rmqha.checkers.verdict import Outcome, recording
+from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
@@ -59,6 +60,7 @@ class Simulation:
         page = {"in_service": self._states, "servers_of": lambda node: {node.service}}
         self.balancers = tuple(Member(service=f"lb{n}", address=f"198.18.0.1{n}", **page) for n in (1, 2))
         self.vip = SimpleNamespace(address=VIP, holders=lambda: self.balancers[:1])
+        self.configuration = SimpleNamespace(site=SiteSettings())
         self.config_files = {name: [] for name in BROKERS}
         for name, text in (("lb1", first), ("lb2", second or first)):
             self.config_files[name] = [make_file(f"{name}/haproxy.cfg", text.encode(), "/etc/haproxy/haproxy.cfg")]

@@ -14,6 +14,7 @@ from pytest_rmqha.base import dialling
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.workload.workload import Access
@@ -65,6 +66,7 @@ class Simulation:
         self.services = DEFAULT_SERVICES if proxy else replace(DEFAULT_SERVICES, amqp_at_vip=None)
 
         file_name = "haproxy.cfg" if program == "haproxy" else "nginx.conf"
+        self.configuration = SimpleNamespace(site=SiteSettings())
         self.config_files = {name: [] for name in ADDRESSES}
         self.config_files |= {"lb1": [make_file(file_name, proxy)], "lb2": [make_file(file_name, standby or proxy)]}
         self.topology = Topology(

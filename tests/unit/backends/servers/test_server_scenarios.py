@@ -20,6 +20,7 @@ from pytest_rmqha.model.expectations.problems import Problem
 from pytest_rmqha.model.protocols import UnitDescription
 from pytest_rmqha.model.queues.plan import Inventory
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.stack.vip import Vip
 from tests.mutation.scenarios import SUITES
 
 SOON = seconds(0.05)
@@ -91,8 +92,8 @@ def test_rebooted_balancer_must_not_be_a_second_holder(suite, stage, monkeypatch
 
 @pytest.mark.parametrize("holders", [(), ("edge1",), ("edge1", "edge2"), ("edge2",)])
 def test_successor_must_be_the_only_holder(suite, stage, monkeypatch, holders):
-    monkeypatch.setattr(suite, "with_grace", lambda limit: limit)
-    stage.vip.holders = lambda: holders
+    monkeypatch.setattr(Vip, "holders", lambda _vip: holders)
+    stage.vip = Vip("198.18.0.9", ())
     successor, duration = suite.await_successor(stage, "edge1", SOON)
     assert (successor, math.isfinite(duration)) == (("edge2", True) if holders == ("edge2",) else (None, False))
 

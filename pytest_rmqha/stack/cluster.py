@@ -171,14 +171,23 @@ class Cluster:
         return self.settled_messages(queue, via) if queue in existing else None
 
     def await_written(self, queue: str, vhost: str = "") -> None:
-        """Wait until every broker has its metadata on disk, and the quorum queue's name in Ra's ``names.dets``.
+        """Wait until every broker has its metadata on disk, and each member of the quorum queue its name in Ra.
 
         A member that is killed earlier restarts empty (docs/known-behaviour.md).
         """
-        ra_name = format_ra_name(vhost or self.vhost, queue)
+        vhost = vhost or self.vhost
+        ra_name = format_ra_name(vhost, queue)
+        members = self._await(
+            lambda: Replicas.of(self.any_answering().api.queue(vhost, queue)).members,
+            bool,
+            what=f"the members of {queue}",
+            within=seconds(15),
+        )
 
         def await_on(node: Node) -> None:
             node.flush_metadata()
+            if node.name not in members:
+                return
             folder = _read_ra_folder(node)
             await_match(
                 lambda: node.try_run("sh", "-c", FIND_RA_NAME, "sh", ra_name, folder).code,

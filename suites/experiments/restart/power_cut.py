@@ -188,10 +188,10 @@ def _find_idle_queues(targets: Mapping[str, Target], samples: Sequence[CounterSa
 def _flush_declarations_to_disk(stage: Stage, targets: Sequence[Target]) -> None:
     """Imitate a cluster that has run for some time: only the load is still cached when the power fails."""
     quorum = [target.queue for target in targets if target.queue.type == "quorum"]
-    if quorum:
-        stage.cluster.await_written(quorum[-1].name, quorum[-1].vhost)
-    else:
-        stage.cluster.at_once(lambda node: node.flush_metadata())
+    last_by_members = {queue.replicas.members: queue for queue in quorum}  # a broker writes its names in order
+    for queue in last_by_members.values():
+        stage.cluster.await_written(queue.name, queue.vhost)
+    stage.cluster.at_once(lambda node: node.flush_metadata())
     stage.cluster.nodes[0].get_disks().sync()
 
 

@@ -255,6 +255,23 @@ def test_clients_are_listed_by_a_node_that_is_not_excluded(world: World) -> None
 # what is written
 
 
+def test_quorum_queue_is_awaited_only_on_the_disks_of_its_members(world, monkeypatch):
+    world.has_queue("q", type="quorum", leader=A, members=[A, B], online=[A, B])
+    monkeypatch.setattr(type(world.nodes[0]), "evaluate", lambda *_: "ok")
+    searched = set()
+
+    def answer(service, command):
+        if "%2F_q" in command:
+            searched.add(service)
+        return Answer()
+
+    world.containers.says = answer
+
+    world.cluster.await_written("q")
+
+    assert searched == {"rmq1", "rmq2"}
+
+
 def test_a_policy_is_written_with_dashes(world: World) -> None:
     world.cluster.policy("p", "^q$", ha_mode="exactly", ha_params=2)
 

@@ -51,6 +51,15 @@ def test_two_ids_of_one_experiment_are_planned_together(written: Blocks) -> None
     assert re.search(r"kill_the_vip_holder.*X3,? X4|X3,? X4.*kill_the_vip_holder", plan), plan
 
 
+def test_code_of_the_guide_to_own_clients_is_that_of_the_example():
+    guide = (DOCS / "own-client.md").read_text(encoding="utf-8")
+    example = (DOCS.parent / "examples/own-client/tests/test_orders.py").read_text(encoding="utf-8")
+
+    [code] = re.findall(r"```python\n(.+?)```", guide, re.DOTALL)
+
+    assert set(code.splitlines()) <= set(example.splitlines())
+
+
 def test_the_examples_import_only_the_testing_module() -> None:
     code = "".join(blocks(SCENARIO).values())
 

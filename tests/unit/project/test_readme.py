@@ -18,7 +18,8 @@ EXPIRED = re.compile(r"Expired results \(†\): (\d+) of (\d+)")
 
 def count_column(column: str, *groups: str) -> Counter[str]:
     """Count the values in one column of the table, for the cases of these groups."""
-    lines = [line for line in BENCHMARK.splitlines() if line.startswith("| ")]
+    cases, _, _shapes = BENCHMARK.partition("\n| shape |")
+    lines = [line for line in cases.splitlines() if line.startswith("| ")]
     heading, *rows = [[cell.strip(" *†") for cell in re.split(r"(?<!\\)\|", line)[1:-1]] for line in lines]
     counts: Counter[str] = Counter()
     group = ""

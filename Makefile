@@ -14,7 +14,7 @@ SETUP := engine environment sshd shellcheck
 # Many tests in these folders start processes, wait on sockets, render reports or import whole deployments.
 SLOW_FOLDERS := backends commands deployment procedures/upgrade/script project report suites
 SLOW_TESTS := $(addprefix tests/unit/,$(SLOW_FOLDERS))
-CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py test_markdown_links.py test_options_doc.py test_rules_doc.py)
+CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py manual/test_markdown_links.py manual/test_options_doc.py manual/test_rules_doc.py)
 FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options rules scenarios public claims report images apps engine environment sshd shellcheck clean

@@ -86,7 +86,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     activation.activate_for(config, items)
     yield
     if activation.activate_for(config, items):  # another plugin may have added a marker
-        from pytest_rmqha.session import collecting
+        from pytest_rmqha.session.collection import collecting
 
         collecting.refuse_deployment_paths(config, collected)
         collecting.settle(config, items)
@@ -96,7 +96,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_deselected(items: list[pytest.Item]) -> None:
     if items and activation.activate_for(items[0].config, items):
-        from pytest_rmqha.session import collecting
+        from pytest_rmqha.session.collection import collecting
 
         collecting.note_not_chosen(items)
 

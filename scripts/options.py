@@ -9,7 +9,7 @@ from pathlib import Path
 from pytest_rmqha.config.agreement import form
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
-from pytest_rmqha.session.capabilities import CAPABILITIES
+from pytest_rmqha.session.collection.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS, describe_marker
 from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option
 

@@ -27,7 +27,7 @@ from pytest_rmqha.model.expectations.series import SERIES, format_series
 from pytest_rmqha.model.expectations.upgrades import PATHS
 from pytest_rmqha.report.locales import texts_zh
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.session.applicability import explain_deselection
+from pytest_rmqha.session.collection.applicability import explain_deselection
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, rmq_scenario
 from pytest_rmqha.settings.settings import PROFILES, Settings, resolve
 

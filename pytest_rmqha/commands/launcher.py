@@ -176,7 +176,8 @@ def _read_result(config: pytest.Config) -> Manifest | None:
 
 def _fails_without_manifest(config: pytest.Config) -> bool:
     """Return whether a plan has a new defect, or a resumed run holds a failure and left no test to run."""
-    from pytest_rmqha.session import known_failures, resumed_run
+    from pytest_rmqha.session import known_failures
+    from pytest_rmqha.session.collection import resumed_run
 
     return resumed_run.has_failed(config) or known_failures.fails_plan(config)
 

@@ -15,8 +15,8 @@ from pytest_rmqha.commands.output.spelling import format_message, shorten_option
 from pytest_rmqha.commands.words import recover_command
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.results.exit_code import NO_VERDICT, WRONG_USE, get_exit_code, get_exit_code_without_run
+from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, get_verbosity, is_dry_run
-from pytest_rmqha.session.uncollected import list_collection_errors
 
 ALLURE_TO_CLEAN: pytest.StashKey[Path] = pytest.StashKey()
 """The results of the previous run, which are removed only once the servers have accepted this one."""

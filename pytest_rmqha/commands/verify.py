@@ -242,7 +242,7 @@ def _refuse_unknown_names(words: Sequence[str], settings: Settings) -> None:
     """Raise UserInputError for an unknown scenario, before any image is built."""
     if settings.scenario and not may_add_tests(words):
         from pytest_rmqha.scenarios.catalogue import CATALOGUE
-        from pytest_rmqha.session.selection import refuse_unknown_ids
+        from pytest_rmqha.session.collection.selection import refuse_unknown_ids
 
         refuse_unknown_ids(settings, CATALOGUE)
 

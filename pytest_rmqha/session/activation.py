@@ -103,7 +103,8 @@ def activate(config: pytest.Config, *, is_late: bool = False) -> None:
     config.stash[_IS_USED] = True
     manager.import_plugin(MASKING_PLUGIN)  # first, because an error in the settings may quote a secret
     with importing(HOOKS):
-        from pytest_rmqha.session import beginning, collecting, hooks
+        from pytest_rmqha.session import beginning, hooks
+        from pytest_rmqha.session.collection import collecting
         from pytest_rmqha.session.parallel import worker
 
     beginning.begin(config, is_late=is_late)

@@ -14,8 +14,8 @@ from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.base.waiting import scale_budgets
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.runs.records import Run
-from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
+from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.output import live, server_reports
 from pytest_rmqha.session.parallel import controller
 from pytest_rmqha.session.stash import (

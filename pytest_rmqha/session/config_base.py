@@ -19,7 +19,7 @@ from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.scenarios.catalogue import BALANCERS
-from pytest_rmqha.session.experiments import ExperimentGroup
+from pytest_rmqha.session.collection.experiments import ExperimentGroup
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings

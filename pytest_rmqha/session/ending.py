@@ -15,10 +15,12 @@ from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
 from pytest_rmqha.results.runs import manifest
 from pytest_rmqha.results.runs.estimates import Estimates
 from pytest_rmqha.results.runs.manifest import newest_first, read_manifest
-from pytest_rmqha.session import recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.collection import resumed_run
+from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.known_failures import fails_plan
 from pytest_rmqha.session.output import plan
+from pytest_rmqha.session.runtest import recorder
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
@@ -32,7 +34,6 @@ from pytest_rmqha.session.stash import (
     SETTINGS,
     is_dry_run,
 )
-from pytest_rmqha.session.uncollected import list_collection_errors
 from pytest_rmqha.session.upgrade_script import complete_script
 
 

@@ -198,7 +198,7 @@ def rmq_diagnose(rmq_stack: ManagedStack) -> Diagnoser:
 @pytest.fixture
 def rmq_note(request: pytest.FixtureRequest) -> Callable[..., None]:
     """A function that adds ``Note`` objects, such as assumptions, to the summary and the sign-off document."""
-    from pytest_rmqha.session.notes import add_notes
+    from pytest_rmqha.session.runtest.notes import add_notes
 
     activate(request.config, is_late=True)
     return functools.partial(add_notes, request.node)

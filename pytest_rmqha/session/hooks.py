@@ -18,13 +18,15 @@ from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
 from pytest_rmqha.results.model import PASSED
 from pytest_rmqha.results.runs.records import ScenarioRecord
-from pytest_rmqha.session import ending, inapplicable, recorder
+from pytest_rmqha.session import ending
 from pytest_rmqha.session.beginning import IS_LATE, is_worker
 from pytest_rmqha.session.beginning import read_settings as read_settings  # released as plugin.read_settings
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.collection.uncollected import narrowed
 from pytest_rmqha.session.output import allure_view, live, server_reports
 from pytest_rmqha.session.output.header import describe_tested_stack
-from pytest_rmqha.session.recorder import (
+from pytest_rmqha.session.runtest import inapplicable, recorder
+from pytest_rmqha.session.runtest.recorder import (
     build_record,
     is_scenario,
     is_unsuccessful,
@@ -34,12 +36,11 @@ from pytest_rmqha.session.recorder import (
     to_no_verdict,
 )
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, RUN, SETTINGS, is_dry_run
-from pytest_rmqha.session.uncollected import narrowed
 
 pytest_plugins = (
     "pytest_rmqha.session.stack_fixture",
-    "pytest_rmqha.session.repetition",
-    "pytest_rmqha.session.stage_fixture",
+    "pytest_rmqha.session.runtest.repetition",
+    "pytest_rmqha.session.runtest.stage_fixture",
     "pytest_rmqha.session.output.terminal_summary",
 )
 

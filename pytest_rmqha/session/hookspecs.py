@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pytest_rmqha.model.topology import Topology
     from pytest_rmqha.results.runs.records import ScenarioRecord
     from pytest_rmqha.scenarios.catalogue import Scenario
-    from pytest_rmqha.session.capabilities import Lack
+    from pytest_rmqha.session.collection.capabilities import Lack
 
 
 @pytest.hookspec(firstresult=True)

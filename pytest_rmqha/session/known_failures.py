@@ -20,7 +20,7 @@ from pytest_rmqha.scenarios.catalogue import PROMISE, find_only_id
 from pytest_rmqha.session import redundancy
 from pytest_rmqha.session.agreement import compares_failures
 from pytest_rmqha.session.output import plan
-from pytest_rmqha.session.recorder import to_check
+from pytest_rmqha.session.runtest.recorder import to_check
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, RUN, SETTINGS, is_dry_run
 
 

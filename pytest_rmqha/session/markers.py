@@ -23,7 +23,7 @@ from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.expectations.scenarios import EXPECTATIONS
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import TURNS, Scenario, Trait
-from pytest_rmqha.session.capabilities import CAPABILITIES
+from pytest_rmqha.session.collection.capabilities import CAPABILITIES
 from pytest_rmqha.settings.settings import PROFILES
 
 SEVERAL = "several"

@@ -25,7 +25,7 @@ from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.model.queues.sample import find_surplus
 from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.model.queues.size import MANY_QUEUES
-from pytest_rmqha.session.notes import add_notes
+from pytest_rmqha.session.runtest.notes import add_notes
 from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
 from pytest_rmqha.settings.settings import Settings
 

@@ -23,12 +23,12 @@ from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.execution.overload import CpuMonitor
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.report import allure
-from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.images import fetch_images
-from pytest_rmqha.session.notes import add_notes, note_untested_power_cuts
 from pytest_rmqha.session.output import allure_view, failure_evidence, live
 from pytest_rmqha.session.output.status import LoadRates
+from pytest_rmqha.session.runtest.notes import add_notes, note_untested_power_cuts
 from pytest_rmqha.session.start_failure import explain_start_failure
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.session.upgrade import require_upgraded_stack

@@ -20,8 +20,8 @@ from pytest_rmqha.results.model import Reason
 from pytest_rmqha.results.runs.estimates import minutes
 from pytest_rmqha.results.runs.records import NOT_CHOSEN, Deselected
 from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
-from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.runtest.inapplicable import deselect
 from pytest_rmqha.session.stash import CONFIGURATION, NEW_FILES, SETTINGS, TOPOLOGY
 from pytest_rmqha.settings.settings import Settings
 

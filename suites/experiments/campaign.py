@@ -17,7 +17,7 @@ from pytest_rmqha.procedures.campaign.reader import read_schedule
 from pytest_rmqha.procedures.campaign.schedule import Schedule
 from pytest_rmqha.procedures.campaign.shrink import shrink
 from pytest_rmqha.results.model import Reduction
-from pytest_rmqha.session.episodes import FOLDER, Episodes
+from pytest_rmqha.session.runtest.episodes import FOLDER, Episodes
 from pytest_rmqha.session.stash import SETTINGS
 from pytest_rmqha.testing import format_count
 

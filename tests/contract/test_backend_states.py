@@ -14,7 +14,7 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import BackendStates
 from tests.contract.small_run import SmallRun
-from tests.support.fakes import FakePage
+from tests.support.doubles.fakes import FakePage
 from tests.support.waits import WAIT_TIMEOUT
 
 SERVICE = "haproxy"

@@ -13,7 +13,7 @@ from pytest_rmqha.backends.adapters.management import Management
 from pytest_rmqha.backends.adapters.tunnel import Tunnel
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.adapters.engine import FileToPut
-from pytest_rmqha.backends.containers.bring_up import ADD_ADMIN
+from pytest_rmqha.backends.containers.startup.bring_up import ADD_ADMIN
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import await_match, seconds
@@ -23,7 +23,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import BrokerApi
 from pytest_rmqha.stack.node import list_connections
 from tests.contract.small_run import SmallRun, dialling_through
-from tests.support.fakes import FakeApi
+from tests.support.doubles.fakes import FakeApi
 from tests.support.waits import WAIT_TIMEOUT
 
 SERVICE, NAME = "broker", "rabbit@broker"

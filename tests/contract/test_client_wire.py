@@ -17,7 +17,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import ClientWire
 from pytest_rmqha.workload.history import History
 from tests.contract.small_run import SmallRun
-from tests.support.fakes import FakeClient
+from tests.support.doubles.fakes import FakeClient
 from tests.support.waits import WAIT_TIMEOUT
 
 SERVICE = "client"

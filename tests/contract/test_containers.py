@@ -11,7 +11,7 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import Containers
 from tests.contract.small_run import SmallRun
-from tests.support.fakes import Answer, FakeContainers
+from tests.support.doubles.fakes import Answer, FakeContainers
 from tests.support.waits import wait_until
 
 SERVICE = "member"

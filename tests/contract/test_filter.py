@@ -14,7 +14,7 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import Filter
 from tests.contract.small_run import SmallRun
-from tests.support.fakes import FakeFilter
+from tests.support.doubles.fakes import FakeFilter
 
 SERVICE = "filtered"
 DISCARD = (("input", "udp dport 9"),)

@@ -28,7 +28,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.topology import HostSpec, Topology
 from pytest_rmqha.stack.cluster import Node
 from tests.contract.small_run import SmallRun, free_subnet, owned
-from tests.support.fakes import FakeApi, FakeContainers, FakeHosts
+from tests.support.doubles.fakes import FakeApi, FakeContainers, FakeHosts
 
 SEALED = ipaddress.IPv4Network("198.18.199.0/24")
 """``free_subnet`` never chooses this subnet, so no other test gives the machine a route for it."""

@@ -35,7 +35,7 @@ def test_each_check_detects_its_defect(tmp_path):
     (tmp_path / "a.yaml").write_text("objectives: [{situation: broker_rejoins, measure: recovery, seconds: 5}]")
     files = (f"--rmq-replay={tmp_path}/s.yaml", f"--rmq-agreement={tmp_path}/a.yaml")
 
-    record = run_suites(tmp_path, "--rmq-version=4.3", "-p", "tests.live.planted_episode", *files)["L11"]
+    record = run_suites(tmp_path, "--rmq-version=4.3", "-p", "tests.live.planted.planted_episode", *files)["L11"]
 
     assert list_failed_checks(record) == {
         "nothing_confirmed_is_lost",

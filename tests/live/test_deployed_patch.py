@@ -13,8 +13,8 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.procedures.fix.patch import PatchStep, format_patch
 from pytest_rmqha.procedures.fix.workspace import FileState
 from pytest_rmqha.settings.image_spec import image_specs
-from tests.support.balanced_project import BALANCERS, plan_deployment, write_project
-from tests.support.fix_folders import run_git
+from tests.support.inputs.balanced_project import BALANCERS, plan_deployment, write_project
+from tests.support.inputs.fix_folders import run_git
 
 NETWORK = "198.19.181"
 ASK_HAPROXY = "curl --silent --max-time 2 http://127.0.0.1:8080"

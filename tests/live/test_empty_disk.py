@@ -92,7 +92,7 @@ def test_documented_health_check_keeps_clients_off_the_broker(tmp_path, series, 
 def test_documented_commands_rejoin_the_broker(tmp_path, series, is_joined_by_hand):
     stack = write_stack(tmp_path, series, is_joined_by_hand=is_joined_by_hand)
     declare_queues_at_boot(tmp_path / "stack/definitions.json")
-    scenario = "tests/live/planted_empty_disk.py"
+    scenario = "tests/live/planted/planted_empty_disk.py"
     command = [sys.executable, "-m", "pytest", scenario, "-o", "pythonpath=suites", stack, f"--rmq-reports={tmp_path}"]
 
     result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=900)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime, timedelta
 
-from tests.support.certificates import make_pem
+from tests.support.inputs.certificates import make_pem
 from tests.support.live_runs import ROOT, list_failed_checks, run_suites
 
 SCENARIOS = "every_amqp_port or every_plugin_port"

@@ -118,7 +118,7 @@ def test_a_changed_setting_is_compared_on_each_broker(tmp_path):
 
 
 def test_a_proxy_that_exits_is_rolled_back(tmp_path):
-    records = roll_out(tmp_path, HARMLESS["client_timeout"][0], "-p", "tests.live.planted_rollout")
+    records = roll_out(tmp_path, HARMLESS["client_timeout"][0], "-p", "tests.live.planted.planted_rollout")
 
     assert records["R7"]["outcome"] == "failed"
     assert records["R11"]["outcome"] == "passed", records["R11"]["error"]
@@ -126,7 +126,7 @@ def test_a_proxy_that_exits_is_rolled_back(tmp_path):
 
 
 def test_an_outage_during_the_rollback_fails_the_rollback_alone(tmp_path):
-    records = roll_out(tmp_path, HARMLESS["new_queue"][0], "-p", "tests.live.planted_maintenance")
+    records = roll_out(tmp_path, HARMLESS["new_queue"][0], "-p", "tests.live.planted.planted_maintenance")
 
     assert "publishing_stalls_for_at_most" in list_failed_checks(records["R11"])
     assert records["R7"]["outcome"] == records["R10"]["outcome"] == "passed"

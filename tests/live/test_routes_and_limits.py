@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime, timedelta
 
-from tests.support.certificates import make_pem
-from tests.support.definitions import bind, exchange, export, queue
+from tests.support.inputs.certificates import make_pem
+from tests.support.inputs.definitions import bind, exchange, export, queue
 from tests.support.live_runs import ROOT, list_failed_checks, run_suites
 
 SCENARIOS = "every_route_works or every_amqp_port or validity_period or full_queue"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from tests.support.definitions import bind, exchange, export, in_vhost, queue, shovel
+from tests.support.inputs.definitions import bind, exchange, export, in_vhost, queue, shovel
 from tests.support.live_runs import ROOT, list_failed_checks, run_suites
 
 PASSWORD = "only-in-a-uri"

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.definitions import bind, exchange, export, policy, queue
+from tests.support.inputs.definitions import bind, exchange, export, policy, queue
 
 ROOT = Path(__file__).resolve().parents[2]
 QUEUES = "declared_objects or each_durable_queue or confirmed_messages_wait or remaining_brokers or every_route_works"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.small_deployments import ROOT, write_files
+from tests.support.inputs.small_deployments import ROOT, write_files
 
 REFERENCE_HAPROXY = ROOT / "compose/lines/4.3/haproxy.cfg"
 

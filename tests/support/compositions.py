@@ -8,7 +8,7 @@ from typing import Any
 from pytest_rmqha.backends.containers import restart_loop
 from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.model.topology import Topology
-from tests.support.configurations import make_configuration
+from tests.support.inputs.configurations import make_configuration
 
 IMAGES = {"broker": "b:1", "balancer": "l:1", "toxiproxy": "t:1", "client": "c:1"}
 LABELS = {"rmqha.run": "r1"}

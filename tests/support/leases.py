@@ -7,7 +7,7 @@ import contextlib
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.scenarios.stage import Stage
-from tests.support.fakes import FakeClock, FakeStack
+from tests.support.doubles.fakes import FakeClock, FakeStack
 
 VHOST = "rmqha.test-x-a-b-y"
 

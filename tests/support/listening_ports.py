@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.fakes import Answer
+from tests.support.doubles.fakes import Answer
 
 TCP_TABLE_HEADER = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
 CLUSTER_PORTS = {4369, 25672}

@@ -8,7 +8,8 @@ WITHOUT_ENGINE = """
 from pathlib import Path
 import pytest
 from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.session import collecting, stack_fixture
+from pytest_rmqha.session.collection import collecting
+from pytest_rmqha.session import stack_fixture
 
 collecting._check_machine = lambda *_: None
 leftovers.take_down = lambda run: Path(f"removed-{run}").touch()
@@ -16,7 +17,7 @@ leftovers.take_down = lambda run: Path(f"removed-{run}").touch()
 
 ROLLOUT_SCENARIOS = """
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.session.notes import add_runbook
+from pytest_rmqha.session.runtest.notes import add_runbook
 
 @pytest.mark.rmq_scenario("R7")
 @pytest.mark.rmq_requires("rollout")

@@ -8,7 +8,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.procedures.upgrade.sources import Sources
-from tests.support.small_deployments import MINORITY, write_files
+from tests.support.inputs.small_deployments import MINORITY, write_files
 
 ORDERS = "queue orders in vhost shop"
 

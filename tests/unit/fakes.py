@@ -1,5 +1,5 @@
-"""Public import path for ``tests.support.fakes``."""
+"""Public import path for ``tests.support.doubles.fakes``."""
 
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 __all__ = ["Answer", "World"]

@@ -19,10 +19,10 @@ from pytest_rmqha.backends.containers.adapters.log_follower import LogFollower
 from pytest_rmqha.backends.containers.adapters.netfilter import sum_packets
 from pytest_rmqha.backends.containers.addresses import allocate, render_hosts_file
 from pytest_rmqha.backends.containers.building import build_images
-from pytest_rmqha.backends.containers.definitions import copy_vhost
 from pytest_rmqha.backends.containers.images.store import find_missing
 from pytest_rmqha.backends.containers.member_setup import list_copies, read_owner
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.backends.containers.startup.definitions import copy_vhost
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.loading.configuration import Configuration

@@ -16,13 +16,13 @@ import docker.errors
 from pytest_rmqha.backends.adapters.haproxy import STATS_PORT, STATS_URI
 from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.common.accounts import SECRETS_FILE, Secrets
-from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.disks import SYNCED
 from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.disks import find_stray_data
 from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base.timeline import STEADY_STATE
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.source import shipped

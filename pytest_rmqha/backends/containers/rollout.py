@@ -6,11 +6,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.backends.common.accounts import ADMIN
-from pytest_rmqha.backends.containers import adaptation, bring_up, project
+from pytest_rmqha.backends.containers import adaptation, project
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.definitions import import_file
 from pytest_rmqha.backends.containers.member_setup import read_owner
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.backends.containers.startup import bring_up
+from pytest_rmqha.backends.containers.startup.definitions import import_file
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile

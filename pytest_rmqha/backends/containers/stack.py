@@ -10,28 +10,24 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pytest_rmqha.backends import machine
-from pytest_rmqha.backends.containers import (
-    adaptation,
-    application,
-    bring_up,
-    control,
-    kept,
-    listening,
-    rollout,
-    variants,
-)
+from pytest_rmqha.backends.containers import adaptation, application, kept, rollout, variants
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.application import RunningContainers
-from pytest_rmqha.backends.containers.exits import ExitMonitor
-from pytest_rmqha.backends.containers.initial_flags import choose_flags, require_flags, require_stated_flags_exist
 from pytest_rmqha.backends.containers.member_images import build_members
-from pytest_rmqha.backends.containers.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight import check_balancers, preflight
+from pytest_rmqha.backends.containers.startup import bring_up, control, listening
+from pytest_rmqha.backends.containers.startup.exits import ExitMonitor
+from pytest_rmqha.backends.containers.startup.initial_flags import (
+    choose_flags,
+    require_flags,
+    require_stated_flags_exist,
+)
+from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
+from pytest_rmqha.backends.containers.startup.versions import check_running_version, image_tags, read_versions
 from pytest_rmqha.backends.containers.upgrade import Upgrade
-from pytest_rmqha.backends.containers.versions import check_running_version, image_tags, read_versions
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.base.timeline import BRING_UP, EventKind

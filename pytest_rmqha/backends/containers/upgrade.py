@@ -6,14 +6,15 @@ import re
 from collections import Counter
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.backends.containers import bring_up, listening, project, restore
+from pytest_rmqha.backends.containers import project, restore
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
 from pytest_rmqha.backends.containers.member_setup import PreflightContainer
-from pytest_rmqha.backends.containers.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.preflight import check_brokers
 from pytest_rmqha.backends.containers.rollout import Installer
+from pytest_rmqha.backends.containers.startup import bring_up, listening
+from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
 from pytest_rmqha.backends.protocol import FileCheck, Release
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import truncate

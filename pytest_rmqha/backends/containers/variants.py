@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds

@@ -16,10 +16,10 @@ from pytest_rmqha.backends.common.files import (
 )
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.addresses import require_stated_addresses
-from pytest_rmqha.backends.servers.consent import Inspection, inspect_servers, require_no_traffic
 from pytest_rmqha.backends.servers.inventory import list_hosts
 from pytest_rmqha.backends.servers.load_host import LoadHost
-from pytest_rmqha.backends.servers.proposal import propose
+from pytest_rmqha.backends.servers.safety.consent import Inspection, inspect_servers, require_no_traffic
+from pytest_rmqha.backends.servers.safety.proposal import propose
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.stack import ServerStack

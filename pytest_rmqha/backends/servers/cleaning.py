@@ -12,7 +12,7 @@ from typing import Any
 
 from pytest_rmqha.backends.adapters import run_owner
 from pytest_rmqha.backends.servers import survey
-from pytest_rmqha.backends.servers.own_objects import is_own_user
+from pytest_rmqha.backends.servers.safety.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.base.waiting import await_match, poll_until, seconds

@@ -23,6 +23,7 @@ from pytest_rmqha.backends.servers.definitions import (
 )
 from pytest_rmqha.backends.servers.disk_usage import measure_disk_usage
 from pytest_rmqha.backends.servers.remote_files import RemoteFile as RemoteFile
+from pytest_rmqha.backends.servers.safety.unloaded_files import describe_unloaded_files
 from pytest_rmqha.backends.servers.survey import (
     HAPROXY,
     RABBITMQ,
@@ -32,7 +33,6 @@ from pytest_rmqha.backends.servers.survey import (
     query_broker,
     require_one_cluster,
 )
-from pytest_rmqha.backends.servers.unloaded_files import describe_unloaded_files
 from pytest_rmqha.deployment import collected, overrides
 from pytest_rmqha.deployment.collected import Collected, CollectedHost, SshAccess, TransientQueue
 from pytest_rmqha.deployment.loader import load_deployment

@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from pytest_rmqha.backends.servers.own_objects import is_own_user
+from pytest_rmqha.backends.servers.safety.own_objects import is_own_user
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.steady import VHOST_PREFIX

@@ -21,12 +21,12 @@ from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.running import RunningStack
 from pytest_rmqha.backends.common.watchers import Watchers
 from pytest_rmqha.backends.servers import cleaning
-from pytest_rmqha.backends.servers.comparison import compare
-from pytest_rmqha.backends.servers.consent import Inspection
 from pytest_rmqha.backends.servers.firewall import FirewallLinks, LinkPath, ServerFilter, make_path
-from pytest_rmqha.backends.servers.foreign_state import read_foreign_state
-from pytest_rmqha.backends.servers.guard import ServerGuard
-from pytest_rmqha.backends.servers.own_objects import RestrictedManagement
+from pytest_rmqha.backends.servers.safety.comparison import compare
+from pytest_rmqha.backends.servers.safety.consent import Inspection
+from pytest_rmqha.backends.servers.safety.foreign_state import read_foreign_state
+from pytest_rmqha.backends.servers.safety.guard import ServerGuard
+from pytest_rmqha.backends.servers.safety.own_objects import RestrictedManagement
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerClientHost, ServerNode, ServerServices
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ

@@ -16,16 +16,17 @@ from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.commands.output.plan import RunPlan, build_plan, describe_size, format_faults
 from pytest_rmqha.commands.output.spelling import VERIFY, spell_options
 from pytest_rmqha.results.model import SUCCESSFUL, name_outcome
-from pytest_rmqha.session import ending, resumed_run
+from pytest_rmqha.session import ending
 from pytest_rmqha.session.capacity import state_client_limit
-from pytest_rmqha.session.experiments import group_by_experiment
+from pytest_rmqha.session.collection import resumed_run
+from pytest_rmqha.session.collection.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output import live, plan
 from pytest_rmqha.session.output.causes import label_test
 from pytest_rmqha.session.output.findings import format_problems
 from pytest_rmqha.session.output.outlook import format_outlook
 from pytest_rmqha.session.output.summary import build_summary, has_summary, write_lines
-from pytest_rmqha.session.recorder import PHASES, build_record
+from pytest_rmqha.session.runtest.recorder import PHASES, build_record
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,

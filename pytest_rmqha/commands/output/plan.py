@@ -17,7 +17,7 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.results.model import Deselected
 from pytest_rmqha.scenarios.catalogue import BALANCERS, Scenario, Trait, place
 from pytest_rmqha.session import ending
-from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
+from pytest_rmqha.session.collection.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.stash import CONFIGURATION, DESELECTED, SETTINGS, list_planned_tests
 
 NO_FAULT_PREFIX = "no fault: "

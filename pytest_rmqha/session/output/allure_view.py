@@ -19,8 +19,8 @@ from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersRepor
 from pytest_rmqha.results.problems import collect_test_problems
 from pytest_rmqha.results.upgrade import JudgedStep, list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS
-from pytest_rmqha.session import recorder
 from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.runtest import recorder
 from pytest_rmqha.session.stash import RUN, SETTINGS
 
 

@@ -17,7 +17,7 @@ from pytest_rmqha.config.source.deployment import UsualSubstitution
 from pytest_rmqha.deployment.describe import describe, format_description
 from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.session import config_base, new_config
-from pytest_rmqha.session.notes import describe_series_assumptions, greets_ports
+from pytest_rmqha.session.runtest.notes import describe_series_assumptions, greets_ports
 from pytest_rmqha.session.stash import ACCEPTED, CONFIGURATION, ENGINE, SETTINGS, get_verbosity, is_command_output
 from pytest_rmqha.session.upgrade import format_steps
 from pytest_rmqha.settings.settings import Settings, list_compose_images

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.results.runs.estimates import Estimates
-from pytest_rmqha.session.experiments import group_by_experiment
+from pytest_rmqha.session.collection.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output.causes import CausePrinter
 from pytest_rmqha.session.output.display import Display, StatusSender, WorkersDisplay, is_terminal

@@ -14,11 +14,11 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.session import redundancy
+from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.known_failures import format_plan_comparison
 from pytest_rmqha.session.output.findings import count_findings
 from pytest_rmqha.session.output.plan import predict_refusal
 from pytest_rmqha.session.stash import CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
-from pytest_rmqha.session.uncollected import list_collection_errors
 
 NOT_SAFE = "NOT SAFE"
 NOTHING_STARTED = "Nothing was started. To test the stack, run the same command without --rmq-plan."

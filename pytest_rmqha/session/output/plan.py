@@ -28,10 +28,10 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.scenarios.catalogue import Trait
-from pytest_rmqha.session.experiments import ExperimentGroup
+from pytest_rmqha.session.collection.experiments import ExperimentGroup
+from pytest_rmqha.session.collection.sharding import preview_shards
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.parallel import sizing
-from pytest_rmqha.session.sharding import preview_shards
 from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, CONFIGURATION, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings
 from pytest_rmqha.settings.settings import Settings

@@ -15,8 +15,10 @@ from pytest_rmqha.report.terminal.summary import count_deselected, format_desele
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import DOCUMENT
-from pytest_rmqha.session import ending, redundancy, resumed_run
-from pytest_rmqha.session.experiments import group_by_experiment
+from pytest_rmqha.session import ending, redundancy
+from pytest_rmqha.session.collection import resumed_run
+from pytest_rmqha.session.collection.experiments import group_by_experiment
+from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.output.findings import format_problems
@@ -35,7 +37,6 @@ from pytest_rmqha.session.stash import (
     is_dry_run,
     list_planned_tests,
 )
-from pytest_rmqha.session.uncollected import list_collection_errors
 
 COLOURS = {
     RunVerdict.SAFE: "green",

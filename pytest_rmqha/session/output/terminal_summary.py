@@ -8,11 +8,11 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, NoVerdict
-from pytest_rmqha.session import inapplicable
 from pytest_rmqha.session.output.causes import attach_causes, attach_notes
 from pytest_rmqha.session.output.outlook import format_outlook
 from pytest_rmqha.session.output.summary import build_summary, has_summary, write_lines
-from pytest_rmqha.session.recorder import PHASES, build_record, is_unsuccessful, to_error
+from pytest_rmqha.session.runtest import inapplicable
+from pytest_rmqha.session.runtest.recorder import PHASES, build_record, is_unsuccessful, to_error
 from pytest_rmqha.session.stash import (
     CONFIGURATION,
     DEFECTS,

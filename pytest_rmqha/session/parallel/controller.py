@@ -21,7 +21,7 @@ from pytest_rmqha.results.model import Gap, Manifest
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.merge_workers import compare_with_worker, merge_workers, move_evidence
 from pytest_rmqha.results.runs.records import Facts
-from pytest_rmqha.session import ending, recorder
+from pytest_rmqha.session import ending
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.output import live
 from pytest_rmqha.session.output.status import WorkerProgress
@@ -30,6 +30,7 @@ from pytest_rmqha.session.parallel.messages import WorkerOrders
 from pytest_rmqha.session.parallel.peer import STOP_TIMEOUT, Peer
 from pytest_rmqha.session.parallel.scheduling import ShardScheduling
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
+from pytest_rmqha.session.runtest import recorder
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, DESELECTED, RECORDS, RUN, SETTINGS, get_verbosity, is_dry_run
 from pytest_rmqha.settings.parsers import ShardSelection
 from pytest_rmqha.settings.settings import Settings

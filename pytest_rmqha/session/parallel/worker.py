@@ -15,11 +15,12 @@ from pytest_rmqha.base.masking.known import clean, list_known, masked_data
 from pytest_rmqha.base.plain_text import to_plain
 from pytest_rmqha.results.runs import mirror
 from pytest_rmqha.results.runs.records import Run
-from pytest_rmqha.session import ending, recorder
+from pytest_rmqha.session import ending
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.output import live
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
 from pytest_rmqha.session.parallel.messages import ALLURE, RESULTS, WorkerMessage, WorkerOrders
+from pytest_rmqha.session.runtest import recorder
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
 from pytest_rmqha.settings.parsers import ShardSelection
 

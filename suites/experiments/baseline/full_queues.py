@@ -13,7 +13,7 @@ from experiments.workloads.user_queues import load_access, plan_load, restore_de
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.session.runtest.inapplicable import deselect
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.testing import NOT_TESTED, TESTED, Note, Stage, Stream, ToolFailed
 from pytest_rmqha.workload.load import Load

@@ -32,7 +32,7 @@ from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.execution.scenario import AFTER_REPAIR
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.session.agreement import get_objectives
-from pytest_rmqha.session.notes import add_run_notes, describe_repetition
+from pytest_rmqha.session.runtest.notes import add_run_notes, describe_repetition
 from pytest_rmqha.stack.dead_ends import keep_silent_sessions
 from pytest_rmqha.testing import (
     SILENT_CLIENT,

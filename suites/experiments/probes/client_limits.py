@@ -8,7 +8,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.config.diagnosis.capacity.judging import SPARE_CONNECTIONS
 from pytest_rmqha.config.diagnosis.capacity.limits import count_clients
 from pytest_rmqha.session.capacity import check_stated_connections, get_client_limits, get_stated_connections
-from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.session.runtest.inapplicable import deselect
 from pytest_rmqha.testing import KNOWN_RISK, Note, UnsupportedSetting, Verdict, format_list
 
 

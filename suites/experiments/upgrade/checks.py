@@ -21,7 +21,7 @@ from experiments.upgrade.rehearsal import UNREPLICATED, rehearse_upgrade
 from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.procedures.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeImpact
 from pytest_rmqha.procedures.upgrade.steps import StepKind
-from pytest_rmqha.session.observations import OBSERVED
+from pytest_rmqha.session.runtest.observations import OBSERVED
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,

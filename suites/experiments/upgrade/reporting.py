@@ -11,7 +11,7 @@ from experiments.maintenance.step_checks import add_client_costs, measure_outage
 from experiments.upgrade.record import Rehearsal, StepRecord
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.session.notes import add_runbook, add_upgrade_step
+from pytest_rmqha.session.runtest.notes import add_runbook, add_upgrade_step
 from pytest_rmqha.session.stash import TOPOLOGY
 from pytest_rmqha.session.upgrade import add_checklist, list_step_names
 from pytest_rmqha.session.upgrade_script import save_script

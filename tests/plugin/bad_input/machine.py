@@ -38,12 +38,12 @@ PRELOADED = (
     *(f"_pytest.{name}" for name in default_plugins),
     *(
         f"pytest_rmqha.{name}"
-        for name in ("plugin", "session.hooks", "session.stack_fixture", "session.stage_fixture", "cli")
+        for name in ("plugin", "session.hooks", "session.stack_fixture", "session.runtest.stage_fixture", "cli")
     ),
     *(
         f"pytest_rmqha.{name}"
         for name in (
-            "session.collecting",
+            "session.collection.collecting",
             "session.parallel.controller",
             "session.parallel.worker",
             "testing",

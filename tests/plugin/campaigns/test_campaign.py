@@ -24,7 +24,7 @@ from test_9_campaign import test_the_replay_of_a_schedule_loses_nothing
 from pytest_rmqha.procedures.campaign.analysis import Injection
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.session import episodes as module
+from pytest_rmqha.session.runtest import episodes as module
 from pytest_rmqha.session.stash import TOPOLOGY
 from pytest_rmqha.base.timeline import Timeline
 

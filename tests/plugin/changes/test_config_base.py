@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.plugin.conftest import Session
+from tests.support.inputs.small_deployments import DEPLOYED, write_files
 from tests.support.manifests import validate
 from tests.support.session_results import list_planned_ids
 from tests.support.session_scenarios import UNORDERED_SCENARIOS
-from tests.support.small_deployments import DEPLOYED, write_files
 
 MEASURED = """
 from pytest_rmqha.scenarios.experiment import experiment

@@ -4,8 +4,8 @@ import pytest
 
 from pytest_rmqha import cli
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
+from tests.support.inputs.small_deployments import write_files
 from tests.support.session_scenarios import ROLLOUT_SCENARIOS
-from tests.support.small_deployments import write_files
 
 PROJECT = "x-broker: &broker {image: 'rabbitmq:3.13.6-management', volumes: [./mq.conf:/etc/rabbitmq/rabbitmq.conf]}\n"
 PROJECT += "services:\n  mq1: *broker\n  mq2: *broker\n  mq3: *broker\n"

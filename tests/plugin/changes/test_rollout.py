@@ -6,10 +6,10 @@ import json
 
 import pytest
 
+from tests.support.inputs.small_deployments import DEPLOYED, write_files
 from tests.support.manifests import validate
 from tests.support.session_results import list_planned_ids
 from tests.support.session_scenarios import ROLLOUT_SCENARIOS
-from tests.support.small_deployments import DEPLOYED, write_files
 
 FOLDERS = ("--rmq-config=theirs", "--rmq-config-base=deployed")
 

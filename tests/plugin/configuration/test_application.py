@@ -21,7 +21,7 @@ from pytest_rmqha.results.runs.identity import compare_stacks
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
 from tests.plugin.conftest import Session, in_session
-from tests.support.small_deployments import write_files
+from tests.support.inputs.small_deployments import write_files
 
 ROOT = Path(__file__).parents[3]
 CHAPTER = [f"A{number}" for number in range(1, 8)]

@@ -9,7 +9,7 @@ from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.document import build_document
 from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.support.client_limits import write_agreement, write_limited_folder
-from tests.support.small_deployments import run_in_checkout
+from tests.support.inputs.small_deployments import run_in_checkout
 
 WITHOUT_STACK = ("suites/test_0_capacity.py", "suites/test_0_redundancy.py")
 

@@ -24,9 +24,9 @@ from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.untested import collect_untested
 from pytest_rmqha.settings.settings import resolve
 from tests.plugin.conftest import Session
+from tests.support.inputs.small_deployments import write_files
 from tests.support.manifests import validate
 from tests.support.session_scenarios import PASSING_SCENARIO
-from tests.support.small_deployments import write_files
 
 COMPOSE = """\
 services:

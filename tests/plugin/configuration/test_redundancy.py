@@ -16,7 +16,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.support.allure_results import read_test_results
-from tests.support.small_deployments import MINORITY, run_in_checkout, write_deployment
+from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 AUTOHEAL = "cluster_partition_handling = autoheal\n"
 REMEDY = "Run at least three brokers, each on its own host"

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
+from tests.support.inputs.small_deployments import write_files
 from tests.support.session_scenarios import PASSING_SCENARIO
-from tests.support.small_deployments import write_files
 
 SETTINGS = (
     "distribution.listener.port_range.min = 26000\ndistribution.listener.port_range.max = 26000\n"

@@ -19,9 +19,9 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.results.model import Check, Manifest
 from pytest_rmqha.results.runs import manifest
-from tests.support.collected_servers import read_fake_servers
 from tests.support.doc_blocks import BLOCK, NAMED
 from tests.support.doc_commands import ROOT, Command, find_contradicted_line, list_pages, read_commands
+from tests.support.inputs.collected_servers import read_fake_servers
 from tests.support.installed import find_foreign_lines
 from tests.support.run_folders import old_manifest, write_run
 from tests.support.summaries import make_failed_record

@@ -126,7 +126,7 @@ def test_plan_loads_nothing_that_only_a_run_needs(fresh: Path, tmp_path: Path) -
     output = run_installed(fresh / "python", "-c", script, *arguments, cwd=tmp_path)
 
     modules = set(output.splitlines()[-1].split())
-    assert "pytest_rmqha.session.collecting" in modules
+    assert "pytest_rmqha.session.collection.collecting" in modules
     assert modules.isdisjoint({"cryptography", "jinja2", "pika", "testcontainers"})
 
 

@@ -33,7 +33,7 @@ def test_one(stack): holds()
 WITH_RISK = """
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
-from pytest_rmqha.session.notes import add_notes
+from pytest_rmqha.session.runtest.notes import add_notes
 
 @pytest.mark.rmq_scenario("N1")
 def test_one(request):

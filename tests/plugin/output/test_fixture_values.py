@@ -21,7 +21,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.backends.containers import backend
 from pytest_rmqha.session.stash import CONFIGURATION
-from tests.support.fakes import World
+from tests.support.doubles.fakes import World
 
 backend.validate_machine = backend.describe_machine = lambda *_: ""
 

@@ -10,7 +10,7 @@ from tests.support.manifests import validate
 
 NOTED = """
 from pytest_rmqha.model.notes import NOT_TESTED, Note
-from pytest_rmqha.session.notes import add_notes
+from pytest_rmqha.session.runtest.notes import add_notes
 
 @pytest.mark.rmq_scenario("G4")
 def test_it(request):

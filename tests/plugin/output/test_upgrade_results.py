@@ -15,7 +15,7 @@ from tests.support.session_scenarios import WITHOUT_ENGINE
 STEPS = """
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.session.notes import add_upgrade_step
+from pytest_rmqha.session.runtest.notes import add_upgrade_step
 from pytest_rmqha.procedures.upgrade.findings import UpgradeImpact, UpgradeFinding, UpgradeStepReport
 
 @pytest.mark.rmq_scenario("R9")

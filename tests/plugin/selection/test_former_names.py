@@ -14,7 +14,7 @@ from pytest_rmqha.results import former_names
 from pytest_rmqha.results.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
 from pytest_rmqha.results.model import UNIVERSAL_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest, write
-from pytest_rmqha.session.recorder import properties
+from pytest_rmqha.session.runtest.recorder import properties
 from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).parents[3]

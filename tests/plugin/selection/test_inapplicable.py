@@ -12,7 +12,7 @@ from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 
 BODY = """
 import contextlib, os
-from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.session.runtest.inapplicable import deselect
 
 @pytest.fixture
 def stack():

@@ -11,7 +11,7 @@ from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.stash import SETTINGS
-from tests.support.small_deployments import MINORITY, run_in_checkout, write_deployment
+from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 POLICY = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
 

@@ -12,7 +12,7 @@ from pytest_rmqha.commands import verify
 from pytest_rmqha.config.source import shipped
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD
-from tests.support.fake_servers import RECORD, install_program
+from tests.support.doubles.fake_servers import RECORD, install_program
 
 SCENARIO = """
 import allure
@@ -39,7 +39,7 @@ def refuse(*_):
     error = {}
     raise pytest.UsageError(str(error)) from error
 
-from pytest_rmqha.session import collecting
+from pytest_rmqha.session.collection import collecting
 collecting.settle = refuse
 """
 PREVIEW = REFUSAL.format('ConsentRequired("A run would reboot 5 hosts.", "on mq1:")')

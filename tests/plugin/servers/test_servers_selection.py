@@ -7,7 +7,7 @@ import pytest
 
 from pytest_rmqha.config.source import shipped
 from tests.plugin.conftest import in_session
-from tests.support.fake_servers import RECORD, install_program
+from tests.support.doubles.fake_servers import RECORD, install_program
 
 SERVERS, CONFIRM = "--rmq-servers=stack", "--rmq-confirm=orders"
 BODY = """

@@ -11,9 +11,9 @@ from unittest.mock import Mock
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.scenarios.experiment import Companion, experiment
-from pytest_rmqha.session import stage_fixture
+from pytest_rmqha.session.runtest import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
-from tests.support.fakes import FakeClient, FakeStack, World
+from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
 
 @pytest.fixture

@@ -71,7 +71,7 @@ def test_rerun_hint_names_the_same_command(session: Session) -> None:
 
 def test_verify_does_not_name_the_engine_a_second_time(session: Session) -> None:
     body = """
-        from pytest_rmqha.session import collecting
+        from pytest_rmqha.session.collection import collecting
 
         def settle(config, items, original=collecting.settle):
             original(config, items)

@@ -30,7 +30,8 @@ def test_cut(request):
 ACCEPTED = "log lost 40 of 900 messages; accepted up to 30 s: replayed"
 WITH_STACK = """
 from unittest.mock import MagicMock, Mock
-from pytest_rmqha.session import collecting, stack_fixture
+from pytest_rmqha.session.collection import collecting
+from pytest_rmqha.session import stack_fixture
 
 stack = MagicMock(cluster=Mock(nodes=[Mock(without_disk={obstacle!r})]))
 stack.describe_files = dict

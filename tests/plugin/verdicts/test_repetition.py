@@ -16,10 +16,12 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoAnswer, NoVerdict, StackNotUp
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.scenarios.experiment import Companion, experiment
-from pytest_rmqha.session import collecting, repetition, stage_fixture
+from pytest_rmqha.session.collection import collecting
+from pytest_rmqha.session.runtest import repetition
+from pytest_rmqha.session.runtest import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
-from tests.support.fake_publishing import publish
-from tests.support.fakes import FakeClient, FakeStack, World
+from tests.support.doubles.fake_publishing import publish
+from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
 pytestmark = [pytest.mark.rmq_scenario("N13", kind="promise"), pytest.mark.rmq_safety_checks]
 collecting._check_machine = Mock()

@@ -18,10 +18,10 @@ import os
 from unittest.mock import Mock
 
 from pytest_rmqha.errors import FaultWithheld, NoVerdict
-from pytest_rmqha.session import stage_fixture
+from pytest_rmqha.session.runtest import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
-from tests.support.fakes import FakeClient, FakeStack, World
-from tests.support.fake_publishing import publish
+from tests.support.doubles.fakes import FakeClient, FakeStack, World
+from tests.support.doubles.fake_publishing import publish
 
 CASE = os.environ["CASE"]
 

@@ -15,13 +15,13 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import FaultNotInjected, NoVerdict, ToolFailed
 from pytest_rmqha.execution import leasing, overload, stated_load
 from pytest_rmqha.scenarios.experiment import experiment
-from pytest_rmqha.session import stage_fixture
+from pytest_rmqha.session.runtest import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.session.stash import RUN
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.workload.history import History, Stream
-from tests.support.fakes import FakeClient, FakeStack, World
-from tests.support.fake_publishing import publish
+from tests.support.doubles.fakes import FakeClient, FakeStack, World
+from tests.support.doubles.fake_publishing import publish
 
 pytestmark = [pytest.mark.rmq_scenario("N13", kind="promise"), pytest.mark.rmq_safety_checks]
 

@@ -16,7 +16,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.scenarios.experiment import experiment
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.execution import overload, scenario, stated_load
-from pytest_rmqha.session import stage_fixture
+from pytest_rmqha.session.runtest import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.workload.history import History, Stream

@@ -7,7 +7,7 @@ import pytest
 
 from pytest_rmqha.base.waiting import EarlyEnd, await_match, is_timeout, seconds
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock
 
 
 def wait(early_end, *, matches_after=999):

@@ -11,7 +11,7 @@ from pytest_rmqha.config.source.findings import ERROR, Finding, refuse
 from pytest_rmqha.deployment.describe import Description, format_description
 from pytest_rmqha.deployment.problems import SeveralProblems
 from pytest_rmqha.errors import UserInputError
-from tests.support import kubernetes_folders
+from tests.support.inputs import kubernetes_folders
 
 TEXTS = ["a\nSAFE: b", "a\rSAFE: b", "a\x1b[2K\x1b[1GSAFE: b", "a\x85SAFE: b", "a\u2028SAFE: b", "a\n    SAFE: b\n"]
 with_each_text = pytest.mark.parametrize("text", TEXTS, ids=ascii)

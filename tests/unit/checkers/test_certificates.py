@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.certificate import generate_certificates, generate_pem
 from pytest_rmqha.checkers.certificates import Certificate, read_chain
-from tests.support.certificates import make_pem
+from tests.support.inputs.certificates import make_pem
 
 START, END = datetime(1999, 2, 3, 4, 5, tzinfo=UTC), datetime(2051, 6, 7, 8, 9, tzinfo=UTC)
 SECOND = timedelta(seconds=1)

@@ -16,7 +16,7 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.patience import Wait, find_excused_periods, idle_client_survives, silent_client_is_noticed
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience
-from tests.support.fake_handshake import HandshakeBroker
+from tests.support.doubles.fake_handshake import HandshakeBroker
 
 NOW = 1000.0
 IDLE, SILENT = seconds(90), seconds(75)

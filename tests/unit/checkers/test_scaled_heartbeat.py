@@ -8,7 +8,7 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.patience import GAVE_UP, Wait, scale_heartbeat_timeout, scale_idle_time
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience
-from tests.support.fake_handshake import HandshakeBroker
+from tests.support.doubles.fake_handshake import HandshakeBroker
 
 LIMIT = seconds(185)
 

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.client import crowd as crowds
 from pytest_rmqha.client.connection import ConnectionTarget
-from tests.support.fake_amqp import FakeAmqp
+from tests.support.doubles.fake_amqp import FakeAmqp
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.client.session import Session
 from pytest_rmqha.workload.workload import Access, Workload
-from tests.support.fake_amqp import FakeAmqp
+from tests.support.doubles.fake_amqp import FakeAmqp
 
 HOURS = 4 * 3600
 

@@ -19,7 +19,7 @@ from pytest_rmqha.client.connection import BACK_OFF, CONNECT, HANDSHAKE
 from pytest_rmqha.client.session import Session
 from pytest_rmqha.model.objectives import FAULT_ELSEWHERE, Objectives
 from pytest_rmqha.workload.history import History
-from tests.support.fake_amqp import FakeAmqp
+from tests.support.doubles.fake_amqp import FakeAmqp
 
 IP_MINTTL = 21  # Linux's option, which the socket module does not name
 HIGHEST_TTL = 255

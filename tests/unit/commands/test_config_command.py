@@ -22,7 +22,7 @@ from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Findi
 from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import exported
-from tests.support.fake_preflight import engine as engine
+from tests.support.doubles.fake_preflight import engine as engine
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
 

@@ -14,7 +14,15 @@ from pytest_rmqha.commands.fix import runs
 from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs.manifest import write
-from tests.support.fix_folders import EXAMPLES, PRINTED, TYPICAL_PAIR, copy_example, read_folder, replace_text, run_git
+from tests.support.inputs.fix_folders import (
+    EXAMPLES,
+    PRINTED,
+    TYPICAL_PAIR,
+    copy_example,
+    read_folder,
+    replace_text,
+    run_git,
+)
 
 GATE = ("G8", "G9", "V12")
 PREEMPTION = {"G8": "keepalived.preemption"}

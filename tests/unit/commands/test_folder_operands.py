@@ -12,8 +12,8 @@ from pytest_rmqha import cli
 from pytest_rmqha.commands import up, verify
 from pytest_rmqha.commands.fix.request import list_digests, read_files
 from pytest_rmqha.settings.exported import MARKER
-from tests.support.fake_preflight import engine as engine
-from tests.support.fix_folders import EXAMPLES
+from tests.support.doubles.fake_preflight import engine as engine
+from tests.support.inputs.fix_folders import EXAMPLES
 
 
 @pytest.fixture(autouse=True)

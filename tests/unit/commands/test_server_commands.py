@@ -9,8 +9,8 @@ from pytest_rmqha import cli
 from pytest_rmqha.backends.servers import cleaning
 from pytest_rmqha.commands import collect, verify
 from pytest_rmqha.settings.options import OPTIONS
-from tests.support.collected_servers import CONF, read_fake_servers
-from tests.support.fake_servers import RECORD, install_program
+from tests.support.doubles.fake_servers import RECORD, install_program
+from tests.support.inputs.collected_servers import CONF, read_fake_servers
 from tests.support.run_folders import old_manifest, write_run
 
 

@@ -16,8 +16,8 @@ from pytest_rmqha.config.source.config_file import MemberFiles, read_file
 from pytest_rmqha.deployment.compose.syntax import load_file
 from pytest_rmqha.deployment.compose_file.interpolation import InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
+from tests.support.inputs.read_folders import read as read_folder
 from tests.support.member_files import make_config_file
-from tests.support.read_folders import read as read_folder
 from tests.support.upgrades import define_policy, define_queue, load_files, write_cluster
 
 

@@ -9,7 +9,7 @@ from pytest_rmqha.config.source import yaml_loader
 from pytest_rmqha.config.source.yaml_loader import NestingTooDeep, TooManyValues, compose_document, compose_documents
 from pytest_rmqha.deployment.loader import load_deployment
 from tests.support.advice import write_files
-from tests.support.kubernetes_folders import refuse
+from tests.support.inputs.kubernetes_folders import refuse
 
 CLUSTER = "apiVersion: rabbitmq.com/v1beta1\nkind: RabbitmqCluster\nmetadata: {name: bus}\nspec:\n  replicas: 3\n"
 COMPOSE = "services:\n  mq: {image: 'rabbitmq:4.1'}\n"

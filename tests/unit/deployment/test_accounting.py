@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from pytest_rmqha.deployment.loader import load_deployment
-from tests.support.server_folders import BROKERS, DISCOVERY, make_haproxy, make_keepalived, write_and_load
+from tests.support.inputs.server_folders import BROKERS, DISCOVERY, make_haproxy, make_keepalived, write_and_load
 
 HAPROXY = {"image": "haproxy:3.0", "volumes": ["./lb.cfg:/usr/local/etc/haproxy/haproxy.cfg"]}
 SERVERS = {name: name for name in BROKERS}

@@ -10,7 +10,7 @@ from pytest_rmqha.backends.servers.collect import write_folder
 from pytest_rmqha.deployment.cluster_state import refuse_unknown_flags
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from tests.support.collected_servers import read_fake_servers
+from tests.support.inputs.collected_servers import read_fake_servers
 from tests.support.run_settings import make_settings
 
 COLLECTED = {"quorum_queue": True, "stream_filtering": False}

@@ -4,7 +4,7 @@ import pytest
 
 from pytest_rmqha.deployment.loader import load_deployment
 from tests.support.advice import write_files
-from tests.support.kubernetes_folders import copy_resources, refuse
+from tests.support.inputs.kubernetes_folders import copy_resources, refuse
 
 CLUSTER = """\
 apiVersion: rabbitmq.com/v1beta1

@@ -16,8 +16,8 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.scenarios.experiment import Companion
 from pytest_rmqha.scenarios.sharing import run_alone
-from tests.support.fake_publishing import publish
-from tests.support.fakes import FakeClient, FakeStack, World
+from tests.support.doubles.fake_publishing import publish
+from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.leases import open_lease
 
 

@@ -20,10 +20,10 @@ from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.results.runs.records import Measured, Run
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.session.observations import report_observation
+from pytest_rmqha.session.runtest.observations import report_observation
 from pytest_rmqha.session.stash import MEASURED, RUN
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
-from tests.support.fakes import FakeClient, FakeStack, World
+from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
 
 class Leases:

@@ -12,8 +12,8 @@ from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.model.topology import BrokerSpec, Topology
-from pytest_rmqha.session.stage_fixture import MAX_REBUILDS, make_ready
-from tests.support.configurations import read_configuration
+from pytest_rmqha.session.runtest.stage_fixture import MAX_REBUILDS, make_ready
+from tests.support.inputs.configurations import read_configuration
 
 
 class Unbuildable:

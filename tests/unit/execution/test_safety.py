@@ -21,8 +21,8 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.workload.history import Stream
-from tests.support.fake_publishing import publish
-from tests.support.fakes import FakeClient, FakeStack, World
+from tests.support.doubles.fake_publishing import publish
+from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
 VIP = "198.18.40.46"
 BROKEN, UNDECIDED = Outcome.BROKEN, Outcome.UNDECIDED

@@ -21,8 +21,8 @@ from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load, LoadRun
-from tests.support.fake_amqp import FakeAmqp
-from tests.support.fakes import FakeApi
+from tests.support.doubles.fake_amqp import FakeAmqp
+from tests.support.doubles.fakes import FakeApi
 
 STATED_LOAD = Load(rate=300, message_size=512, backlog=100, connections=5)
 LOSS = History((Stream("p", "q", 1, confirmed=Bitmap.first(1)),))

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults import Fault, vip
 from pytest_rmqha.stack.balancers import BOOT_SCRIPT, DEFAULT_COMMANDS, SIGNAL_SCRIPT
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from pytest_rmqha.faults import detour as faults
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.links import Detour
-from tests.support.fakes import FakeProxies, FakeRedirect, FakeStack, World
+from tests.support.doubles.fakes import FakeProxies, FakeRedirect, FakeStack, World
 
 
 @pytest.fixture

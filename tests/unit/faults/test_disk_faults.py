@@ -9,7 +9,7 @@ from pytest_rmqha.errors import FaultNotInjected, ToolFailed, UnsupportedSetting
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.disk import MEGABYTE, disk_filled, disk_stalled, power_cut, power_cut_everywhere
 from pytest_rmqha.stack.cluster import Cluster
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
 from pytest_rmqha.faults import Fault, cluster, node
 from pytest_rmqha.stack.cluster import Node
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 
 @pytest.fixture

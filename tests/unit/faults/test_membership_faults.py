@@ -11,7 +11,7 @@ from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.membership import grow_replicas, join_by_hand, left_by_reset, running_by_itself
 from pytest_rmqha.stack.cluster import Node
 from pytest_rmqha.stack.links import Link, apply_in_parallel
-from tests.support.fakes import Answer, FakeClock, World
+from tests.support.doubles.fakes import Answer, FakeClock, World
 
 GROW = "rmq1: rabbitmq-queues grow rabbit@host3 all"
 JOINED = ["stop_app", "join_cluster rabbit@host1", "start_app"]

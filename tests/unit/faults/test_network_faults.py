@@ -14,7 +14,7 @@ import pytest
 from pytest_rmqha.errors import FaultNotInjected, ToolFailed
 from pytest_rmqha.faults import Fault, network
 from pytest_rmqha.faults.chaos import Chaos
-from tests.support.fakes import World
+from tests.support.doubles.fakes import World
 from tests.support.waits import WAIT_TIMEOUT
 
 

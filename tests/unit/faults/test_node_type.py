@@ -8,7 +8,7 @@ from pytest_rmqha.errors import FaultNotInjected, ToolFailed
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.node_type import type_changed
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 TURN = "rmq1: rabbitmqctl change_cluster_node_type"
 

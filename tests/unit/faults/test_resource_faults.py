@@ -11,7 +11,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, NotHealed
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.resource import LOW_WATERMARK, memory_alarm
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 LIMIT = 1_000_000_000
 

@@ -14,7 +14,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.network import narrowed, slowed
-from tests.support.fakes import World
+from tests.support.doubles.fakes import World
 
 
 class Broken:

@@ -15,7 +15,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.stack.cluster import Node
-from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
+from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 
 
 def test_upgrade_ends_when_the_broker_reports_another_version() -> None:

@@ -20,7 +20,7 @@ from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 from scripts.bench import __main__ as bench
 from scripts.bench import bare_client, bare_stack, bring_up, ledger, rates, share
 from scripts.bench.row import AT_LEAST, AT_MOST, Row, table, write
-from tests.support.configurations import make_configuration
+from tests.support.inputs.configurations import make_configuration
 from tests.support.manifests import manifest
 
 # rows

@@ -15,7 +15,7 @@ from tests.mutation.judging import Result
 from tests.mutation.mutant import LINES, REFERENCE
 from tests.mutation.mutants import BY_ID
 from tests.mutation.scenarios import collect_sources
-from tests.support.read_folders import locate_suspects
+from tests.support.inputs.read_folders import locate_suspects
 
 
 def find_line_number(text: str, file: str = "rabbitmq.conf") -> int:

@@ -12,7 +12,7 @@ import yaml
 
 from pytest_rmqha import cli
 from pytest_rmqha.config.source.findings import ERROR, Finding
-from tests.support.fake_preflight import engine as engine
+from tests.support.doubles.fake_preflight import engine as engine
 
 ROOT = Path(__file__).resolve().parents[3]
 [OF_DEPLOYMENT, HOOK, _] = yaml.safe_load((ROOT / ".pre-commit-hooks.yaml").read_text(encoding="utf-8"))

@@ -27,11 +27,11 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.results import exit_code
 from pytest_rmqha.results.former_names import to_present_nodeid
 from pytest_rmqha.session import hookspecs
-from pytest_rmqha.session.capabilities import CAPABILITIES
+from pytest_rmqha.session.collection.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
 from pytest_rmqha.settings.settings import OPTIONS
 from pytest_rmqha.workload.workload import Access, Workload
-from tests.support.small_deployments import write_deployment
+from tests.support.inputs.small_deployments import write_deployment
 
 HERE = Path(__file__).parent
 SIGNATURES = (HERE / "public_signatures.txt").read_text().splitlines()
@@ -132,7 +132,7 @@ def test_exit_codes_are_kept() -> None:
 
 
 def test_formerly_documented_fakes_are_kept() -> None:
-    from tests.support.fakes import Answer, World
+    from tests.support.doubles.fakes import Answer, World
 
     assert len(World().nodes) == 3 and Answer().code == 0
 

@@ -15,7 +15,7 @@ from tests.mutation.harmless import CONTROLS, HARMLESS
 from tests.mutation.mutant import REFERENCE, Harmless, Mutant
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
-from tests.support.read_folders import format_findings, format_suspects, locate_suspects, read
+from tests.support.inputs.read_folders import format_findings, format_suspects, locate_suspects, read
 
 BY_ID = {stack.id: stack for stack in PUBLIC_STACKS}
 MUTANTS_BY_ID = {stack.id: stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)}

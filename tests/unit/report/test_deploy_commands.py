@@ -6,8 +6,8 @@ import pytest
 
 from pytest_rmqha.procedures.rollout.platforms.protocol import IMPORT_FROM_INPUT
 from pytest_rmqha.report.terminal.deploy_commands import STANDBY_FIRST, format_deployment
-from tests.support.balanced_project import plan_deployment, write_project
-from tests.support.fix_folders import EXAMPLES, PRINTED, apply_rules, open_workspace, replace_text
+from tests.support.inputs.balanced_project import plan_deployment, write_project
+from tests.support.inputs.fix_folders import EXAMPLES, PRINTED, apply_rules, open_workspace, replace_text
 
 RESTART = "docker compose restart --no-deps"
 RECREATE = "docker compose up -d --no-deps --force-recreate"

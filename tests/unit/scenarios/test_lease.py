@@ -18,7 +18,7 @@ from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.expectations.problems import Symptom, blaming
-from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
+from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.support.leases import VHOST, open_lease
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
+from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.support.leases import VHOST, open_lease
 
 

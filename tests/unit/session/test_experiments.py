@@ -18,9 +18,9 @@ from pytest_rmqha.faults.node import killed
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from pytest_rmqha.scenarios.experiment import experiment, observes
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.session import code_inspection
-from pytest_rmqha.session.code_inspection import find_experiments, find_faults, is_experiment
-from pytest_rmqha.session.experiments import group_by_experiment
+from pytest_rmqha.session.collection import code_inspection
+from pytest_rmqha.session.collection.code_inspection import find_experiments, find_faults, is_experiment
+from pytest_rmqha.session.collection.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks
 
 SUITES = Path(__file__).resolve().parents[3] / "suites"

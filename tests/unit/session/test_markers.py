@@ -10,8 +10,8 @@ import pytest
 from pytest_rmqha.model.expectations import Series
 from pytest_rmqha.model.topology import BrokerSpec, Topology
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.session.capabilities import CAPABILITIES, explain_missing
-from pytest_rmqha.session.collecting import get_user_scenarios
+from pytest_rmqha.session.collection.capabilities import CAPABILITIES, explain_missing
+from pytest_rmqha.session.collection.collecting import get_user_scenarios
 from pytest_rmqha.session.markers import MARKERS, Marks, read
 
 

@@ -10,8 +10,8 @@ import pytest
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
-from pytest_rmqha.session.own_lease import CALL_ENDS_LEASE, STAGE, end_lease_if_uncalled
-from tests.support.fakes import FakeStack, World
+from pytest_rmqha.session.runtest.own_lease import CALL_ENDS_LEASE, STAGE, end_lease_if_uncalled
+from tests.support.doubles.fakes import FakeStack, World
 
 
 class FakeLease:

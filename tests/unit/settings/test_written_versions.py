@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.backends.containers.images.store import default_series
 from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.session import notes
+from pytest_rmqha.session.runtest import notes
 from pytest_rmqha.session.stash import RUN, SETTINGS
 from pytest_rmqha.settings.image_spec import image_specs
 from pytest_rmqha.settings.settings import resolve

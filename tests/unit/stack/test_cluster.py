@@ -12,7 +12,7 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.stack.cluster import Cluster, Node
-from tests.support.fakes import Answer, FakeClock, World
+from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.waits import WAIT_TIMEOUT
 
 A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"

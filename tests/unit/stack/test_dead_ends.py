@@ -12,8 +12,8 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.stack.dead_ends import find_unreplicated
-from tests.support.fake_evidence import MANUAL, A, B, Evidence
-from tests.support.fakes import FakeClock, FakeStack, World
+from tests.support.doubles.fake_evidence import MANUAL, A, B, Evidence
+from tests.support.doubles.fakes import FakeClock, FakeStack, World
 from tests.support.leases import open_lease
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.base.clock import now, uptime_to_monotonic
 from pytest_rmqha.stack.node import ERL_CALL_SCRIPT, EVALUATED
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 
 def evaluate_node_name(quick: Answer) -> tuple[str, list[tuple[str, ...]]]:

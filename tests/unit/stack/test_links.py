@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.links import Link, apply_in_parallel
-from tests.support.fakes import World
+from tests.support.doubles.fakes import World
 from tests.support.waits import WAIT_TIMEOUT
 
 

@@ -11,7 +11,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.vip import haproxy_frozen, host_killed
 from pytest_rmqha.stack.readiness import Readiness, find_obstacle
 from pytest_rmqha.stack.steady import SteadyState
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
 
 START = "Starting Keepalived v2.2.7 (01/16,2022)"

@@ -14,7 +14,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
-from tests.support.fakes import Answer, FakeClock, World
+from tests.support.doubles.fakes import Answer, FakeClock, World
 
 A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
 

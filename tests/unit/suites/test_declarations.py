@@ -11,8 +11,13 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
-from pytest_rmqha.session import code_inspection
-from pytest_rmqha.session.code_inspection import find_experiments, find_faults, search_experiments, search_faults
+from pytest_rmqha.session.collection import code_inspection
+from pytest_rmqha.session.collection.code_inspection import (
+    find_experiments,
+    find_faults,
+    search_experiments,
+    search_faults,
+)
 from tests.mutation.scenarios import SUITES
 
 

@@ -18,8 +18,8 @@ from pytest_rmqha.execution import scenario
 from pytest_rmqha.execution.overload import is_timed
 from pytest_rmqha.model.queues.queue import Queue
 from tests.mutation.scenarios import SUITES
-from tests.support.fake_evidence import A, B, Evidence
-from tests.support.fakes import FakeClock, FakeStack, World
+from tests.support.doubles.fake_evidence import A, B, Evidence
+from tests.support.doubles.fakes import FakeClock, FakeStack, World
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.node import EVALUATED
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import BudgetSpent
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock
 
 
 @pytest.fixture

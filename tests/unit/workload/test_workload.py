@@ -13,7 +13,7 @@ from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.workload.workload import Access, NoProgress, Workload
-from tests.support.fakes import FakeClient, FakeClock
+from tests.support.doubles.fakes import FakeClient, FakeClock
 
 ACCESS = Access("192.0.2.100", "u", "secret", "mine")
 

@@ -9,8 +9,8 @@ import pytest
 from pytest_rmqha.backends.adapters.haproxy import parse, render_stats_config
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.balancers import Balancer
-from tests.support.fake_statistics import PageWithAddresses
-from tests.support.fakes import FakePage, World
+from tests.support.doubles.fake_statistics import PageWithAddresses
+from tests.support.doubles.fakes import FakePage, World
 
 RENAMED = {
     "rabbit/node01": ("UP", "192.0.2.1:5672"),

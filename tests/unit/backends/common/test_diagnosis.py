@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.backends.common.diagnosis import diagnose
 from pytest_rmqha.backends.common.quotes import BalancerState, quote_haproxy
-from pytest_rmqha.backends.containers.exits import ExitMonitor
+from pytest_rmqha.backends.containers.startup.exits import ExitMonitor
 from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.timeline import Timeline
@@ -22,8 +22,8 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.expectations.series import Series
 from tests.mutation.edits import Added, Mode, OwnCopy, Removed, Replaced, Shared
 from tests.mutation.mutant import write_reference
-from tests.support.fakes import Answer, FakeClock, FakeStack, World
-from tests.support.read_folders import read
+from tests.support.doubles.fakes import Answer, FakeClock, FakeStack, World
+from tests.support.inputs.read_folders import read
 
 KEEPALIVED = "lb2/keepalived.conf"
 PASSING = ("VRRP_Script(chk_haproxy) succeeded", "(rabbitmq) Entering MASTER STATE")

@@ -4,8 +4,8 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import wrap
-from tests.support.fix_folders import PRINTED, copy_example, replace_text
-from tests.support.read_folders import format_findings, read
+from tests.support.inputs.fix_folders import PRINTED, copy_example, replace_text
+from tests.support.inputs.read_folders import format_findings, read
 
 
 @pytest.fixture(params=["hrsystem", "balancer-02"], ids=["a plain word", "a distinctive text"])

@@ -9,16 +9,17 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.backends.adapters.management import NoAnswer, Rejected
-from pytest_rmqha.backends.containers import adaptation, bring_up, control
+from pytest_rmqha.backends.containers import adaptation
 from pytest_rmqha.backends.containers.composition import Composition
+from pytest_rmqha.backends.containers.startup import bring_up, control
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.client import tls
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting
 from tests.support.compositions import ENGINE, IMAGES
-from tests.support.configurations import make_configuration
+from tests.support.inputs.configurations import make_configuration
+from tests.support.inputs.production_settings import DNS, MQ1, MQ2, TLS, TOPOLOGY, make_members
 from tests.support.member_files import make_config_file
-from tests.support.production_settings import DNS, MQ1, MQ2, TLS, TOPOLOGY, make_members
 
 AUTHORISATION = "auth_backends.1.authz = ldap\n"
 

@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.backends.containers.addresses import Addresses, LinkAddress, allocate, list_names, render_hosts_file
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, HostSpec
-from tests.support.topologies import make_topology
+from tests.support.inputs.topologies import make_topology
 
 
 def list_numbers(allocation: Addresses) -> list[int]:

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers.bring_up import parse_user_ids, require_statistics, select_metadata_store
+from pytest_rmqha.backends.containers.startup.bring_up import parse_user_ids, require_statistics, select_metadata_store
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations import Series
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock
 
 
 def test_brokers_that_report_statistics_are_accepted() -> None:

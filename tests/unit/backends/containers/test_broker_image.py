@@ -18,7 +18,7 @@ from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import read_settings
 from pytest_rmqha.settings.settings import list_image_specs
-from tests.support.configurations import declare
+from tests.support.inputs.configurations import declare
 
 OFFICIAL = "rabbitmq:4.3-management"
 DEBIAN = "rmqha/broker:4.3-"

@@ -4,10 +4,10 @@ import base64
 import json
 
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers.bring_up import choose_check_password
+from pytest_rmqha.backends.containers.startup.bring_up import choose_check_password
 from pytest_rmqha.base.masking.known import clean
-from tests.support.fix_folders import open_workspace
-from tests.support.small_deployments import write_files
+from tests.support.inputs.fix_folders import open_workspace
+from tests.support.inputs.small_deployments import write_files
 
 COMPOSE = """\
 services:

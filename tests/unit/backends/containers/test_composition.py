@@ -12,10 +12,11 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers import bring_up, project, restart_loop
+from pytest_rmqha.backends.containers import project, restart_loop
 from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.backends.containers.member_setup import PreflightContainer
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.deployment.application import read_application
@@ -23,7 +24,7 @@ from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.model.expectations import Series
 from tests.support.compositions import ENGINE, IMAGES, LABELS, OFFICIAL, make_composition
-from tests.support.topologies import make_topology
+from tests.support.inputs.topologies import make_topology
 
 
 def test_every_member_gets_its_image_the_labels_and_no_restart_policy() -> None:

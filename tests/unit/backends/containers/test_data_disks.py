@@ -5,7 +5,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.disks import (
     ROOM,
@@ -16,6 +15,7 @@ from pytest_rmqha.backends.containers.disks import (
     mount_disks,
 )
 from pytest_rmqha.backends.containers.project import DATA
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.workload.load import Load
 

@@ -9,14 +9,14 @@ import pytest
 
 from pytest_rmqha.backends.adapters.management import NoAnswer, Rejected
 from pytest_rmqha.backends.containers.backend import validate_files
-from pytest_rmqha.backends.containers.definitions import import_file, split_into_batches
+from pytest_rmqha.backends.containers.startup.definitions import import_file, split_into_batches
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.model.queues.limit import MAX_QUEUES
-from tests.support.definitions import bind, export, inventory, policy, queue
-from tests.support.read_folders import format_findings, read
+from tests.support.inputs.definitions import bind, export, inventory, policy, queue
+from tests.support.inputs.read_folders import format_findings, read
 
 
 def configured(folder, *entries, settings=None):

@@ -8,13 +8,13 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Service
 from tests.support.compositions import make_composition
-from tests.support.service_copies import make_service_copy
-from tests.support.topologies import make_topology
+from tests.support.inputs.service_copies import make_service_copy
+from tests.support.inputs.topologies import make_topology
 
 CONF, COOKIE, DATA = "/etc/rabbitmq/rabbitmq.conf", "/var/lib/rabbitmq/.erlang.cookie", "/var/lib/rabbitmq"
 

@@ -17,7 +17,7 @@ from pytest_rmqha.model.topology import DEFAULT_SERVICES
 from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import resolve
 from pytest_rmqha.stack.steady import SteadyState
-from tests.support.fakes import FakeStack, World
+from tests.support.doubles.fakes import FakeStack, World
 
 
 def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:

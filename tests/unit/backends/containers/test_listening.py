@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers import listening
+from pytest_rmqha.backends.containers.startup import listening
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import await_match
 from pytest_rmqha.config.loading.endpoints import find_services
@@ -20,7 +20,7 @@ from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock
 from tests.support.rewritten import file
 
 LOOPBACK = b"# ours\nlisteners.tcp.local = 127.0.0.1:5672\n"

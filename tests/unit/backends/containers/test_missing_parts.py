@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.backends.containers.missing_parts import find_missing_parts
+from pytest_rmqha.backends.containers.startup.missing_parts import find_missing_parts
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.backends.adapters.management import Unauthorised
-from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.diagnosis.rules import RULES
@@ -26,8 +26,8 @@ from tests.mutation.harmless import HARMLESS
 from tests.mutation.mutant import Harmless, write_reference
 from tests.mutation.mutants import BY_ID
 from tests.mutation.public_stacks import PUBLIC_STACKS
-from tests.support.fakes import FakeClock, World
-from tests.support.read_folders import locate_suspects
+from tests.support.doubles.fakes import FakeClock, World
+from tests.support.inputs.read_folders import locate_suspects
 
 SEEN = "waited in vain for the stack in steady state (60.0 s of 60 s); last seen: ['198.18.40.46 has 2 holders']\nmore"
 CONF, CFG, NOTIFY = "rabbitmq.conf", "haproxy.cfg", "notify.sh"

@@ -8,7 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.backends.containers import bring_up, restart_loop
+from pytest_rmqha.backends.containers import restart_loop
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.logs import find_failed_boots
 

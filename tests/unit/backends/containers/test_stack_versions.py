@@ -9,9 +9,10 @@ from unittest.mock import Mock
 import docker.errors
 import pytest
 
-from pytest_rmqha.backends.containers import kept, versions
+from pytest_rmqha.backends.containers import kept
 from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.backends.containers.startup import versions
 from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.errors import ToolFailed, UserInputError
 

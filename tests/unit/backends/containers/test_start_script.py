@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.node import Node
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 IDLE = "sh /join.sh \n/usr/lib/erlang/erts/bin/beam.smp -W w -- -s rabbit boot \n\n"
 CTL = "/bin/sh /opt/rabbitmq/sbin/rabbitmqctl stop_app "

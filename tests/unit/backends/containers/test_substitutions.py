@@ -4,9 +4,9 @@ import pytest
 
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.deployment.loader import load_deployment
-from tests.support.kubernetes_folders import copy_resources
+from tests.support.inputs.kubernetes_folders import copy_resources
+from tests.support.inputs.server_folders import write_and_load
 from tests.support.run_settings import make_settings
-from tests.support.server_folders import write_and_load
 
 
 def join_notes(deployment, **options):

@@ -4,8 +4,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.backends.containers import adaptation, bring_up, project, upgrade
+from pytest_rmqha.backends.containers import adaptation, project, upgrade
 from pytest_rmqha.backends.containers.next_version import BrokerVersion
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, Finding
 from pytest_rmqha.errors import HarnessError, NoVerdict

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.errors import StackNotUp
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock
 
 
 class Api:

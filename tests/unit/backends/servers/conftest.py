@@ -1,6 +1,6 @@
 import pytest
 
-from tests.support.fake_site import FakeSite
+from tests.support.doubles.fake_site import FakeSite
 
 
 @pytest.fixture

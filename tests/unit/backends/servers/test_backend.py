@@ -10,8 +10,8 @@ from pytest_rmqha.backends.servers import backend, stack, survey
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings
-from tests.support.fake_servers import RECORD, FakeConnection
-from tests.support.fake_site import FakeSite
+from tests.support.doubles.fake_servers import RECORD, FakeConnection
+from tests.support.doubles.fake_site import FakeSite
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.deployment.collected import Collected, SshAccess, read_collected, read_transient_queues
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from tests.support.collected_servers import CONF, FILES, read_fake_servers
-from tests.support.fake_servers import BROKERS, encode, format_facts, make_broker
+from tests.support.doubles.fake_servers import BROKERS, encode, format_facts, make_broker
+from tests.support.inputs.collected_servers import CONF, FILES, read_fake_servers
 
 
 @pytest.fixture

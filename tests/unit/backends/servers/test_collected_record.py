@@ -5,7 +5,7 @@ import yaml
 
 from pytest_rmqha.deployment.collected import read_collected, require_collected
 from pytest_rmqha.errors import UserInputError
-from tests.support.fake_servers import RECORD
+from tests.support.doubles.fake_servers import RECORD
 
 EARLIER_RECORD = r"""# Written by rmqha collect: how to reach each host, and what ran there. Keep this line.
 cluster: 'rabbit@mq1.example.test  (two  spaces) '

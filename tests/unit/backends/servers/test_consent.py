@@ -3,11 +3,11 @@
 import pytest
 
 from pytest_rmqha.backends.adapters.management import hash_password
-from pytest_rmqha.backends.servers.consent import require_no_traffic
-from pytest_rmqha.backends.servers.proposal import propose
+from pytest_rmqha.backends.servers.safety.consent import require_no_traffic
+from pytest_rmqha.backends.servers.safety.proposal import propose
 from pytest_rmqha.errors import UserInputError
-from tests.support.fake_servers import NODES, encode
-from tests.support.fake_site import OTHER_VIP, format_instance, make_queue
+from tests.support.doubles.fake_servers import NODES, encode
+from tests.support.doubles.fake_site import OTHER_VIP, format_instance, make_queue
 
 CLIENTS = {"clients": ["shop from 198.18.0.9"] * 2}
 USER = {"name": "shop", "password_hash": hash_password("new"), "hashing_algorithm": "rabbit_password_hashing_sha256"}

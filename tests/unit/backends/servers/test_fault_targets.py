@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from pytest_rmqha.backends.servers import addresses, backend, drift, programs, ssh, survey
-from pytest_rmqha.backends.servers.proposal import propose
+from pytest_rmqha.backends.servers.safety.proposal import propose
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.deployment.collected import Collected, SshAccess
 from pytest_rmqha.deployment.loader import load_deployment
@@ -16,9 +16,9 @@ from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings
 from tests.support.advice import User
-from tests.support.fake_servers import RECORD, install_program, make_broker
-from tests.support.fake_site import OTHER_VIP, VIP, format_instance
-from tests.support.server_folders import BALANCER_PAIR, HOSTS, NET, make_haproxy, make_keepalived, write_and_load
+from tests.support.doubles.fake_servers import RECORD, install_program, make_broker
+from tests.support.doubles.fake_site import OTHER_VIP, VIP, format_instance
+from tests.support.inputs.server_folders import BALANCER_PAIR, HOSTS, NET, make_haproxy, make_keepalived, write_and_load
 
 OWN_VIP = f"{NET}.99"
 DATABASE_VIP = f"{NET}.98"

@@ -7,10 +7,10 @@ import subprocess
 import pytest
 
 from pytest_rmqha.backends.adapters.management import hash_password
-from pytest_rmqha.backends.servers.comparison import compare
-from pytest_rmqha.backends.servers.foreign_state import IPTABLES, parse_iptables, read_foreign_state
-from tests.support.fake_servers import NODES
-from tests.support.fake_site import OTHER_VIP, VIP, format_instance, make_queue
+from pytest_rmqha.backends.servers.safety.comparison import compare
+from pytest_rmqha.backends.servers.safety.foreign_state import IPTABLES, parse_iptables, read_foreign_state
+from tests.support.doubles.fake_servers import NODES
+from tests.support.doubles.fake_site import OTHER_VIP, VIP, format_instance, make_queue
 
 DEFINITIONS = {
     "users": [

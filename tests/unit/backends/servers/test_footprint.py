@@ -4,8 +4,8 @@ import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.faults.fault import FaultKind
-from tests.support.fake_servers import BROKERS
-from tests.support.fake_site import OTHER_VIP, VIP, format_instance
+from tests.support.doubles.fake_servers import BROKERS
+from tests.support.doubles.fake_site import OTHER_VIP, VIP, format_instance
 
 CHECK = 'vrrp_script check {\n script "/bin/true"\n}\n'
 TRACKED = " track_script {\n  check\n }\n"

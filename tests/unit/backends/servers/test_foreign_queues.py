@@ -2,9 +2,9 @@
 
 import pytest
 
-from pytest_rmqha.backends.servers.foreign_queues import explain_danger
-from tests.support.fake_servers import NODES
-from tests.support.fake_site import make_queue
+from pytest_rmqha.backends.servers.safety.foreign_queues import explain_danger
+from tests.support.doubles.fake_servers import NODES
+from tests.support.doubles.fake_site import make_queue
 
 POLICY = "effective_policy_definition"
 MANUAL = {"slave_nodes": ["rabbit@mq2"], "synchronised_slave_nodes": ["rabbit@mq2"]}

@@ -6,10 +6,10 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from pytest_rmqha.backends.servers import management_agent
-from pytest_rmqha.backends.servers.guard import ServerGuard
 from pytest_rmqha.backends.servers.processes import PROCESSES_SCRIPT
+from pytest_rmqha.backends.servers.safety.guard import ServerGuard
+from pytest_rmqha.backends.servers.safety.standby import STATE_CHANGES_SCRIPT
 from pytest_rmqha.backends.servers.ssh import Unreachable
-from pytest_rmqha.backends.servers.standby import STATE_CHANGES_SCRIPT
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed
@@ -21,9 +21,9 @@ from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.protocols import UnitDescription
 from pytest_rmqha.stack.vip import Vip
-from tests.support.fake_servers import BROKERS, NODES
-from tests.support.fake_site import OTHER_VIP, VIP, FakeSite, format_instance, make_queue
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fake_servers import BROKERS, NODES
+from tests.support.doubles.fake_site import OTHER_VIP, VIP, FakeSite, format_instance, make_queue
+from tests.support.doubles.fakes import FakeClock
 
 QUORUM = {"type": "quorum", "members": NODES, "online": NODES}
 STARTED = "Starting Keepalived v2.2.7 (01/16,2022)"

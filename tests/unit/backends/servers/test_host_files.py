@@ -9,8 +9,8 @@ from pytest_rmqha.backends.adapters.commands import ExecResult
 from pytest_rmqha.backends.servers import collect, host_files, remote_files
 from pytest_rmqha.backends.servers.survey import Program, Survey
 from pytest_rmqha.deployment.collected import SshAccess
-from tests.support.collected_servers import FILES
-from tests.support.fake_servers import BROKERS, encode, make_broker
+from tests.support.doubles.fake_servers import BROKERS, encode, make_broker
+from tests.support.inputs.collected_servers import FILES
 
 SECRET = "hunter2"
 KEEPALIVED = """\

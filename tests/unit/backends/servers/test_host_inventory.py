@@ -8,27 +8,26 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.backends.servers import (
+from pytest_rmqha.backends.servers import processes, survey
+from pytest_rmqha.backends.servers.safety import (
     footprint,
     foreign_state,
     pending_updates,
-    processes,
     reboot,
     startability,
-    survey,
     unmanaged,
 )
-from pytest_rmqha.backends.servers.comparison import compare
-from pytest_rmqha.backends.servers.foreign_state import read_foreign_state
-from pytest_rmqha.backends.servers.proposal import propose
+from pytest_rmqha.backends.servers.safety.comparison import compare
+from pytest_rmqha.backends.servers.safety.foreign_state import read_foreign_state
+from pytest_rmqha.backends.servers.safety.proposal import propose
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerServices
 from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.faults.vip import haproxy_killed
 from pytest_rmqha.stack.vip import Vip
-from tests.support.fake_servers import BROKERS, FakeConnection
-from tests.support.fake_site import OTHER_VIP, make_queue
+from tests.support.doubles.fake_servers import BROKERS, FakeConnection
+from tests.support.doubles.fake_site import OTHER_VIP, make_queue
 
 IDLE = ("alive", "shell", "terminal")
 STOPPED = {"ActiveState": "inactive"}

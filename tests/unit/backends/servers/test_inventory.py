@@ -10,7 +10,7 @@ from pytest_rmqha.backends.servers import ssh
 from pytest_rmqha.backends.servers.inventory import list_hosts
 from pytest_rmqha.deployment.collected import SshAccess
 from pytest_rmqha.errors import UserInputError
-from tests.support.fake_servers import install_program
+from tests.support.doubles.fake_servers import install_program
 
 GROUPS = {
     "all": {"children": ["ungrouped", "stack"]},

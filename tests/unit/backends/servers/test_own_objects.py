@@ -6,9 +6,9 @@ import pytest
 
 from pytest_rmqha.backends.adapters.management import Management
 from pytest_rmqha.backends.servers.cleaning import is_same_cluster, remove_own_objects
-from pytest_rmqha.backends.servers.own_objects import RestrictedManagement
+from pytest_rmqha.backends.servers.safety.own_objects import RestrictedManagement
 from pytest_rmqha.errors import HarnessError, ToolFailed
-from tests.support.fake_servers import NODES, make_broker, make_facts
+from tests.support.doubles.fake_servers import NODES, make_broker, make_facts
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import ToolFailed
-from tests.support.fake_servers import install_program, make_broker
+from tests.support.doubles.fake_servers import install_program, make_broker
 
 
 @pytest.fixture

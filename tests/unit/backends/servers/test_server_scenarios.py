@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.backends.servers.own_objects import OWN_PATH
+from pytest_rmqha.backends.servers.safety.own_objects import OWN_PATH
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.base import clock

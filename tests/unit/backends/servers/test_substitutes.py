@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from pytest_rmqha.backends.servers.remote_files import READ_SCRIPT
 from pytest_rmqha.backends.servers.substitutes import KEY_REMOVED, REDACT, normalise, substitute
-from tests.support.certificates import make_pem
+from tests.support.inputs.certificates import make_pem
 
 DATES = datetime(2020, 1, 2, tzinfo=UTC), datetime(2021, 3, 4, tzinfo=UTC)
 COOKIES = ["ABCDEFGHIJKL", "KLMNO/b+c.d*e&f=", "KLMNO^b]c[d\\n$f(g", "KLMNO,'a' \"b\";[:c:]{1}|%s"]

@@ -6,7 +6,7 @@ from pytest_rmqha.backends.servers import backend, processes, programs
 from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.backends.servers.survey import on_each, read_broker_facts, require_one_cluster, survey_host
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from tests.support.fake_servers import FakeConnection, make_broker
+from tests.support.doubles.fake_servers import FakeConnection, make_broker
 
 
 def test_report_is_parsed(site):

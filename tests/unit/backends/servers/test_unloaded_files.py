@@ -2,12 +2,13 @@
 
 import pytest
 
-from pytest_rmqha.backends.servers import backend, collect, unloaded_files
+from pytest_rmqha.backends.servers import backend, collect
+from pytest_rmqha.backends.servers.safety import unloaded_files
 from pytest_rmqha.backends.servers.substitutes import KEY_REMOVED
 from pytest_rmqha.backends.servers.survey import Program
 from pytest_rmqha.errors import UserInputError
-from tests.support.collected_servers import CONF, read_fake_servers
-from tests.support.fake_servers import make_broker
+from tests.support.doubles.fake_servers import make_broker
+from tests.support.inputs.collected_servers import CONF, read_fake_servers
 
 
 def require_same_files(monkeypatch, folder, reading):

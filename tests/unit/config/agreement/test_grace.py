@@ -8,7 +8,7 @@ from pytest_rmqha.base.waiting import grant_grace, seconds
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.objectives import BALANCER_FAILOVER, COLD_START, SILENT_CLIENT, SILENT_PARTITION, Objectives
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 
 @pytest.mark.parametrize(

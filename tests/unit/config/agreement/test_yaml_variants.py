@@ -17,7 +17,7 @@ from pytest_rmqha.config.agreement.terms import Deviation
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from pytest_rmqha.settings.settings import resolve
-from tests.support.file_variants import BLANKS, COMMENT_TEXT, ENCODINGS, QUICK
+from tests.support.inputs.file_variants import BLANKS, COMMENT_TEXT, ENCODINGS, QUICK
 
 AGREED = """
 objectives:

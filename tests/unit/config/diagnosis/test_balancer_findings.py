@@ -3,7 +3,7 @@
 import pytest
 import yaml
 
-from tests.support.balancer_pair import (
+from tests.support.inputs.balancer_pair import (
     COMMAND,
     EAST,
     HAPROXY,

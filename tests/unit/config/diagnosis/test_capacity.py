@@ -16,9 +16,9 @@ from pytest_rmqha.config.diagnosis.capacity.raising import adapt_rule
 from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.fix.repairs import repair
-from tests.support import read_folders
-from tests.support.fix_folders import RULES_BY_ID, open_workspace
-from tests.support.small_deployments import write_files
+from tests.support.inputs import read_folders
+from tests.support.inputs.fix_folders import RULES_BY_ID, open_workspace
+from tests.support.inputs.small_deployments import write_files
 
 NONE = math.inf
 LISTEN = "listen amqp|bind :5672"

@@ -11,7 +11,7 @@ from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.config.diagnosis.predictions import predict
-from tests.support.fix_folders import (
+from tests.support.inputs.fix_folders import (
     EXAMPLES,
     PREDICTING_RULES,
     TYPICAL_PAIR,

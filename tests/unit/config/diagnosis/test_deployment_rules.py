@@ -20,8 +20,8 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model import known_risks
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.report.locales.translator import CHINESE
-from pytest_rmqha.session.notes import list_deployment_risks
 from pytest_rmqha.session.output.outlook import format_unread
+from pytest_rmqha.session.runtest.notes import list_deployment_risks
 from tests.mutation.shapes import SHAPES
 
 RULES = [rule for rule in ALL_RULES if rule.program == "deployment"]

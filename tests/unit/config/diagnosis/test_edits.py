@@ -21,7 +21,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.expectations.series import Series
 from tests.mutation.mutant import Harmless
 from tests.mutation.run_mutants import CASES
-from tests.support.fix_folders import (
+from tests.support.inputs.fix_folders import (
     EXAMPLES,
     PRINTED,
     RULES_BY_ID,

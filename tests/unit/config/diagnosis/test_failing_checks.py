@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.backends.containers.member_setup import add_script_account
 from pytest_rmqha.config.diagnosis.script_syntax import SyntaxProblem, find_syntax_problem
 from pytest_rmqha.model.topology import BalancerSpec
-from tests.support.balancer_pair import (
+from tests.support.inputs.balancer_pair import (
     COMMAND,
     EAST,
     HAPROXY,

@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
-from tests.support.fix_folders import PREDICTING_RULES
+from tests.support.inputs.fix_folders import PREDICTING_RULES
 
 
 def accept(promise, metric):

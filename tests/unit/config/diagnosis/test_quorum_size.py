@@ -5,7 +5,7 @@ import pytest
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.model.expectations.series import Series
 from tests.mutation.mutant import write_reference
-from tests.support.fix_folders import RULES_BY_ID, apply_rules, open_workspace
+from tests.support.inputs.fix_folders import RULES_BY_ID, apply_rules, open_workspace
 
 RULE = RULES_BY_ID["rabbitmq.small-quorum"]
 

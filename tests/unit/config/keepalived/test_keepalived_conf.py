@@ -13,7 +13,7 @@ from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, find_other_vips, r
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
-from tests.support import read_folders
+from tests.support.inputs import read_folders
 from tests.support.rewritten import file, generate_variants
 
 ADDRESSES = {"lb1": "192.0.2.3", "lb2": "192.0.2.4"}

@@ -11,10 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight import read, script
+from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
@@ -25,7 +25,7 @@ from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.model.topology import BalancerSpec
-from tests.support.file_variants import QUICK, reformatted
+from tests.support.inputs.file_variants import QUICK, reformatted
 
 DEFAULTS = ("defaults", "mode tcp", "timeout client 5s", "timeout server 3h")
 AMQP = ("listen amqp", "bind :5672", "bind $PORT", "server a 192.0.2.1:5672 check backup")

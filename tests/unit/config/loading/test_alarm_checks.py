@@ -6,10 +6,10 @@ import pytest
 
 from pytest_rmqha.config.loading.alarm_checks import find_alarm_checks
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
-from pytest_rmqha.session import applicability
+from pytest_rmqha.session.collection import applicability
 from pytest_rmqha.session.markers import Marks
+from tests.support.inputs.read_folders import read
 from tests.support.member_files import make_config_file
-from tests.support.read_folders import read
 
 HAPROXY = "listen amqp\n bind :5672\n {check}\n server mq1 198.18.0.1:5672 check inter 5s fall 4 {options}\n"
 ALARMS = 'tcp-check send "GET /api/health/checks/alarms HTTP/1.0"'

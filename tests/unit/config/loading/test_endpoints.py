@@ -13,8 +13,8 @@ from pytest_rmqha.config.rabbitmq.listeners import read_listeners
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import ServiceEndpoint, Services
+from tests.support.inputs.read_folders import read
 from tests.support.member_files import make_config_file
-from tests.support.read_folders import read
 
 VIP = "192.0.2.100"
 SERVERS = "  server a 192.0.2.1:5672 check\n"

@@ -17,9 +17,9 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.compose_file.reader import from_compose
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.session.capabilities import explain_missing
-from tests.support.configurations import read_configuration
-from tests.support.fakes import World
+from pytest_rmqha.session.collection.capabilities import explain_missing
+from tests.support.doubles.fakes import World
+from tests.support.inputs.configurations import read_configuration
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "five-brokers"
 SERVICES = [f"mq{n}" for n in range(1, 6)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.config.loading.site_settings import read_site_settings
-from tests.support.production_settings import (
+from tests.support.inputs.production_settings import (
     DNS,
     LB,
     MQ1,

@@ -21,7 +21,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import BrokerSpec, Topology
-from tests.support.file_variants import ENCODINGS, QUICK, reformatted, separators
+from tests.support.inputs.file_variants import ENCODINGS, QUICK, reformatted, separators
 
 
 def file(target: str, text: str | bytes) -> ConfigFile:

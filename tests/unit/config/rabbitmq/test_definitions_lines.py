@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line
 from pytest_rmqha.config.source.config_file import ConfigFile
-from tests.support.file_variants import ENCODINGS, QUICK, separators
+from tests.support.inputs.file_variants import ENCODINGS, QUICK, separators
 
 
 def make_definitions_file(text, encoding="utf-8"):

@@ -12,7 +12,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import UNCHECKED
-from tests.support.read_folders import read
+from tests.support.inputs.read_folders import read
 from tests.support.rewritten import file
 
 

@@ -21,7 +21,7 @@ from pytest_rmqha.config.rabbitmq.erlang_terms import (
     Term,
     parse_terms,
 )
-from tests.support.file_variants import QUICK, separators
+from tests.support.inputs.file_variants import QUICK, separators
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, Series
 from pytest_rmqha.model.notes import summarise_notes
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT, HAPROXY
-from pytest_rmqha.session.notes import known_risks
+from pytest_rmqha.session.runtest.notes import known_risks
 
 Body = dict[str, Any]
 IMAGE = "rabbitmq:3.12-management"

@@ -13,7 +13,7 @@ from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.deployment.compose import mounts
 from pytest_rmqha.deployment.compose.dockerfile import read_dockerfile, replace_base
 from pytest_rmqha.errors import UserInputError
-from tests.support.service_copies import make_service_copy
+from tests.support.inputs.service_copies import make_service_copy
 
 
 def list_contents(service: Service) -> dict[str, str]:

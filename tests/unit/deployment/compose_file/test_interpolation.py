@@ -14,7 +14,7 @@ from pytest_rmqha.deployment.compose_file.interpolation import interpolate_tree
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import resolve
-from tests.support.compose_variables import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
+from tests.support.inputs.compose_variables import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
 from tests.support.rewritten import VARIANT_COUNT
 
 MEMBER = """

@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
 from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
-from tests.support.kubernetes_folders import copy_resources, load, quote, read_first_broker, refuse
+from tests.support.inputs.kubernetes_folders import copy_resources, load, quote, read_first_broker, refuse
 
 SPEC = "spec:\n  replicas: 3\n"
 MEMORY = "total_memory_available_override_value"

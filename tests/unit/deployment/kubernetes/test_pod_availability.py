@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.model.expectations.series import Series
-from tests.support.kubernetes_folders import copy_resources, load, quote
+from tests.support.inputs.kubernetes_folders import copy_resources, load, quote
 
 ORDERED = ("  podManagementPolicy: Parallel\n", "")
 PROBE = "tcpSocket: {port: 5672}"

@@ -11,9 +11,9 @@ from pytest_rmqha.config.editing.changes import NotEditable, decode
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.kubernetes.embedded import extract_file
 from pytest_rmqha.deployment.kubernetes.values import Value
-from tests.support.file_variants import QUICK
-from tests.support.fix_folders import apply_rules, open_workspace
-from tests.support.kubernetes_folders import copy_resources
+from tests.support.inputs.file_variants import QUICK
+from tests.support.inputs.fix_folders import apply_rules, open_workspace
+from tests.support.inputs.kubernetes_folders import copy_resources
 
 OLD_IMAGE = ("rabbitmq:4.3-management", "rabbitmq:3.13-management")
 SETTINGS = "    additionalConfig: |\n      heartbeat = 20\n      net_ticktime = 10\n      default_queue_type = quorum\n"

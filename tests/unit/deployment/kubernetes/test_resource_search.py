@@ -6,7 +6,7 @@ import textwrap
 
 import pytest
 
-from tests.support.kubernetes_folders import copy_resources, load, refuse
+from tests.support.inputs.kubernetes_folders import copy_resources, load, refuse
 
 CHART = "apiVersion: v2\nname: bus\nversion: 0.1.0\n"
 

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from pytest_rmqha.base.masking.known import masked
-from tests.support.kubernetes_folders import copy_resources, load, read_first_broker, refuse
+from tests.support.inputs.kubernetes_folders import copy_resources, load, read_first_broker, refuse
 
 COMMAND = '"cp /settings/* /etc/rabbitmq/"'
 MOUNT = "            - {name: data, mountPath: /var/lib/rabbitmq}\n"

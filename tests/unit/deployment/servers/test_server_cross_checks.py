@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from tests.support.server_folders import (
+from tests.support.inputs.server_folders import (
     BALANCER_PAIR,
     BROKERS,
     DISCOVERY,

@@ -13,7 +13,7 @@ from pytest_rmqha.deployment.describe import describe, format_description
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR
-from tests.support.server_folders import (
+from tests.support.inputs.server_folders import (
     BALANCER_PAIR,
     BROKERS,
     DISCOVERY,

@@ -20,7 +20,7 @@ from pytest_rmqha.model.expectations.series import SERIES
 from pytest_rmqha.model.expectations.upgrades import PATHS, find_upgrade_path, refuse_upgrade
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import Settings, resolve
-from tests.support.configurations import make_configuration
+from tests.support.inputs.configurations import make_configuration
 
 OFFICIAL = "rabbitmq:{}-management"
 

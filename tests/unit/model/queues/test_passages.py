@@ -8,7 +8,7 @@ from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.queues.routing import Route
 from pytest_rmqha.model.queues.sample import find_surplus
 from pytest_rmqha.model.queues.shovel import read_shovels
-from tests.support.definitions import bind, exchange, in_vhost, inventory, queue, shovel
+from tests.support.inputs.definitions import bind, exchange, in_vhost, inventory, queue, shovel
 
 BASE = (queue("a"), queue("b"), exchange("in", "topic"), exchange("out"), bind("out", "b", "good"))
 TO_QUEUE = shovel("s", src_queue="a", dest_queue="b")

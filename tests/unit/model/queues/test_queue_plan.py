@@ -13,7 +13,7 @@ from pytest_rmqha.model.queues.assumed import assumed_definitions, example_name
 from pytest_rmqha.model.queues.plan import MAX_KINDS, make_plan
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.queues.routing import Route
-from tests.support.definitions import bind, exchange, export, inventory, policy, queue
+from tests.support.inputs.definitions import bind, exchange, export, inventory, policy, queue
 
 
 def target(*entries):

@@ -10,7 +10,7 @@ from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, StackNotUp
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.stack.steady import SteadyState
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 
 def restart(fake_clock, boot):

@@ -14,7 +14,7 @@ from pytest_rmqha.procedures.campaign.analysis import (
     list_periods,
 )
 from pytest_rmqha.workload.history import History, TrafficGap
-from tests.support.schedules import THREE, step
+from tests.support.inputs.schedules import THREE, step
 
 KILL, BALANCER = step("kill"), step("kill-haproxy", "vip-holder")
 

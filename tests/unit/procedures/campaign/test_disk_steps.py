@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.procedures.campaign.schedule import DISK_FAULTS, Repertoire
-from pytest_rmqha.session.episodes import Episodes
+from pytest_rmqha.session.runtest.episodes import Episodes
 from pytest_rmqha.session.stash import RUN, SETTINGS
 from tests.support.campaigns import BALANCERS, BROKERS, FULL_TOPOLOGY, draw
 from tests.support.run_settings import make_settings

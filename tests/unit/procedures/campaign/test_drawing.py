@@ -10,7 +10,7 @@ from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.procedures.campaign.analysis import METRICS, Injection, get_limit, leaves_service, list_pairs
 from pytest_rmqha.procedures.campaign.schedule import DISK_FAULTS, FAULTS, Repertoire
 from tests.support.campaigns import BALANCERS, BROKERS, FULL_TOPOLOGY, THREE, draw
-from tests.support.schedules import schedule, step
+from tests.support.inputs.schedules import schedule, step
 
 PROGRAMS = {"kill-haproxy", "freeze-haproxy", "stop-keepalived"}
 LINKS = {"isolate", "isolate-silently", "slow", "cut", "cut-silently"}

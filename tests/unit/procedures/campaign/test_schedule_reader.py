@@ -16,8 +16,8 @@ from pytest_rmqha.procedures.campaign import analysis
 from pytest_rmqha.procedures.campaign.draw import draw_schedules
 from pytest_rmqha.procedures.campaign.reader import read_schedule
 from pytest_rmqha.procedures.campaign.schedule import CHECKS
-from pytest_rmqha.session import episodes
-from tests.support.schedules import THREE, schedule, step
+from pytest_rmqha.session.runtest import episodes
+from tests.support.inputs.schedules import THREE, schedule, step
 
 GOOD = "steps:\n  - {at: 0, fault: kill, target: leader, for: 5}\n"
 

@@ -3,7 +3,7 @@
 import itertools
 
 from pytest_rmqha.procedures.campaign.shrink import shrink
-from tests.support.schedules import schedule, step
+from tests.support.inputs.schedules import schedule, step
 
 CULPRITS = (step("kill", at=2), step("isolate", "follower-1", at=4, repeat=3))
 NOISE = (step("slow"), step("kill-haproxy", "standby", at=3), step("freeze", "follower-2", at=9))

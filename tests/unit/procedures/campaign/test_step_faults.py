@@ -7,9 +7,9 @@ import pytest
 from pytest_rmqha.procedures.campaign import faults
 from pytest_rmqha.procedures.campaign.faults import StepFaults
 from pytest_rmqha.procedures.campaign.schedule import Repertoire
-from tests.support.fakes import World
-from tests.support.schedules import THREE, step
-from tests.support.topologies import make_topology
+from tests.support.doubles.fakes import World
+from tests.support.inputs.schedules import THREE, step
+from tests.support.inputs.topologies import make_topology
 
 
 @pytest.fixture

@@ -10,7 +10,8 @@ from pytest_rmqha.procedures.fix.search import SHORTEST_RUN, Search
 from pytest_rmqha.procedures.fix.trials import START, WHOLE_GATE, Trial
 from pytest_rmqha.stack.readiness import parse_script_results
 from tests.mutation.run_mutants import CASES
-from tests.support.fix_folders import (
+from tests.support.doubles.scripted_stack import ScriptedStack
+from tests.support.inputs.fix_folders import (
     PREDICTING_RULES,
     TYPICAL_PAIR,
     apply_rules,
@@ -18,7 +19,6 @@ from tests.support.fix_folders import (
     plan_fix,
     replace_text,
 )
-from tests.support.scripted_stack import ScriptedStack
 
 WEIGHT = "keepalived.weight-with-nopreempt"
 WEIGHTED = "K10"

@@ -10,7 +10,7 @@ from pytest_rmqha.report.terminal.fix import format_plan
 from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks
 from tests.mutation.mutant import Mutant
 from tests.mutation.run_mutants import CASES
-from tests.support.fix_folders import (
+from tests.support.inputs.fix_folders import (
     RULES_BY_ID,
     TYPICAL_PAIR,
     apply_rules,

@@ -12,7 +12,7 @@ from pytest_rmqha.procedures.fix.trials import Failure, OpenTest, Trial
 from pytest_rmqha.report.terminal.deploy_commands import format_deployment
 from pytest_rmqha.report.terminal.fix import describe_decision, describe_decisions
 from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks, list_member_user_assumptions
-from tests.support.fix_folders import EXAMPLES, apply_rules, copy_example, open_workspace, plan_fix, replace_text
+from tests.support.inputs.fix_folders import EXAMPLES, apply_rules, copy_example, open_workspace, plan_fix, replace_text
 
 RULE = "haproxy.no-membership-check"
 GATE = ("G3", "P16")

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.procedures.fix.patch import PatchStep, format_patch, save_patch
 from pytest_rmqha.procedures.fix.workspace import FileState
-from tests.support.fix_folders import run_git
+from tests.support.inputs.fix_folders import run_git
 
 LINES = st.sampled_from([b"a\n", b"b\r\n", b"\n", b"--- c\n", b"\xe9\n", b"d\0\n", b"e\r", b"f", b"\xef\xbb\xbfg \n"])
 STATES = st.builds(FileState, st.lists(LINES, max_size=14).map(b"".join), st.booleans())

@@ -9,7 +9,14 @@ from pytest_rmqha.config.editing.changes import NotEditable
 from pytest_rmqha.config.editing.lines import replace_words
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.fix.reach import EditReach, measure_reach
-from tests.support.fix_folders import RULES_BY_ID, TYPICAL_PAIR, apply_rules, copy_example, open_workspace, replace_text
+from tests.support.inputs.fix_folders import (
+    RULES_BY_ID,
+    TYPICAL_PAIR,
+    apply_rules,
+    copy_example,
+    open_workspace,
+    replace_text,
+)
 
 PREEMPTION = "keepalived.preemption"
 CHECK = "/usr/bin/killall -0 haproxy"

@@ -9,7 +9,7 @@ from pytest_rmqha.config.diagnosis.deployment_examples import compose_project
 from pytest_rmqha.config.diagnosis.examples import LOAD_DEFINITIONS
 from pytest_rmqha.config.editing.changes import NotEditable
 from tests.mutation.run_mutants import CASES
-from tests.support.fix_folders import TYPICAL_PAIR, apply_rules, copy_example, open_workspace, replace_text
+from tests.support.inputs.fix_folders import TYPICAL_PAIR, apply_rules, copy_example, open_workspace, replace_text
 
 MEMBERSHIP = "haproxy.no-membership-check"
 PROCESS_CHECK = "keepalived.process-only-command"

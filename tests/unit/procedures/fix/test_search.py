@@ -11,8 +11,8 @@ from pytest_rmqha.procedures.fix.search import Search
 from pytest_rmqha.procedures.fix.trials import START, Failure, Trial
 from tests.mutation.run_mutants import CASES
 from tests.support.client_limits import write_limited_folder
-from tests.support.fix_folders import PREDICTING_RULES, PRINTED, TYPICAL_PAIR, open_workspace, replace_text
-from tests.support.scripted_stack import GATE, UNDECIDED, ScriptedStack
+from tests.support.doubles.scripted_stack import GATE, UNDECIDED, ScriptedStack
+from tests.support.inputs.fix_folders import PREDICTING_RULES, PRINTED, TYPICAL_PAIR, open_workspace, replace_text
 
 PREEMPTION = "keepalived.preemption"
 

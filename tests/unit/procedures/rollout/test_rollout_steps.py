@@ -14,7 +14,7 @@ from pytest_rmqha.deployment.compose_file import reader
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.procedures.rollout.steps import list_obstacles, plan_start, plan_steps
 from pytest_rmqha.procedures.rollout.timers import time_health_checks, time_vrrp
-from tests.support.configurations import read_configuration
+from tests.support.inputs.configurations import read_configuration
 
 REFERENCE = shipped.compose_folder() / "reference"
 PROJECT = """\

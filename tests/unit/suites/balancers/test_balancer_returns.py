@@ -16,7 +16,7 @@ from pytest_rmqha.model.topology import Services
 from tests.mutation.mutant import REFERENCE
 from tests.mutation.mutants import BY_ID
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock
 
 VIP = "192.0.2.100"
 

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.workload.history import Connect, History
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock
 
 WAY = "192.0.2.100:5672"
 

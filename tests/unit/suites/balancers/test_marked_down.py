@@ -15,8 +15,8 @@ from pytest_rmqha.base import waiting
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.errors import NoVerdict
 from tests.mutation.scenarios import SUITES
-from tests.support.fake_statistics import PageWithAddresses
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fake_statistics import PageWithAddresses
+from tests.support.doubles.fakes import FakeClock, World
 
 AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
 

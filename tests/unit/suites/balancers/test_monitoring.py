@@ -18,7 +18,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, ServiceEndpoint
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, FakeClock, World
+from tests.support.doubles.fakes import Answer, FakeClock, World
 
 
 @pytest.fixture

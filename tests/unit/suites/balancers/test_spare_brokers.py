@@ -12,7 +12,7 @@ from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.testing import judge, skip_diagnosis
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeStack, World
+from tests.support.doubles.fakes import FakeStack, World
 from tests.support.rewritten import file
 
 

@@ -17,7 +17,7 @@ from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.topology import HostSpec
 from pytest_rmqha.stack import vip as vips
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, FakeClock, World
+from tests.support.doubles.fakes import Answer, FakeClock, World
 
 LINK = "02:00:00:00:00:01"
 HEALED = 130.0

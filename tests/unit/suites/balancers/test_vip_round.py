@@ -12,9 +12,9 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.model.topology import Services
 from pytest_rmqha.stack.vip import Vip
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
+from tests.support.inputs.topologies import make_topology
 from tests.support.rewritten import file
-from tests.support.topologies import make_topology
 
 MAIN = "198.18.0.200"
 SECOND = "198.18.0.201"

@@ -13,8 +13,8 @@ import pytest
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.queues.queue import LossyQueues
 from tests.mutation.scenarios import SUITES
-from tests.support.definitions import bind, export, policy, queue
-from tests.support.fakes import World
+from tests.support.doubles.fakes import World
+from tests.support.inputs.definitions import bind, export, policy, queue
 
 A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
 

@@ -21,7 +21,7 @@ from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.topology import ServiceEndpoint, Services
 from pytest_rmqha.scenarios.stage import Stage
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 BROKERS = ("198.18.0.1", "198.18.0.2", "198.18.0.3")
 

@@ -27,7 +27,7 @@ from pytest_rmqha.faults.listeners import ports_closed
 from pytest_rmqha.model.topology import DEFAULT_SERVICES
 from pytest_rmqha.workload.workload import Access
 from tests.mutation.scenarios import SUITES
-from tests.support.certificates import make_pem
+from tests.support.inputs.certificates import make_pem
 
 VIP, STANDBY, BROKERS = "198.18.0.100", "198.18.0.12", ("rmq1", "rmq2", "rmq3")
 NOW = datetime.now(UTC)

@@ -14,7 +14,7 @@ import pytest
 from pytest_rmqha.base import dialling
 from pytest_rmqha.model.client_protocols import ClientProtocol
 from tests.mutation.scenarios import SUITES
-from tests.support.certificates import make_pem
+from tests.support.inputs.certificates import make_pem
 
 CONNACK = b"\x20\x02\x00\x02"
 STOMP_ERROR = (

@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.base.waiting import await_match
 from pytest_rmqha.errors import NoAnswer, NoVerdict
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock
 
 VICTIM = Mock()
 LED_BY_VICTIM = Mock(leader=VICTIM.name)

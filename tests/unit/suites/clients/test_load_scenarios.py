@@ -16,7 +16,7 @@ from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.errors import NoVerdict
 from tests.mutation.scenarios import SUITES
 from tests.support.client_limits import write_limited_folder
-from tests.support.fix_folders import open_workspace
+from tests.support.inputs.fix_folders import open_workspace
 
 
 @pytest.fixture

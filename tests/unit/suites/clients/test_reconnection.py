@@ -12,7 +12,7 @@ import pytest
 
 from pytest_rmqha.base import waiting
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 
 @pytest.fixture

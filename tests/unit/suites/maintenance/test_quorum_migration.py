@@ -17,8 +17,8 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.workload.history import History, Stream
 from tests.mutation.scenarios import SUITES
-from tests.support.fake_containers import Answer
-from tests.support.fakes import World
+from tests.support.doubles.fake_containers import Answer
+from tests.support.doubles.fakes import World
 
 EVERYBODY = frozenset({"rabbit@host1", "rabbit@host2", "rabbit@host3"})
 REPLICATED = Replicas("rabbit@host1", EVERYBODY, EVERYBODY, "running", 0)

@@ -14,7 +14,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.stack.steady import SteadyState
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, FakeClock, World
+from tests.support.doubles.fakes import Answer, FakeClock, World
 
 
 @pytest.fixture

@@ -24,8 +24,8 @@ from pytest_rmqha.procedures.rollout.state import compare_states
 from pytest_rmqha.procedures.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.mutation.scenarios import SUITES
-from tests.support.configurations import read_configuration
-from tests.support.fakes import World
+from tests.support.doubles.fakes import World
+from tests.support.inputs.configurations import read_configuration
 
 DAY = 86_400_000
 REJECTING = {"max-length": 10, "overflow": "reject-publish"}
@@ -163,7 +163,8 @@ def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monk
     stack.project.replace.side_effect = lambda member: actions.append(f"recreate {member}")
     monkeypatch.setattr("pytest_rmqha.backends.containers.adaptation.equip_clients", lambda _stack: None)
     monkeypatch.setattr(
-        "pytest_rmqha.backends.containers.bring_up.copy_files", lambda _stack, only: actions.append(f"copy {only[0]}")
+        "pytest_rmqha.backends.containers.startup.bring_up.copy_files",
+        lambda _stack, only: actions.append(f"copy {only[0]}"),
     )
     monkeypatch.setattr(experiment, "_time_reaction", lambda *_: 0.0)
     monkeypatch.setattr(experiment, "read_state", Mock())

@@ -12,7 +12,7 @@ import pytest
 from pytest_rmqha.base.waiting import matches_in_time
 from pytest_rmqha.errors import ToolFailed
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 CLUSTER = frozenset({4369, 25672})
 

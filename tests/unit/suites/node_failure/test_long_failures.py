@@ -11,7 +11,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.cluster import killed_at_once
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import World
+from tests.support.doubles.fakes import World
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.workload.history import History
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 BUDGET = SimpleNamespace(of=lambda *_: seconds(10), following=lambda *_: seconds(10))
 

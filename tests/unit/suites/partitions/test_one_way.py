@@ -14,7 +14,7 @@ import pytest
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import Budget, seconds
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 
 class Partition:

@@ -21,8 +21,8 @@ from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load
 from tests.mutation.scenarios import SUITES
-from tests.support.definitions import export, inventory, policy, queue
-from tests.support.fakes import FakeClient
+from tests.support.doubles.fakes import FakeClient
+from tests.support.inputs.definitions import export, inventory, policy, queue
 
 DEAD_LETTERS = {"dead_letter_exchange": "", "dead_letter_routing_key": "z"}
 OVERFLOW_LINE = '"x-overflow": "reject-publish-dlx"'

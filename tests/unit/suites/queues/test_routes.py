@@ -14,7 +14,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.queues.plan import build_routers
 from tests.mutation.scenarios import SUITES
-from tests.support.definitions import bind, exchange, inventory, queue
+from tests.support.inputs.definitions import bind, exchange, inventory, queue
 
 HASH = "x-consistent-hash"
 SHARDS = (exchange("e", HASH), queue("q"), bind("e", "q", "1"))

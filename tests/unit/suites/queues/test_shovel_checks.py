@@ -14,7 +14,7 @@ from pytest_rmqha.model.queues.passages import ShovelRouter
 from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.workload.history import History, Stream
 from tests.mutation.scenarios import SUITES
-from tests.support.definitions import bind, exchange, export, inventory, queue, shovel
+from tests.support.inputs.definitions import bind, exchange, export, inventory, queue, shovel
 
 ENTRIES = (
     *(queue("a"), queue("b"), queue("c"), exchange("out"), bind("out", "b", "good")),

@@ -13,7 +13,7 @@ from pytest_rmqha.client.ledger import Ledger
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.model.queues.plan import limits_in_reach, make_plan
 from tests.mutation.scenarios import SUITES
-from tests.support.definitions import inventory, queue
+from tests.support.inputs.definitions import inventory, queue
 
 PLAN = make_plan(inventory(queue("log", "stream", max_length_bytes=1000), queue("orders")))
 LOG, ORDERS = sorted(PLAN.targets, key=lambda target: target.queue.name)

@@ -15,7 +15,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History, Stream
 from tests.mutation.scenarios import SUITES
-from tests.support.definitions import export, inventory, policy, queue
+from tests.support.inputs.definitions import export, inventory, policy, queue
 
 HIDDEN = "definitions.hidden-policy"
 VOIDED = "definitions.voided-policy"

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.base.waiting import matches_in_time
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 
 
 @pytest.fixture

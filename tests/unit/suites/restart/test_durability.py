@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict, ToolFailed
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, World
+from tests.support.doubles.fakes import Answer, World
 
 
 @pytest.fixture

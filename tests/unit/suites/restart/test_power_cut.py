@@ -23,8 +23,8 @@ from pytest_rmqha.model.queues.queue import RecoveryPoint
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Cluster
 from tests.mutation.scenarios import SUITES
-from tests.support.definitions import inventory, queue
-from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
+from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
+from tests.support.inputs.definitions import inventory, queue
 
 PLAN = make_plan(inventory(queue("log", "stream"), queue("orders")))
 TARGETS = {target.queue.name: target for target in PLAN.targets}

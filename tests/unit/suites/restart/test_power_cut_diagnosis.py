@@ -15,8 +15,8 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History
 from tests.mutation.scenarios import SUITES
-from tests.support.definitions import VHOST, export, inventory, policy, queue
-from tests.support.read_folders import locate_suspects
+from tests.support.inputs.definitions import VHOST, export, inventory, policy, queue
+from tests.support.inputs.read_folders import locate_suspects
 
 ENTRIES = (
     queue("ha.orders", "classic"),

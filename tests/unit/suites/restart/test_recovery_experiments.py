@@ -12,7 +12,7 @@ import pytest
 from pytest_rmqha.base.waiting import await_match, matches_in_time
 from pytest_rmqha.errors import ToolFailed
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 from tests.support.listening_ports import CLUSTER_PORTS, make_listening_answer
 
 WAITS = "9999 Waiting for Mnesia tables for 5000 ms, 1 retries left"

@@ -12,7 +12,7 @@ import pytest
 from pytest_rmqha.base.waiting import await_match, matches_in_time, seconds
 from pytest_rmqha.errors import ToolFailed
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, FakeClock, World
+from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.listening_ports import CLUSTER_PORTS, TCP_TABLE_HEADER, format_tcp_table, make_listening_answer
 
 

@@ -11,7 +11,7 @@ from pytest_rmqha.backends.containers.adapters.bounded import run_in_container
 from pytest_rmqha.backends.containers.adapters.persistent_shell import PersistentShell
 from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.errors import ToolFailed
-from tests.support.scripted_engine import run_engine
+from tests.support.doubles.scripted_engine import run_engine
 
 
 def run_command(api):

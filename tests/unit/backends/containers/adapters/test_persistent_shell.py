@@ -14,8 +14,8 @@ from pytest_rmqha.backends.adapters.frames import FRAME_HEADER
 from pytest_rmqha.backends.containers.adapters import persistent_shell
 from pytest_rmqha.backends.containers.adapters.persistent_shell import PersistentShell
 from pytest_rmqha.errors import ToolFailed
-from tests.support.certificates import make_pem
-from tests.support.scripted_engine import run_tls_engine
+from tests.support.doubles.scripted_engine import run_tls_engine
+from tests.support.inputs.certificates import make_pem
 
 
 class Engine:

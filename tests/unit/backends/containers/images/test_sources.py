@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.backends.containers.images import building, pulling, store, toxiproxy_source
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.settings.image_spec import image_specs
-from tests.support.scripted_engine import run_engine
+from tests.support.doubles.scripted_engine import run_engine
 
 UNAVAILABLE = "received unexpected HTTP status: 503 Service Unavailable"
 LIMITED = "toomanyrequests: You have reached your pull rate limit. " + "See the documentation. " * 10

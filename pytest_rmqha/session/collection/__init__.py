@@ -1,0 +1,1 @@
+"""Decides which of the collected tests a session runs, and in which order."""

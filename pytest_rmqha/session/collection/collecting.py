@@ -1,0 +1,260 @@
+"""The collection phase: validates markers and configuration, then selects and orders the scenarios."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeVar
+
+import pytest
+
+from pytest_rmqha.backends.choice import get_backend, is_disposable
+from pytest_rmqha.errors import ConsentRequired, HarnessError, MissingImages, UserInputError
+from pytest_rmqha.results.model import Shard
+from pytest_rmqha.results.runs import records as runs_records
+from pytest_rmqha.results.runs import shards
+from pytest_rmqha.results.runs.records import Deselected
+from pytest_rmqha.results.runs.resume import Resumed
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, Scenario
+from pytest_rmqha.session import ending, upgrade
+from pytest_rmqha.session.beginning import is_worker
+from pytest_rmqha.session.collection import applicability, marker_errors, order, resumed_run, selection
+from pytest_rmqha.session.collection.capabilities import Lack
+from pytest_rmqha.session.collection.experiments import group_by_experiment
+from pytest_rmqha.session.images import fetch_images
+from pytest_rmqha.session.inputs import SessionInputs, load_inputs
+from pytest_rmqha.session.markers import MARKS, Marks, read
+from pytest_rmqha.session.output import plan
+from pytest_rmqha.session.stash import ACCEPTED, DESELECTED, ENGINE, NOT_CHOSEN, ORDINARY, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.settings import paths
+from pytest_rmqha.settings.settings import Settings
+
+Result = TypeVar("Result")
+
+
+@dataclass(frozen=True)
+class CollectedScenarios:
+    """The scenarios that pytest has collected, and what the user's project defines for them."""
+
+    scenarios: Sequence[pytest.Item]
+    not_chosen: Mapping[str, Marks]
+    """The markers of those that -k, -m or --deselect removed, by node id."""
+    ids: set[str]
+    """The ids of both."""
+    user_scenarios: Mapping[str, Scenario]
+    user_capabilities: Mapping[str, Lack]
+
+
+def get_user_scenarios(config: pytest.Config) -> dict[str, Scenario]:
+    """Return the scenarios that conftest files and other plugins define, by id."""
+    scenarios = {}
+    for hook_result in config.hook.pytest_rmqha_scenarios(config=config):
+        for scenario in hook_result:
+            scenarios[scenario.id] = _inherit_from_catalogue(scenario)
+    return scenarios
+
+
+def _inherit_from_catalogue(scenario: Scenario) -> Scenario:
+    """Keep the traits of a shipped id that a hook describes anew, because its shipped test relies on them."""
+    shipped = CATALOGUE.get(scenario.id)
+    if shipped is None:
+        return scenario
+    return replace(scenario, traits=scenario.traits or shipped.traits, expects=scenario.expects or shipped.expects)
+
+
+def get_user_capabilities(config: pytest.Config) -> dict[str, Lack]:
+    """Return the capabilities that conftest files and other plugins define, by name."""
+    capabilities: dict[str, Lack] = {}
+    for hook_result in config.hook.pytest_rmqha_capabilities(config=config):
+        capabilities.update(hook_result)
+    return capabilities
+
+
+def refuse_deployment_paths(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
+    """Raise UsageError for a deployment among the paths of tests, where pytest would ignore it."""
+    settings = config.stash[SETTINGS]
+    if config.args_source is not pytest.Config.ArgsSource.ARGS:
+        return
+    for word in config.args:
+        path = (config.invocation_params.dir / word).resolve()
+        if not path.is_dir() or path in (settings.own_files, settings.config_base):
+            continue
+        has_items = any(item.path.resolve().is_relative_to(path) for item in items)
+        if not has_items and not paths.has_tests(path) and paths.has_deployment(path):
+            error = UserInputError(word, "a deployment", "a path of tests", f"write --rmq-deployment={word}")
+            raise pytest.UsageError(str(error))
+
+
+def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Reduce the scenarios in ``items`` to the selected ones, in running order. Other tests stay in place."""
+    try:
+        collected = _read_collection(config, items)
+        _refuse_unguarded_tests(config, items, collected.scenarios)
+        selection.refuse_unknown_ids(config.stash[SETTINGS], collected.ids)
+        known_ids = {**CATALOGUE, **collected.user_scenarios}
+
+        if collected.scenarios or resumed_run.is_requested(config):
+            marker_errors.refuse_repeats(config)
+            if not collected.scenarios:
+                resumed_run.refuse_empty_selection(config)
+            ordinary_tests = [item for item in items if item not in collected.scenarios and _uses_stack([item])]
+            choose = partial(_choose_scenarios, config, collected, ordinary_tests)
+            ordered = _apply_inputs(config, items, known_ids, choose)
+            order.replace_scenarios(items, collected.scenarios, ordered)
+            config.stash[ACCEPTED] = True
+        elif _uses_stack(items):
+            # Only ordinary tests use the stack. There is nothing to select, but the stack must be able to start.
+            # A worker cannot report a usage error now, so it leaves that to the fixture.
+            deferred_errors = (UserInputError, HarnessError) if is_worker(config) else ()
+            with contextlib.suppress(*deferred_errors):
+                _apply_inputs(config, items, known_ids, lambda inputs: _check_machine(config, inputs, items))
+    except (UserInputError, HarnessError) as error:
+        raise pytest.UsageError(str(error)) from error
+
+
+def _apply_inputs(
+    config: pytest.Config,
+    items: Sequence[pytest.Item],
+    known_ids: Collection[str],
+    prepare: Callable[[SessionInputs], Result],
+) -> Result:
+    """Load the session's inputs, and pass them to ``prepare``.
+
+    If that needs images which are missing, fetch them and begin again. A new image can state another release series,
+    to which other files and scenarios apply.
+    """
+    requested = config.stash[SETTINGS]
+    inputs = load_inputs(config, items, known_ids)
+    try:
+        return prepare(inputs)
+    except MissingImages as missing:
+        fetch_images(config, requested, inputs.topology, missing)
+    config.stash[SETTINGS] = requested
+    return prepare(load_inputs(config, items, known_ids))
+
+
+def _read_collection(config: pytest.Config, items: Sequence[pytest.Item]) -> CollectedScenarios:
+    """Store ``Marks`` on every item. Raise UsageError if a marker is invalid."""
+    capabilities = get_user_capabilities(config)
+    user_scenarios = get_user_scenarios(config)
+    scenarios = marker_errors.read_marks(items, user_scenarios, capabilities)
+    not_chosen = config.stash[NOT_CHOSEN]
+
+    ids: set[str] = set()
+    chosen_marks = [item.stash[MARKS] for item in scenarios]
+    for marks in [*chosen_marks, *not_chosen.values()]:
+        ids.update(marks.ids)
+        user_scenarios |= {scenario.id: scenario for scenario in marks.scenarios if scenario.id not in CATALOGUE}
+    return CollectedScenarios(
+        scenarios=scenarios,
+        not_chosen=not_chosen,
+        ids=ids,
+        user_scenarios=user_scenarios,
+        user_capabilities=capabilities,
+    )
+
+
+def _choose_scenarios(
+    config: pytest.Config, collected: CollectedScenarios, ordinary_tests: Sequence[pytest.Item], inputs: SessionInputs
+) -> list[pytest.Item]:
+    """Return the scenarios to run, in their order, and report the others as deselected."""
+    settings = inputs.settings
+    resumed = resumed_run.load_settled(config, inputs)
+    chosen = selection.select(
+        collected.scenarios,
+        settings,
+        inputs.files,
+        collected.user_capabilities,
+        resumed.settled,
+        may_idle=is_worker(config),
+    )
+
+    if settings.upgrade_first:
+        upgrade.require_rehearsal(chosen.selected, chosen.reasons)
+    marker_errors.refuse_conflicting_markers(chosen.selected)
+    resumed_run.refuse_partial_selection(resumed, chosen.selected)
+    _check_machine(config, inputs, [*chosen.selected, *ordinary_tests])
+
+    deselected = config.stash[DESELECTED]
+    deselected[:] = _hand_on_failures([*_refine_reasons(deselected, collected, inputs), *chosen.reasons], resumed)
+    _record_facts(config, collected, settings, chosen)
+    ordered = order.sort_for_session(config, chosen.selected)
+    if chosen.deselected:
+        config.hook.pytest_deselected(items=chosen.deselected)  # note_not_chosen ignores them: they have a reason
+    return upgrade.put_upgrade_first(ordered) if settings.upgrade_first else ordered
+
+
+def _refuse_unguarded_tests(
+    config: pytest.Config, items: Sequence[pytest.Item], scenarios: Sequence[pytest.Item]
+) -> None:
+    """Raise UserInputError if an ordinary test would use a stack that is not disposable."""
+    if is_disposable(config.stash[SETTINGS]):
+        return
+    for item in items:
+        if _uses_stack([item]) and item not in scenarios:
+            expected = "scenarios only, which the safety rules cover"
+            remedy = "mark it with rmq_scenario and rmq_on_servers"
+            raise UserInputError("--rmq-servers", f"the test {item.nodeid}", expected, remedy)
+
+
+def _refine_reasons(
+    tests: Sequence[Deselected], collected: CollectedScenarios, inputs: SessionInputs
+) -> Iterator[Deselected]:
+    """Yield the tests that pytest has deselected, each with its most informative reason."""
+    for test in tests:
+        if marks := collected.not_chosen.get(test.nodeid):
+            yield applicability.refine_reason(test, marks, inputs.settings, inputs.files, collected.user_capabilities)
+        else:
+            yield test
+
+
+def _hand_on_failures(deselected: Sequence[Deselected], resumed: Resumed) -> list[Deselected]:
+    """Add the failures of the earlier run, even if this session does not select or collect their tests."""
+    others = [test for test in deselected if test.nodeid not in resumed.failed]
+    return [*others, *resumed.failures]
+
+
+def _record_facts(
+    config: pytest.Config, collected: CollectedScenarios, settings: Settings, chosen: selection.Selection
+) -> None:
+    facts = config.stash[RUN].facts
+    if settings.shard is not None:
+        facts["shard"] = Shard(settings.shard.index, settings.shard.count, shards.digest(chosen.all_shards))
+    if collected.user_scenarios:
+        facts["own_scenarios"] = {name: scenario.title for name, scenario in collected.user_scenarios.items()}
+
+
+def _uses_stack(items: Sequence[pytest.Item]) -> bool:
+    return any("rmq_stack" in getattr(item, "fixturenames", ()) for item in items)
+
+
+def _check_machine(config: pytest.Config, inputs: SessionInputs, items: Sequence[pytest.Item]) -> None:
+    """Check that the back end can provide a stack, if one of the tests will ask for it."""
+    if is_dry_run(config) or not _uses_stack(items):
+        return
+    backend = get_backend(inputs.settings)
+    if description := backend.describe_machine():
+        config.stash[ENGINE] = description
+    try:
+        backend.validate_machine(inputs.settings, inputs.topology)
+    except ConsentRequired as proposal:
+        proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.load_estimates(config))
+        raise
+
+
+def note_ordinary_tests(config: pytest.Config, plugin_tests: Iterable[pytest.Item]) -> None:
+    """Record for a plan which of the tests that use the plugin are not scenarios."""
+    if config.stash[SETTINGS].plan:
+        config.stash[ORDINARY] = [item for item in plugin_tests if not item.stash[MARKS].ids]
+
+
+def note_not_chosen(items: list[pytest.Item]) -> None:
+    """Record the scenarios that -k, -m or --deselect removed, so that reports list them."""
+    for item in items:
+        deselected = item.config.stash[DESELECTED]
+        marks, _ = read(item, get_user_scenarios(item.config))
+        if marks.ids and item.nodeid not in {test.nodeid for test in deselected}:
+            deselected.append(Deselected.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))
+            item.config.stash[NOT_CHOSEN][item.nodeid] = marks

@@ -1,0 +1,121 @@
+"""Adds the safety checks to the result of a test that has the marker ``rmq_safety_checks``.
+
+These checks, such as that no confirmed message was lost, are made after each experiment, whatever its tests assert.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+
+import pytest
+
+from pytest_rmqha.checkers.deferral import UNCHECKED_REST, to_unfinished
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.errors import (
+    DiagnosedError,
+    add_further_error,
+)
+from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
+from pytest_rmqha.execution.overload import CLOCKS
+from pytest_rmqha.execution.safety import find_unreported
+from pytest_rmqha.results.model import FAILED
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.session.agreement import compares_failures
+from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.output import failure_evidence
+from pytest_rmqha.session.runtest.observations import OBSERVED
+from pytest_rmqha.session.runtest.own_lease import STAGE
+from pytest_rmqha.session.runtest.recorder import PHASES, Phases, add_verdicts, classify, save_failures
+from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.session.stash import RUN
+
+LATEST_STAGE: pytest.StashKey[Stage] = pytest.StashKey()
+"""The stage that was last leased for the test, even if an interrupt has prevented its observation."""
+OBSERVED_SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
+"""The safety checks that did not pass in the experiments that the test observes."""
+
+
+@contextlib.contextmanager
+def judge_safety_afterwards(item: pytest.Item) -> Iterator[None]:
+    """Add the lease's safety checks to the test's result. A failure replaces any outcome but another failure.
+
+    The test runs first, because its own checks can name a more exact cause.
+    """
+    wants_safety_checks = MARKS in item.stash and item.stash[MARKS].safety_checks
+    if not wants_safety_checks:
+        yield
+        if MARKS in item.stash:
+            _judge_clocks(item)  # this one check applies even without the marker
+        return
+
+    try:
+        yield
+    except (*ENDS_THE_SESSION, pytest.exit.Exception):
+        _save_safety_failures(item)
+        raise
+    except BaseException as error:  # pytest.fail does not derive from Exception
+        _add_safety_failures(item, error)
+        raise
+    _judge_safety_verdicts(item, _find_unreported(item))
+
+
+def _add_safety_failures(item: pytest.Item, error: BaseException) -> None:
+    """Note the failed safety checks on the test's error. If that error is not a failure, raise them in its place."""
+    failures = [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.BROKEN]
+    if classify(error) != FAILED:
+        _judge_safety_verdicts(item, failures, cause=error)
+    elif compares_failures(item.config) and isinstance(error, DiagnosedError) and error.verdicts:
+        # The test has run to its end. Its failure may be known, and must not hide a missing verdict.
+        add_verdicts(item, [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.UNDECIDED])
+    add_verdicts(item, failures)
+    for verdict in failures:
+        error.add_note(f"Also: {verdict}")
+
+
+def _judge_clocks(item: pytest.Item) -> None:
+    """Make the test undecided if a clock has stepped, because no time that it has judged can then be trusted."""
+    verdicts = [verdict for verdict in _list_safety_verdicts(item) if verdict.checker == CLOCKS]
+    _judge_safety_verdicts(item, verdicts)
+
+
+def _save_safety_failures(item: pytest.Item) -> None:
+    """Save the failed safety checks of an interrupted test, so that they still count."""
+    verdicts = _list_safety_verdicts(item)
+    if LATEST_STAGE in item.stash:
+        verdicts += [verdict for verdict in item.stash[LATEST_STAGE].safety if verdict not in verdicts]
+    save_failures(item, verdicts)
+
+
+def _list_safety_verdicts(item: pytest.Item) -> list[Verdict]:
+    """Return the safety checks that did not pass, in the test's own lease or in the experiments that it observes."""
+    own = item.stash[STAGE].safety if STAGE in item.stash else ()
+    return [*own, *item.stash.get(OBSERVED_SAFETY, ())]
+
+
+def _find_unreported(item: pytest.Item) -> list[Verdict]:
+    return find_unreported(_list_safety_verdicts(item), item.stash.get(PHASES, Phases()).verdicts)
+
+
+def _judge_safety_verdicts(item: pytest.Item, verdicts: Sequence[Verdict], cause: BaseException | None = None) -> None:
+    """Record the verdicts on the test. Unless they pass, save the evidence and raise their error."""
+    if not verdicts:
+        return
+    add_verdicts(item, verdicts)
+    try:
+        judge(*verdicts)
+    except DiagnosedError as error:
+        if observed := item.stash.get(OBSERVED, None):
+            folder = item.config.stash[RUN].folder
+            failure_evidence.save_for_experiment(item.config.stash[STACK], folder, observed.name, error, observed.began)
+        if isinstance(cause, Exception) and compares_failures(item.config):
+            _keep_replaced_error(item, error, cause)
+        raise error from cause
+
+
+def _keep_replaced_error(item: pytest.Item, failure: DiagnosedError, replaced: Exception) -> None:
+    """Record the error that has ended the test early, because the failure that replaces it may be known."""
+    if verdict := to_unfinished(replaced):
+        add_verdicts(item, [verdict])
+    else:
+        add_further_error(failure, UNCHECKED_REST, replaced)

@@ -1,0 +1,289 @@
+"""The fixtures that lease the stack: ``rmq_stage`` for one test, ``rmq_observe`` for an experiment shared by tests.
+
+A *lease* lends out the healthy stack as a ``Stage``. When it ends, it heals all faults, audits the stack and makes the
+*safety checks*, such as that no confirmed message was lost. A fixture's teardown is too late to fail a test, so
+``pytest_pyfunc_call`` wraps the test function in three layers. From the inside out:
+
+1. ``end_lease_afterwards`` ends the test's own lease, and chooses between the test's error and the lease's.
+2. ``_run_test`` saves the evidence of a failure, or deselects a test whose fault was withheld.
+3. ``judge_safety_afterwards`` adds the safety checks to the result.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.backends.protocol import ChangeControl, ManagedStack, Rebuildable, RolloutControl
+from pytest_rmqha.checkers.deferral import raise_at_once
+from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
+from pytest_rmqha.execution.companion import CompanionRun
+from pytest_rmqha.execution.experiment_runner import Observations
+from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
+from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
+from pytest_rmqha.execution.scenario import open_stage, prepare_stack
+from pytest_rmqha.execution.stated_load import carry_load
+from pytest_rmqha.results.model import WITHHELD, Reason
+from pytest_rmqha.results.runs.records import Measured
+from pytest_rmqha.scenarios.catalogue import Trait
+from pytest_rmqha.scenarios.experiment import get_declaration
+from pytest_rmqha.scenarios.leased_stack import require_disposable
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.session.agreement import get_objectives
+from pytest_rmqha.session.capacity import explain_excess_connections
+from pytest_rmqha.session.collection.companions import find_companion_test
+from pytest_rmqha.session.config_base import read_deployed
+from pytest_rmqha.session.markers import MARKS, Marks
+from pytest_rmqha.session.mirroring import may_mirror
+from pytest_rmqha.session.output import allure_view, failure_evidence
+from pytest_rmqha.session.runtest.inapplicable import deselect
+from pytest_rmqha.session.runtest.notes import CAMPAIGN, add_notes, describe_repetition, note_untested_power_cuts
+from pytest_rmqha.session.runtest.observations import OBSERVED, judge_stated_load, report_observation
+from pytest_rmqha.session.runtest.own_lease import (
+    LEASE,
+    STAGE,
+    WANTS_LEASE,
+    end_lease_afterwards,
+    end_lease_if_uncalled,
+)
+from pytest_rmqha.session.runtest.recorder import is_scenario, save_failures
+from pytest_rmqha.session.runtest.repetition import allows_repetition
+from pytest_rmqha.session.runtest.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
+from pytest_rmqha.session.sampling import reduce_queues
+from pytest_rmqha.session.stack_fixture import CPU, STACK
+from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, MEASURED, RUN, SETTINGS
+from pytest_rmqha.workload.load import Load
+
+MAX_REBUILDS = 2
+
+
+@pytest.fixture(name="_rmq_stage")
+def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
+    """Lease the stack to one test. ``fixtures.rmq_stage`` delegates to this."""
+    item = request.node
+    _require_disks(item, rmq_stack)
+    item.stash[WANTS_LEASE] = True
+    leased = _lease_for(item.function, item.name, request, rmq_stack)
+    stage = leased.__enter__()
+    item.stash[STAGE] = stage
+    item.stash[LEASE] = leased
+    request.addfinalizer(lambda: end_lease_if_uncalled(request, leased))
+    return stage
+
+
+def _require_disks(item: pytest.Item, stack: ManagedStack) -> None:
+    """Deselect a test that needs disks if the stack has none, which is known only once it runs."""
+    if "disks" not in item.stash[MARKS].requires:
+        return
+    if obstacle := stack.cluster.nodes[0].without_disk:
+        note_untested_power_cuts(item.config, obstacle)
+        deselect(item, f"requires disks: {obstacle}")
+
+
+def _get_load(item: pytest.Item, function: object) -> Load | None:
+    """Return the agreement's load if this test or experiment is declared to run under it."""
+    return item.config.stash[AGREEMENT].load if get_declaration(function).under_load else None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
+    """End the lease within the call phase, so that a stack that does not recover fails the scenario itself."""
+    if is_scenario(pyfuncitem):
+        allure_view.begin(pyfuncitem)
+    try:
+        with judge_safety_afterwards(pyfuncitem):
+            return (yield from _run_test(pyfuncitem))
+    except (Exception, pytest.fail.Exception):
+        _show_faults_and_logs(pyfuncitem)
+        raise
+
+
+def _show_faults_and_logs(item: pytest.Item) -> None:
+    """Add a section to the failure of an ordinary test. A scenario has these in the reports of its run."""
+    observed = item.stash.get(OBSERVED, None)
+    if observed is None or is_scenario(item):
+        return
+    folder = item.config.stash[RUN].folder
+    text = failure_evidence.describe_faults_and_logs(folder, observed.name, observed.events, observed.began)
+    item.add_report_section("call", "rmqha", text)
+
+
+def _run_test(item: pytest.Function) -> Generator[None, object, object]:
+    """Run the test and end its lease. Deselect it if its fault was withheld, and save the evidence if it fails."""
+    try:
+        with end_lease_afterwards(item), excuse_time_limits(lambda: _describe_overload(item)):
+            return (yield)
+    except (*ENDS_THE_SESSION, pytest.skip.Exception):
+        raise
+    except FaultWithheld as withheld:
+        needs_rebuild = item.config.stash[STACK].needs_rebuild
+        has_further_errors = hasattr(withheld, "__notes__")
+        if needs_rebuild or has_further_errors:
+            raise
+        _discard_outages(item)
+        deselect(item, Reason(withheld.args[0], WITHHELD))
+    except BaseException as error:  # pytest.fail does not derive from Exception
+        if observed := item.stash.get(OBSERVED, None):
+            _explain_failure(item.config, observed, error)
+        raise
+
+
+def _discard_outages(item: pytest.Item) -> None:
+    """Remove the test's experiment from the chart of outages, which shows only tests with a result."""
+    if observed := item.stash.get(OBSERVED, None):
+        outages = item.config.stash[RUN].facts.get("outages", {})
+        outages.pop(observed.name, None)
+
+
+def _explain_failure(config: pytest.Config, observed: Observed, error: BaseException) -> None:
+    """Save the experiment's evidence. If known RabbitMQ bugs explain the failure, raise one that says so."""
+    stack = config.stash[STACK]
+    folder = config.stash[RUN].folder
+    bugs = failure_evidence.save_for_experiment(stack, folder, observed.name, error, observed.began, observed.ended)
+    if bugs and isinstance(error, InvariantNotUpheld):
+        explained = explain_by_known_bugs(stack, error, bugs)
+        if explained is not error:
+            raise explained from error
+
+
+@pytest.fixture(scope="session")
+def _rmq_observations() -> Observations:
+    return Observations()
+
+
+@pytest.fixture(name="_rmq_observe")
+def rmq_observe(
+    request: pytest.FixtureRequest, rmq_stack: ManagedStack, _rmq_observations: Observations
+) -> Callable[[Callable[[Stage], Any]], Any]:
+    """Return a function that runs each experiment once per session. ``fixtures.rmq_observe`` delegates to this."""
+
+    def observe(play: Callable[[Stage], Any]) -> Any:
+        _require_disks(request.node, rmq_stack)
+        variant = request.node.stash[MARKS].variant
+        lease = partial(_lease_for, play, play.__name__, request, rmq_stack)
+        with raise_at_once():
+            observed = _rmq_observations.of(play, lease, variant, may_repeat=partial(allows_repetition, request.node))
+        if observed.first_error:
+            add_notes(request.node, describe_repetition(observed.name, observed.first_error))
+        request.node.stash[OBSERVED] = observed
+        request.node.stash.setdefault(OBSERVED_SAFETY, []).extend(observed.safety)
+        report_observation(request.node, observed)
+        judge_stated_load(observed, observed.error)
+        return observed.outcome()
+
+    return observe
+
+
+@contextlib.contextmanager
+def _lease_for(function: object, name: str, request: pytest.FixtureRequest, stack: ManagedStack) -> Iterator[Stage]:
+    """Lease the stack to a test or an experiment, with the load and the companion that it declares."""
+    with open_lease(request.node, stack, name, _get_load(request.node, function)) as stage:
+        if companion_run := _prepare_companion(function, stage, request, stack):
+            stage.sharing = companion_run
+        yield stage
+
+
+def _prepare_companion(
+    function: object, lead: Stage, request: pytest.FixtureRequest, stack: ManagedStack
+) -> CompanionRun | None:
+    """Return the run of the function's companion, if a selected test has yet to observe it."""
+    companion = get_declaration(function).companion
+    selected = request.config.stash.get(CHOSEN, [])
+    test = find_companion_test(request.node, function, selected)
+    if companion is None or test is None:
+        return None
+    observations: Observations = request.getfixturevalue("_rmq_observations")
+    variant = test.stash[MARKS].variant
+    if observations.has(companion.experiment, variant):
+        return None
+
+    def record(observed: Observed) -> None:
+        observations.add(companion.experiment, variant, observed)
+        save_failures(test, observed.safety, observed.error)  # the session may end before that test runs
+
+    return CompanionRun(
+        lead,
+        companion,
+        open_lease=partial(_open_stage_of, test, stack, companion.experiment.__name__, is_loaded=False),
+        record=record,
+    )
+
+
+@contextlib.contextmanager
+def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | None) -> Iterator[Stage]:
+    """Lease the stack for an experiment of this test, with ``load`` running beside it."""
+    config = item.config
+    marks = item.stash[MARKS]
+    rollout: ChangeControl | None
+    if "rollout" in marks.requires:
+        rollout = _start_rollout(config, require_disposable(stack.disposable))
+    elif "upgrade" in marks.requires and marks.has(Trait.REHEARSAL):
+        make_ready(stack, marks)
+        rollout = require_disposable(stack.disposable).start_upgrade()
+        reduce_queues(item, stack)
+    else:
+        rollout = None
+        make_ready(stack, marks)
+        reduce_queues(item, stack)
+
+    with _open_stage_of(item, stack, name, is_loaded=load is not None) as stage:
+        stage.rollout = rollout
+        if rollout is not None:
+            stage.request_rebuild()
+        excess = explain_excess_connections(config, load.connections) if load else ""
+        with carry_load(stage, load, excess):
+            yield stage
+
+
+@contextlib.contextmanager
+def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_loaded: bool) -> Iterator[Stage]:
+    """Lease the stack as it is, on the terms of the test's markers and of the agreement."""
+    config = item.config
+    marks = item.stash[MARKS]
+    with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=is_loaded) as stage:
+        item.stash[LATEST_STAGE] = stage
+        _apply_agreement(config, stage)
+        stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
+        yield stage
+
+
+def _apply_agreement(config: pytest.Config, stage: Stage) -> None:
+    """Give the stage the time limits and the losses that the user has agreed to."""
+    stage.objectives = get_objectives(config)
+    stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
+    stage.recovery_points = config.stash[AGREEMENT].recovery_points
+
+
+def _describe_overload(item: pytest.Item) -> str:
+    """Return why the test's time limits cannot be judged, or "". After a loss, nothing is excused."""
+    if observed := item.stash.get(OBSERVED, None):
+        lost_messages = item.stash.get(MEASURED, Measured()).lost
+        return "" if lost_messages else observed.overload
+    if stage := item.stash.get(STAGE, None):
+        return describe_overload_so_far(stage)
+    # A test without a lease is exposed to the load of the whole run. A campaign excuses each episode by itself.
+    is_watched = CPU in item.config.stash and CAMPAIGN not in item.stash
+    return item.config.stash[CPU].describe_overload() if is_watched else ""
+
+
+def _start_rollout(config: pytest.Config, stack: Rebuildable) -> RolloutControl:
+    try:
+        return stack.start_rollout(read_deployed(config.stash[SETTINGS], stack.tested_configuration))
+    except UserInputError as error:
+        reason = f"the rollout was not tested, because the deployed files are unusable: {error}"
+        raise UnsupportedSetting(reason) from None
+
+
+def make_ready(stack: ManagedStack, marks: Marks) -> None:
+    """Rebuild the cluster if it is dirty or the test requires a fresh one, and switch to the variant of the test."""
+    if stack.disposable is not None and stack.disposable.failed_rebuilds >= MAX_REBUILDS:
+        pytest.exit(
+            f"rebuilding the stack failed {MAX_REBUILDS} times in a row; the remaining scenarios cannot run",
+            returncode=pytest.ExitCode.TESTS_FAILED,
+        )
+    prepare_stack(stack, marks.variant, is_fresh=marks.fresh_cluster)

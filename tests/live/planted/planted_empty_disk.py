@@ -1,0 +1,93 @@
+"""A scenario that follows the manual's commands for a broker that is alone. test_empty_disk.py runs it."""
+
+import re
+from pathlib import Path
+
+from experiments.membership.empty_disk import (
+    BACKLOG,
+    BACKLOG_SIZE,
+    Arrival,
+    await_arrival,
+    await_replicas,
+    copy_login_and_queue,
+    count_replicas,
+    returned_empty,
+)
+
+from pytest_rmqha.faults.membership import grow_replicas, running_by_itself
+
+MANUAL = Path(__file__).resolve().parents[3] / "docs/empty-disk.md"
+STRAY_QUEUE_TYPES = ("classic", "quorum", "stream")
+DELAYED_TABLE = (
+    "register(holder, spawn(fun() -> ets:insert(ets:new(rabbit_delayed_message_test, [named_table]), {key}), "
+    "receive stop -> ok end end))."
+)
+
+
+def run_script(node, peer):
+    (script,) = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    node.write_file("/tmp/rejoin.sh", script)
+    return node.try_run("sh", "/tmp/rejoin.sh", peer.name, user="root", within=180)
+
+
+def publish(node, vhost, queue):
+    message = {"properties": {}, "routing_key": queue, "payload": "order", "payload_encoding": "string"}
+    assert node.api.ask("POST", f"exchanges/{vhost}/amq.default/publish", message, timeout=15)["routed"]
+
+
+def leave_messages(stage, node):
+    """Put one message into a queue of each type on the broker, and one into a table like the delay plugin's."""
+    vhost = stage.cluster.vhost
+    for queue_type in STRAY_QUEUE_TYPES:
+        name = f"stray.{queue_type}"
+        node.api.put_queue(vhost, name, {"x-queue-type": queue_type}, durable=True, node=None)
+        publish(node, vhost, name)
+    node.evaluate(DELAYED_TABLE)
+
+
+def expect_refusal_while_it_holds_messages(stage, victim, keeper):
+    copy_login_and_queue(stage, "empty", source=keeper, target=victim)
+    leave_messages(stage, victim)
+    refused = run_script(victim, keeper)
+    assert refused.code == 1, refused
+    for holder in ("stray.classic", "stray.quorum", "stray.stream", "rabbit_delayed_message_test"):
+        assert holder in refused.err
+    assert running_by_itself(victim) == {victim.name}
+
+    victim.run("rabbitmqctl", "resume_listeners")
+    assert stage.cluster.depth("stray.classic", via=victim) == 1
+    for queue_type in STRAY_QUEUE_TYPES:
+        victim.api.delete_queue(stage.cluster.vhost, f"stray.{queue_type}")
+    victim.evaluate("holder ! stop.")
+
+
+def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
+    cluster = rmq_stage.cluster
+    keeper, third, victim = cluster.nodes
+    workload = rmq_stage.workload(rmq_stage.quorum(BACKLOG, home=victim))
+    workload.prepare()
+    workload.publish_some(BACKLOG, BACKLOG_SIZE)
+    (boot_vhost,) = [queue["vhost"] for queue in keeper.api.queues() if queue["name"] == "boot.quorum"]
+    for node in cluster.nodes:
+        grow_replicas(node, keeper)  # a queue that is declared at boot may have a single replica
+    keeper.api.put_permissions(boot_vhost, keeper.api.get("whoami")["name"])
+    publish(keeper, boot_vhost, "boot.quorum")
+    replicas = count_replicas(keeper)
+    rmq_stage.discard_stack()
+
+    with rmq_stage.chaos.inject(returned_empty(rmq_stage, victim)):
+        assert await_arrival(rmq_stage, victim) is Arrival.ALONE
+
+        on_a_member = run_script(third, keeper)
+        assert on_a_member.code == 1
+        assert "Nothing was changed" in on_a_member.err
+
+        if not rmq_stage.series.metadata_needs_majority:  # Khepri is often stuck here, and accepts no queue
+            expect_refusal_while_it_holds_messages(rmq_stage, victim, keeper)
+        rejoined = run_script(victim, keeper)
+        assert rejoined.code == 0, rejoined
+
+        assert await_replicas(rmq_stage, victim, keeper, replicas) == []
+        assert keeper.api.counts(boot_vhost, "boot.quorum") == (1, 0)
+    workload.consume(BACKLOG)
+    workload.collect()

@@ -24,7 +24,7 @@ from pytest_rmqha.config.source import shipped
 
 PRELOADED = (
     *(f"commands.{name}" for name in (*cli.COMMANDS, "launcher", "verification", "output.console")),
-    *(f"session.{name}" for name in ("hooks", "collecting", "stack_fixture", "stage_fixture")),
+    *(f"session.{name}" for name in ("hooks", "collection.collecting", "stack_fixture", "runtest.stage_fixture")),
 )
 TIMEOUT = 180
 

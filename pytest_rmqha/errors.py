@@ -191,11 +191,12 @@ def add_further_error(error: BaseException, label: str, other: BaseException) ->
     """Attach a second error to the one that is raised: as a note for the traceback, and for the run's problems."""
     text = f"{label}: {type(other).__name__}: {other}"
     error.add_note(text)
-    vars(error).setdefault("further_errors", []).append(text)
+    vars(error).setdefault("further_errors", {})[text] = other
 
 
-def get_further_errors(error: BaseException) -> list[str]:
-    return list(vars(error).get("further_errors", ()))
+def get_further_errors(error: BaseException) -> dict[str, BaseException]:
+    """Return the errors that were attached to this one, by their notes."""
+    return dict(vars(error).get("further_errors", {}))
 
 
 def suggest(word: str, known: Iterable[str], otherwise: str) -> str:

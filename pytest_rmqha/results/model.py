@@ -163,6 +163,8 @@ class Error:
     """The name of the check or audit that raised it, if any."""
     blames_machine: bool = False
     """Whether there is no verdict because the machine was starved."""
+    further_checks: tuple[str, ...] = ()
+    """For each of ``further_errors``, the check that the stack has failed, or "" if there is no such check."""
 
     @property
     def summary(self) -> str:

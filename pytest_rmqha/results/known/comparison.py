@@ -13,7 +13,6 @@ from enum import StrEnum
 from pytest_rmqha.checkers.verdict import FINISHES, LOGS, RECOVERS
 from pytest_rmqha.model.known_failures import WAITS, Baseline, FailureKey, FileDefect, KnownFailure
 from pytest_rmqha.results.known.observations import (
-    CLEANS_UP,
     Chances,
     Observation,
     Seen,
@@ -27,7 +26,7 @@ from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, De
 from pytest_rmqha.results.overall import OPEN_BY_REASON
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
-IMPLICIT_CHECKS = frozenset({"", FINISHES, CLEANS_UP, RECOVERS, LOGS})
+IMPLICIT_CHECKS = frozenset({"", FINISHES, RECOVERS, LOGS})
 """These are recorded only if they fail, so the evidence for them is a test that has passed."""
 
 
@@ -159,9 +158,11 @@ class _Tests:
         self._blockers += [test.ids[0] for test in self._left_out if test.code == "shard"]
 
     def compare(self) -> Iterator[ComparedFailure]:
+        judged_tests = self._find_judged_tests()
         for record, observations in self._observations:
             for observation in observations:
-                if observation.seen is Seen.HELD:
+                is_superseded = observation.seen is Seen.UNUSABLE and record.nodeid in judged_tests
+                if observation.seen is Seen.HELD or is_superseded:
                     continue
                 item = self._compare_observation(record, observation)
                 is_only_test = len(self._nodeids[item.key.scenario]) == 1
@@ -172,6 +173,15 @@ class _Tests:
                 message = f"it failed in {test.run}; merge the two runs to compare it"
                 key = FailureKey(scenario=test.ids[0])
                 yield ComparedFailure(standing=Standing.UNDECIDED, key=key, message=message, can_be_listed=False)
+
+    def _find_judged_tests(self) -> set[str]:
+        """Return the tests that have a usable attempt. One that every shard runs needs that on each stack."""
+        nodeids = set()
+        for record, observations in self._observations:
+            is_usable = all(observation.seen is not Seen.UNUSABLE for observation in observations)
+            if is_usable and record.ids[0] not in find_ids(Trait.EVERY_SHARD):
+                nodeids.add(record.nodeid)
+        return nodeids
 
     def _compare_observation(self, record: ScenarioRecord, observation: Observation) -> ComparedFailure:
         item = self._entries.compare(observation.key, observation.message)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
+from itertools import zip_longest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.verdict import FINISHES
@@ -16,7 +17,6 @@ WAIT_CHECKS = STALL_CHECKS | {"quiet_clients_are_served_within", "new_connection
 """These share the name ``WAITS``."""
 NEAR_LIMIT = 0.5
 """In a failed test, a wait beyond this share of its limit may exceed the limit in the next run."""
-CLEANS_UP = "the_test_cleans_up"
 FAILURE_TYPES = ("InvariantNotUpheld", "AssertionError", "Failed")
 
 
@@ -150,12 +150,9 @@ def _observe_ending(record: ScenarioRecord, test: FailureKey) -> Iterator[Observ
     key = replace(test, check=name_check(error.check) or FINISHES)
     if error.stack_not_up:
         yield Observation(Seen.NO_START, key, error.message)
-    elif (error.repeats_check and record.problems) or error.check in failed_checks:
-        for text in error.further_errors:
-            yield Observation(Seen.UNUSABLE, replace(test, check=FINISHES), text)
-    elif error.type in FAILURE_TYPES:
-        yield Observation(Seen.FAILED, key, error.message)
-        for text in error.further_errors:
-            yield Observation(Seen.FAILED, replace(test, check=CLEANS_UP), text)
-    else:
-        yield Observation(Seen.UNUSABLE, key, error.message)
+        return
+    is_among_checks = (error.repeats_check and record.problems) or error.check in failed_checks
+    if not is_among_checks:
+        yield Observation(Seen.FAILED if error.type in FAILURE_TYPES else Seen.UNUSABLE, key, error.message)
+    for text, check in zip_longest(error.further_errors, error.further_checks, fillvalue=""):
+        yield Observation(Seen.FAILED if check else Seen.UNUSABLE, replace(test, check=check), text)

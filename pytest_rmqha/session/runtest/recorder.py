@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, defer_failures
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
+from pytest_rmqha.checkers.verdict import FINISHES, Outcome, Verdict, recording
 from pytest_rmqha.errors import (
     DiagnosedError,
     HarnessError,
@@ -136,7 +136,15 @@ def to_error(error: BaseException) -> Error:
         check=to_check(error.verdicts[0]).name if error.verdicts else error.check,
         blames_machine=error.blames_machine,
         further_errors=further_errors,
+        further_checks=tuple(map(_name_further_check, get_further_errors(error).values())),
     )
+
+
+def _name_further_check(error: BaseException) -> str:
+    """Return "" for an error of the harness, and for one that says more than a single name could."""
+    if not isinstance(error, InvariantNotUpheld) or error.verdicts or get_further_errors(error):
+        return ""
+    return error.check or FINISHES
 
 
 def _first_line(message: object) -> str:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.config.agreement.reader import read_agreement
+from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, add_further_error
 from pytest_rmqha.model.known_failures import WAITS, Baseline, FailureKey, FileDefect, KnownFailure, Race
 from pytest_rmqha.model.subjects import Subjects
 from pytest_rmqha.report.known_failures import draft_run
@@ -25,6 +26,7 @@ from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.runs.merge_workers import merge_workers
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
+from pytest_rmqha.session.runtest.recorder import to_error
 
 TODAY = "2030-01-10"
 DEFECT = FileDefect(rule="keepalived.no-garp-refresh", subject="gw1")
@@ -247,3 +249,50 @@ def test_known_loss_does_not_hide_an_undecided_queue(adopt):
     assert get_exit_code(run(test, entries=entries)) == NO_VERDICT
     assert get_exit_code(adopted) == SAFE
     assert standings(adopted)["G4 loss (queue b)"] == "guards_nothing"
+
+
+def failed_audit(name):
+    error = InvariantNotUpheld("what the audit saw")
+    error.check = name
+    return error
+
+
+def ended_with(further_error):
+    error = InvariantNotUpheld("no broker answers")
+    add_further_error(error, "Also", further_error)
+    return record("G4", outcome="failed", exception=to_error(error))
+
+
+@pytest.mark.parametrize(
+    ("further_error", "code"),
+    [
+        (failed_audit("the_stack_recovers"), SAFE),
+        (failed_audit("the_logs_are_clean"), UNSAFE),
+        (NotHealed("the engine does not answer"), NO_VERDICT),
+    ],
+)
+def test_entry_for_a_further_error_covers_only_its_own_audit(adopt, further_error, code):
+    entries = adopt(run(ended_with(failed_audit("the_stack_recovers"))))
+
+    assert get_exit_code(run(ended_with(further_error), entries=entries)) == code
+
+
+def test_further_error_of_the_harness_is_not_drafted(adopt):
+    test = ended_with(NotHealed("the engine does not answer"))
+
+    assert get_exit_code(run(test, entries=adopt(run(test)))) == NO_VERDICT
+
+
+STARVED_WAIT = replace(wait(11), outcome="undecided", blames_machine=True)
+
+
+@pytest.mark.parametrize(
+    ("scenario", "second_wait", "code"),
+    [("G7", wait(1), SAFE), ("G7", wait(11), UNSAFE), ("G7", STARVED_WAIT, NO_VERDICT), ("G11", wait(1), NO_VERDICT)],
+)
+def test_second_attempt_replaces_a_starved_check_beside_a_known_failure(scenario, second_wait, code):
+    entries = [entry(scenario=scenario, check="old")]
+    first = run(record(scenario, check("old"), STARVED_WAIT), entries=entries)
+    second = run(record(scenario, check("old"), second_wait), entries=entries, run="two")
+
+    assert get_exit_code(merge([first, second], "merged")) == code

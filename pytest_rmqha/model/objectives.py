@@ -36,7 +36,7 @@ SITUATIONS: Mapping[str, str] = {
     BALANCER_HANDOVER: "keepalived is stopped gracefully on the balancer that holds the VIP",
     CLEAN_PARTITION: "links between brokers are cut, and both ends see the connection close",
     SILENT_PARTITION: "links between brokers drop all traffic, which is detected only after the tick time",
-    ISOLATED_BROKER: "an isolated broker does not pause (Khepri), so the balancers must drain it",
+    ISOLATED_BROKER: "an isolated broker does not pause (Khepri), so the balancers must take it out of rotation",
     COLD_START: "the cluster starts after all brokers were down",
     REJOIN: "a broker rejoins the cluster after leaving it",
     MEMORY_ALARM: "a broker's memory alarm clears",

@@ -263,7 +263,7 @@ def _require_plain_port(section: Section) -> str:
         "have restarted with the new settings, an election can do so too, for some seconds. "
         f"{shorten_elections.caution}"
     ),
-    question="May the balancers hold that user's random password, with which they can set policies and parameters?",
+    question="May the balancers hold that user's password, which can set any global parameter, even the cluster name?",
 )
 def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
     """Draft the check of docs/draining-an-isolated-node.md, and elections that are short enough for it.

@@ -1,4 +1,4 @@
-"""The headline figures of the README are those of the mutation benchmark's table."""
+"""The README shows a test of the example project, and the figures of the mutation benchmark's table."""
 
 from __future__ import annotations
 
@@ -6,14 +6,16 @@ import re
 from collections import Counter
 from pathlib import Path
 
+from tests.support.doc_blocks import BLOCK
+
 ROOT = Path(__file__).resolve().parents[4]
 README = " ".join((ROOT / "README.md").read_text(encoding="utf-8").split())
 BENCHMARK = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8").partition("\n## Results\n")[2]
 
 PREDICTED = re.compile(r"the promise that fails for (\d+) of the mutants")
 """Matches ``the promise that fails for 31 of the mutants``."""
-EXPIRED = re.compile(r"Expired results \(†\): (\d+) of (\d+)")
-"""Matches ``Expired results (†): 82 of 106``."""
+WHOLE_GATES = re.compile(r"(\d+) of the (\d+) shapes passed the whole gate")
+"""Matches ``5 of the 6 shapes passed the whole gate``."""
 
 
 def count_column(column: str, *groups: str) -> Counter[str]:
@@ -47,15 +49,17 @@ def test_mistakes_that_are_corrected() -> None:
     assert f"corrects {corrected}, and drafts a correction of {fixes['passes after a decision']} more" in README
 
 
-def test_sound_configurations_that_pass() -> None:
-    outcomes = count_column("outcome", "Harmless changes", "Sound public stacks")
+def test_sound_stacks_that_passed_a_whole_gate() -> None:
+    [(passed, total)] = WHOLE_GATES.findall(BENCHMARK)
 
-    assert list(outcomes) == ["passed"]
-    assert f"All {outcomes.total()} sound configurations pass." in README
+    assert f"Of {total} sound stacks of different shapes, {passed} passed the whole gate." in README
 
 
-def test_the_readme_says_so_if_most_results_have_expired() -> None:
-    counts = EXPIRED.search(BENCHMARK)
-    most_have_expired = counts is not None and 2 * int(counts[1]) > int(counts[2])
+def test_the_code_is_a_whole_test_of_the_example_project() -> None:
+    example = (ROOT / "examples/own-client/tests/test_orders.py").read_text(encoding="utf-8")
+    definitions = example.strip().split("\n\n\n")
 
-    assert ("The results were measured before the latest change" in README) == most_have_expired
+    blocks = BLOCK.findall((ROOT / "README.md").read_text(encoding="utf-8"))
+    [shown] = [code for language, code in blocks if language == "python"]
+
+    assert shown.strip() in definitions

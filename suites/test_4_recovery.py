@@ -1,8 +1,4 @@
-"""Chapter 4, manual recovery: what an operator can do if the cluster does not restart by itself, and at what cost.
-
-Several tests replace the heal of a cluster stop, to start the brokers in their own way. A heal returns nothing, so it
-adds what it observes to a collection of the test. Its ``finally`` clause starts the other brokers whatever happens.
-"""
+"""Chapter 4, manual recovery: what an operator can do if the cluster does not restart, and at what cost."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -24,11 +20,12 @@ from experiments.restart.start_alone import (
     watch_waiting,
 )
 from experiments.restart.whole_cluster import (
+    RestartLoad,
     check_healthy,
     check_messages_kept,
     plan_reverse_start,
-    restart_under_load,
     seconds_since_heal,
+    stop_brokers_in_turn,
 )
 from experiments.waits import read_counter
 
@@ -101,25 +98,18 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
     Its boot must fail after 2 tries of 5 s (by default, ten of 30 s). No persistent message may be lost."""
     first, second, third = rmq_stage.cluster.nodes
     start_others = plan_reverse_start(rmq_stage, (second, third))
-    boots = []
-    stop_all = stopped_whole(rmq_stage.cluster, stop=(first, second, third), start=(first, third, second))
-
-    def start_the_first_until_it_gives_up() -> None:
-        started = start_timed(first)
-        try:
-            boots.append(watch_failing_boot(first, started))
-        finally:
-            start_others()
-            start_stopped_nodes((first,), third)
-
+    load = RestartLoad(rmq_stage)
     title = "cluster stopped in the order 1, 2, 3; node 1 started alone until its boot fails, then 3 and 2"
-    restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_the_first_until_it_gives_up))
 
-    boot = boots[0]
+    with load.running(), stop_brokers_in_turn(rmq_stage, title):
+        boot = watch_failing_boot(first, start_timed(first))
+        start_others()
+        start_stopped_nodes((first,), third)
+
     gave_up = boot.tries >= TRIES and boot.logged_failure and not boot.served
     judge(check("boot_fails_without_peers", gave_up, f"a broker that starts alone must give up and log why: {boot}"))
-    judge(check_messages_kept(restart, name="failed_boot_loses_no_messages"))
-    verify(restart.history, *build_safety_checkers())
+    judge(check_messages_kept(load.restart, name="failed_boot_loses_no_messages"))
+    verify(load.restart.history, *build_safety_checkers())
 
 
 @ALLOW_FAILED_BOOT
@@ -133,36 +123,26 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
 def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budget, rmq_diagnose):
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
     first, second, third = rmq_stage.cluster.nodes
-    waits = []
-    ports_of_first = []  # its open client ports, once the second broker has started too
-    stop_all = stopped_whole(rmq_stage.cluster, stop=(first, second, third), start=(first, second, third))
-
-    def start_one_by_one() -> None:
-        try:
-            for node in (first, second):
-                waits.append(watch_waiting(node, start_timed(node), rmq_stage.series))
-            ports_of_first.append(client_ports(listening_ports(first)))
-        finally:
-            start_in_order((first, second, third))
-
+    load = RestartLoad(rmq_stage)
     title = "cluster stopped in the order 1, 2, 3 and started one node at a time in the same order"
-    restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_one_by_one))
 
-    reason = f"two brokers must wait for the third: the first {waits[0]}; the second {waits[1]}"
-    first_has_served = bool(ports_of_first[0])
-    waited = all(wait.waited for wait in waits) and not first_has_served
-    has_served = first_has_served or any(wait.served for wait in waits)
+    with load.running(), stop_brokers_in_turn(rmq_stage, title):
+        first_wait = watch_waiting(first, start_timed(first), rmq_stage.series)
+        second_wait = watch_waiting(second, start_timed(second), rmq_stage.series)
+        ports_of_first = client_ports(listening_ports(first))
+        start_in_order((first, second, third))
+
+    reason = f"two brokers must wait for the third: the first {first_wait}; the second {second_wait}"
+    waited = first_wait.waited and second_wait.waited and not ports_of_first
+    has_served = bool(ports_of_first or first_wait.served or second_wait.served)
+    diagnosis = rmq_diagnose(Symptom.CLUSTER_FORMATION)
     # A slow machine can explain a wait that was not observed, but not a broker that served clients.
-    judge(
-        check(
-            "each_waits_for_the_last_one", waited, reason, rmq_diagnose(Symptom.CLUSTER_FORMATION), timed=not has_served
-        )
-    )
-    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
-    judge(check_messages_kept(restart, rmq_diagnose))
+    judge(check("each_waits_for_the_last_one", waited, reason, diagnosis, timed=not has_served))
+    judge(check_healthy(load.restart.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_messages_kept(load.restart, rmq_diagnose))
 
-    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), *waits)
-    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
+    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), first_wait, second_wait)
+    verify(load.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
 
 @ALLOW_FAILED_BOOT

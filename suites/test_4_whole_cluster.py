@@ -1,26 +1,27 @@
 """Chapter 4, cluster restart: every broker goes down, and they are started in a given order."""
 
-from dataclasses import replace
-
 import pytest
 from experiments.restart.durability import kept_by, restart_all_nodes_at_once
 from experiments.restart.start_alone import extend_by_watch_time, start_timed, watch_waiting
 from experiments.restart.whole_cluster import (
     PERSISTENT,
     TRANSIENT,
+    RestartLoad,
     check_healthy,
     check_messages_kept,
     check_solo_start,
     kill_all_nodes,
     kill_all_nodes_and_start_one,
-    plan_reverse_start,
     restart_cluster_in_reverse_order,
-    restart_under_load,
+    split_last_stopped,
+    stop_brokers_in_turn,
+    watch_last_stopped,
 )
 
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     COLD_START,
+    Cluster,
     Symptom,
     build_checkers,
     check,
@@ -30,6 +31,7 @@ from pytest_rmqha.testing import (
     judge,
     observes,
     require,
+    start_in_order,
     stopped_whole,
     verify,
 )
@@ -72,43 +74,34 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_o
 def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, rmq_budget, rmq_diagnose):
     """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start."""
     first, *others = rmq_stage.cluster.nodes
-    start_others = plan_reverse_start(rmq_stage, others)
-    waits = []
-    solo_starts = []  # none if the metadata needs a majority
-    stop_all = stopped_whole(rmq_stage.cluster, stop=rmq_stage.cluster.nodes, start=rmq_stage.cluster.nodes)
+    last, rest = split_last_stopped(rmq_stage.cluster, others)  # of three brokers: the third, and the second
+    load = RestartLoad(rmq_stage)
 
-    def start_the_first_alone() -> None:
-        started = start_timed(first)
-        try:
-            waits.append(watch_waiting(first, started, rmq_stage.series))
-        finally:
-            if solo_start := start_others():
-                solo_starts.append(solo_start)
+    with load.running(), stop_brokers_in_turn(rmq_stage, describe_wrong_order(rmq_stage.cluster)):
+        started_at = start_timed(first)
+        wait = watch_waiting(first, started_at, rmq_stage.series)
 
-    node_count = len(rmq_stage.cluster.nodes)
-    stop_order = ", ".join(str(number) for number in range(1, node_count + 1))
-    last_to_third = ", ".join(str(number) for number in range(node_count, 2, -1))
-    title = f"cluster stopped in the order {stop_order}; node 1 started alone, then {last_to_third} and 2"
-    restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_the_first_alone))
+        started_at = start_timed(*last)
+        solo_start = watch_last_stopped(last[0], started_at, rmq_stage.series)
 
-    wait = waits[0]
+        start_in_order(rest)
+
     reason = f"the broker that was stopped first must wait for its peers; it was {wait}"
-    judge(
-        check(
-            "the_first_stopped_waits",
-            wait.waited,
-            reason,
-            rmq_diagnose(Symptom.CLUSTER_FORMATION),
-            timed=not wait.served,
-        )
-    )
-    if solo_starts:
-        judge(check_solo_start(solo_starts[0], rmq_diagnose))
-    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
-    judge(check_messages_kept(restart, rmq_diagnose))
+    diagnosis = rmq_diagnose(Symptom.CLUSTER_FORMATION)
+    judge(check("the_first_stopped_waits", wait.waited, reason, diagnosis, timed=not wait.served))
+    if solo_start is not None:
+        judge(check_solo_start(solo_start, rmq_diagnose))
+    judge(check_healthy(load.restart.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_messages_kept(load.restart, rmq_diagnose))
 
-    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), wait, *solo_starts)
-    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
+    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), wait, solo_start)
+    verify(load.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
+
+
+def describe_wrong_order(cluster: Cluster) -> str:
+    stop_order = ", ".join(str(number) for number in range(1, len(cluster.nodes) + 1))
+    last_to_third = ", ".join(str(number) for number in range(len(cluster.nodes), 2, -1))
+    return f"cluster stopped in the order {stop_order}; node 1 started alone, then {last_to_third} and 2"
 
 
 @pytest.mark.rmq_scenario(

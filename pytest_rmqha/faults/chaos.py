@@ -138,12 +138,20 @@ class Chaos:
 
         Raise InvariantNotUpheld if the fault is undone but the stack does not recover.
         """
-        if fault not in self._active:
-            return
+        if fault in self._active:
+            with self.healing(fault):
+                fault.heal()
+
+    @contextlib.contextmanager
+    def healing(self, fault: Fault) -> Iterator[None]:
+        """Let the block undo an active fault in place of ``fault.heal``, and then wait until the fault is gone.
+
+        If the block raises, the fault stays active, so ``inject`` still heals it.
+        """
         began = self._clock()
         try:
             with self._on_step("heal", fault.title):
-                fault.heal()
+                yield
                 self._record(EventKind.FAULT_HEALED, fault, at=began, took=self._clock() - began)
                 self._await_recovery(fault)
         except BaseException as error:

@@ -106,9 +106,9 @@ class PeerWait:
         return ", ".join(parts)
 
 
-def extend_by_watch_time(budget: Budget, *waits: PeerWait | SoloStart) -> Budget:
+def extend_by_watch_time(budget: Budget, *waits: PeerWait | SoloStart | None) -> Budget:
     """Return ``budget`` plus the watch time beyond 45 s, during which the experiment itself kept the peers down."""
-    watched = sum(wait.lasted for wait in waits)
+    watched = sum(wait.lasted for wait in waits if wait is not None)
     excess = max(0.0, watched - USUAL_WATCH)
     return replace(budget, stated=budget.stated + excess)
 
@@ -197,10 +197,10 @@ def client_ports(ports: frozenset[int], node: Node | None = None) -> frozenset[i
     return frozenset(port for port in others if port < EPHEMERAL)
 
 
-def start_timed(node: Node) -> float:
-    """Start the broker without waiting for it, and return the time just before, from which it is watched."""
+def start_timed(node: Node, *others: Node) -> float:
+    """Start the brokers without waiting for them, and return the time just before, from which they are watched."""
     started = clock.now()
-    start_in_order((node,))
+    start_in_order((node, *others))
     return started
 
 

@@ -11,14 +11,13 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from experiments.events import find_last_event, list_events
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
 from pytest_rmqha.model import releases
 from pytest_rmqha.scenarios.experiment import Companion, Steps
-from pytest_rmqha.scenarios.sharing import run_alone
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     COLD_START,
@@ -31,6 +30,8 @@ from pytest_rmqha.testing import (
     HarnessError,
     History,
     Node,
+    Series,
+    ServiceState,
     Stage,
     Symptom,
     ToolFailed,
@@ -68,46 +69,78 @@ class ClusterRestart:
     healthy_after: float  # seconds from the last start until the cluster was healthy
 
 
-def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden: bool = False) -> ClusterRestart:
-    """Inject and heal the fault under load, with 100 persistent messages in a replicated and an unreplicated queue.
+@dataclass
+class RestartLoad:
+    """The standard workload, and 100 persistent messages parked in a replicated and in an unreplicated queue."""
 
-    Each also gets ``transient`` transient messages, which only a quorum queue keeps.
-    Set ``sudden`` if the fault leaves the brokers no time to write.
-    """
-    return run_alone(stage.chaos, _observe_restart(stage, transient=transient, sudden=sudden), fault)
+    stage: Stage
+    transient: int = 0  # further messages in each parked queue, which only a quorum queue keeps
+    sudden: bool = False  # whether the fault leaves the brokers no time to write
+    restart: ClusterRestart = field(init=False, repr=False)  # set once the load has ended
 
-
-def _observe_restart(stage: Stage, *, transient: int, sudden: bool) -> Steps[ClusterRestart]:
-    first = stage.cluster.nodes[0]
-    replicated = stage.replicated("parked.ha", home=first)
-    plain = stage.cluster.declare("parked.plain", home=first)
-    parked = (replicated, plain)
-    workload = stage.workload_led_by(first)
-    workload.prepare()
-    if transient:
-        stage.expect_loss("transient.*", reason="they are not written to disk")
-    for queue in parked:
-        workload.publish_some(queue, PERSISTENT, stream=f"parked.{queue}")
-        if transient:
-            workload.publish_some(queue, transient, stream=f"transient.{queue}", persistent=False)
-
-    for queue in parked:
-        stage.cluster.await_messages(queue, PERSISTENT + transient)
-    if sudden:
-        stage.cluster.await_written("quorum.load")
-    with workload.running():
-        yield lambda: None  # a stopped cluster has nothing to observe
-        healthy_after = _measure_recovery(stage.events)
-        left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Run the load during a block that restarts the cluster, and then count the parked messages."""
+        stage = self.stage
+        first = stage.cluster.nodes[0]
+        replicated = stage.replicated("parked.ha", home=first)
+        plain = stage.cluster.declare("parked.plain", home=first)
+        parked = (replicated, plain)
+        workload = stage.workload_led_by(first)
+        workload.prepare()
+        if self.transient:
+            stage.expect_loss("transient.*", reason="they are not written to disk")
         for queue in parked:
-            workload.consume(queue)
+            workload.publish_some(queue, PERSISTENT, stream=f"parked.{queue}")
+            if self.transient:
+                workload.publish_some(queue, self.transient, stream=f"transient.{queue}", persistent=False)
 
-    workload.leave_out(lambda stream: stream.startswith("transient."))
+        for queue in parked:
+            stage.cluster.await_messages(queue, PERSISTENT + self.transient)
+        if self.sudden:
+            stage.cluster.await_written("quorum.load")
+        with workload.running():
+            yield
+            took = _measure_recovery(stage.events)
+            left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
+            for queue in parked:
+                workload.consume(queue)
 
-    expected = {replicated: PERSISTENT, plain: PERSISTENT}
-    if not stage.series.has_mirrors:
-        expected[replicated] += transient
-    return ClusterRestart(history=workload.history, left=left, expected=expected, healthy_after=healthy_after)
+        workload.leave_out(lambda stream: stream.startswith("transient."))
+
+        expected = {replicated: PERSISTENT, plain: PERSISTENT}
+        if not stage.series.has_mirrors:
+            expected[replicated] += self.transient
+        self.restart = ClusterRestart(history=workload.history, left=left, expected=expected, healthy_after=took)
+
+
+@contextmanager
+def stop_brokers_in_turn(stage: Stage, title: str | None = None) -> Iterator[None]:
+    """Stop the brokers from the first to the last. The block must start them, and the cluster must then recover.
+
+    If the block fails or is interrupted, the remaining brokers are started in the safe order, which is the reverse.
+    """
+    nodes = stage.cluster.nodes
+    stop_all = stopped_whole(stage.cluster, stop=nodes, start=nodes[::-1])
+    start_in_reverse = plan_reverse_start(stage, nodes)
+
+    def restore() -> None:
+        if nodes[-1].state() == ServiceState.RUNNING:  # do not wait for it: it may have paused without its peers
+            stop_all.heal()
+        else:
+            start_in_reverse()
+
+    fault = replace(stop_all, title=title or stop_all.title, heal=restore)
+    with stage.chaos.inject(fault), stage.chaos.healing(fault):
+        yield
+
+
+def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden: bool = False) -> ClusterRestart:
+    """Inject and heal the fault under a ``RestartLoad``."""
+    load = RestartLoad(stage, transient=transient, sudden=sudden)
+    with load.running(), stage.chaos.inject(fault):
+        pass  # the heal starts the brokers again
+    return load.restart
 
 
 @experiment(seconds=21, faults=[killed_whole], symptoms=[Symptom.CLUSTER_FORMATION])
@@ -117,7 +150,10 @@ def kill_all_nodes(stage: Stage) -> ClusterRestart:
 
 
 def _observe_power_cut(stage: Stage, _cut: Fault) -> Steps[ClusterRestart]:
-    return _observe_restart(stage, transient=TRANSIENT, sudden=True)
+    load = RestartLoad(stage, transient=TRANSIENT, sudden=True)
+    with load.running():
+        yield lambda: None  # a stopped cluster has nothing to observe
+    return load.restart
 
 
 def _is_power_cut_fair(stage: Stage, _cut: Fault) -> bool:
@@ -150,9 +186,8 @@ def seconds_since_heal(events: Sequence[Event]) -> float:
 def check_healthy(healthy_after: float, budget: Budgets, diagnose: Diagnoser) -> Verdict:
     """Check that the cluster became healthy within the limit for a cold start."""
     limit = budget.of(COLD_START, "boot")
-    return check_time(
-        "whole_again", healthy_after, limit, "the cluster", "become healthy", diagnose(Symptom.CLUSTER_FORMATION)
-    )
+    diagnosis = diagnose(Symptom.CLUSTER_FORMATION)
+    return check_time("whole_again", healthy_after, limit, "the cluster", "become healthy", diagnosis=diagnosis)
 
 
 def check_solo_start(start: SoloStart, diagnose: Diagnoser) -> Verdict:
@@ -201,10 +236,7 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     """Restart in the documented order. If metadata needs a majority, do not wait for the first broker to run."""
     cluster = stage.cluster
     start_backwards = plan_reverse_start(stage, cluster.nodes)
-    solo_starts: list[SoloStart | None] = []
-
-    stop_all = stopped_whole(cluster, stop=cluster.nodes, start=cluster.nodes[::-1])
-    fault = replace(stop_all, heal=lambda: solo_starts.append(start_backwards()))
+    load = RestartLoad(stage)
     with ThreadPoolExecutor(max_workers=len(cluster.nodes)) as pool:
         configured = frozenset(name for name in pool.map(configured_name, cluster.nodes) if name)
 
@@ -213,7 +245,8 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     asks_entry_point = may_rename and stage.services.management_at_vip is not None
     renaming = _cluster_renamed(cluster, new_name) if may_rename else nullcontext()
     with renaming:
-        restart = restart_under_load(stage, fault)
+        with load.running(), stop_brokers_in_turn(stage):
+            solo_start = start_backwards()
         reported = [str(node.api.get("cluster-name")["name"]) for node in cluster.nodes]
         if asks_entry_point:
             login = probe_login(stage, clock.now())
@@ -226,41 +259,43 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
         brokers=len(cluster.nodes),
         management_at_the_vip=asks_entry_point,
     )
-    return OrderedRestart(restart=restart, alone=solo_starts[0] if solo_starts else None, name=cluster_name)
+    return OrderedRestart(restart=load.restart, alone=solo_start, name=cluster_name)
 
 
 def plan_reverse_start(stage: Stage, stop_order: Sequence[Node]) -> Callable[[], SoloStart | None]:
-    """Return a function that starts these brokers, the last one first. Call this while the brokers still run.
-
-    On Mnesia the function waits for that broker, and returns how it started. If the others joined at the same moment,
-    the cluster could load the outdated tables of a broker that stopped earlier, whatever the configuration.
-    """
-    backwards = stop_order[::-1]
-    stopped_last = _count_stopped_last(stage.cluster)
+    """Return a function that starts these brokers, the last one first. Call this while the brokers still run."""
+    last, rest = split_last_stopped(stage.cluster, stop_order)
 
     def start() -> SoloStart | None:
-        started = clock.now()
-        start_in_order(backwards[:stopped_last])
+        started_at = start_timed(*last)
         try:
-            if stage.series.metadata_needs_majority:
-                return None
-            return watch_solo_start(backwards[0], started)
+            return watch_last_stopped(last[0], started_at, stage.series)
         finally:
-            start_in_order(backwards[stopped_last:])
+            start_in_order(rest)
 
     return start
 
 
-def _count_stopped_last(cluster: Cluster) -> int:
-    """Return how many brokers stop last when all are stopped in turn.
+def watch_last_stopped(node: Node, since: float, series: Series) -> SoloStart | None:
+    """Wait for the broker that stopped last, and return how it started, or None if its metadata needs a majority.
+
+    If the others joined at the same moment, the cluster could load the outdated tables of a broker that stopped
+    earlier, whatever the configuration.
+    """
+    return None if series.metadata_needs_majority else watch_solo_start(node, since)
+
+
+def split_last_stopped(cluster: Cluster, stop_order: Sequence[Node]) -> tuple[Sequence[Node], Sequence[Node]]:
+    """Return the brokers that will stop last, and the rest, each in reverse order. The brokers must still run.
 
     Of five under ``pause_minority``, the last two pause at the same moment and may wait for each other, so they must be
     started together.
     """
+    backwards = stop_order[::-1]
     minority = len(cluster.nodes) // 2
     if minority > 1 and read_partition_strategy(cluster.nodes[0].evaluate) == "pause_minority":
-        return minority
-    return 1
+        return backwards[:minority], backwards[minority:]
+    return backwards[:1], backwards[1:]
 
 
 @contextmanager

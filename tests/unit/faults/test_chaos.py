@@ -356,3 +356,14 @@ def test_part_already_in_effect_before_its_injection_is_refused(world: World, co
         pytest.fail("the block must not run")
 
     assert not [operation for operation in world.done if operation.startswith("inject")]
+
+
+def test_block_that_undoes_a_fault_is_recorded_as_its_heal(world: World) -> None:
+    with world.chaos.inject(world.fault("cut")) as cut, world.chaos.healing(cut):
+        world.pass_by(7)
+        world.broken.clear()
+
+    (heal,) = [event for event in world.timeline.events if event.kind == "fault.healed"]
+    assert (heal.at, heal.ended) == (0, 7)
+    assert world.done == ["inject cut"]
+    assert world.chaos.active == ()

@@ -12,9 +12,11 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.errors import NotHealed, NoVerdict, ToolFailed
+from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import slowed
@@ -66,23 +68,24 @@ def stage_of(world: World, version: str = "3.10") -> Any:
 
 @pytest.fixture
 def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[list[str], str]]:
-    """Run a cluster restart. Return what was done to the brokers, in order, and the fault's title."""
+    """Run a cluster restart. Return what was done to the brokers, in order, and the fault's title.
 
-    def run(name: str, world: World, version: str) -> tuple[list[str], str]:
+    The first watch of a booting broker raises ``error``.
+    """
+
+    def run(name: str, world: World, version: str, error: BaseException | None = None) -> tuple[list[str], str]:
         is_test = name.startswith("test_")
         experiments = suite("test_4_whole_cluster" if is_test else "experiments.restart.whole_cluster")
-        actions, titles = world.containers.done, []
-
-        def through(_stage: Any, fault: Fault) -> Any:
-            titles.append(fault.title)
-            fault.inject()
-            fault.heal()
-            return MagicMock()
-
-        monkeypatch.setattr(experiments, "restart_under_load", through)
+        actions = world.containers.done
+        errors = [error] if error else []
+        stage = stage_of(world, version)
+        stage.chaos = Chaos(Timeline())
+        monkeypatch.setattr(experiments, "RestartLoad", MagicMock())
 
         def watch(node: Any, *_: Any) -> Any:
             actions.append(f"watch {node}")
+            if errors:
+                raise errors.pop()
             return MagicMock()
 
         monkeypatch.setattr(suite("experiments.restart.whole_cluster"), "watch_solo_start", watch)
@@ -99,11 +102,11 @@ def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[...
                 "build_checkers",
             ):
                 monkeypatch.setattr(experiments, checking, MagicMock())
-            getattr(experiments, name)(stage_of(world, version), MagicMock(), MagicMock())
+            getattr(experiments, name)(stage, MagicMock(), MagicMock())
         else:
             monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
-            getattr(experiments, name)(stage_of(world, version))
-        return [what.replace(" rmq", " ") for what in actions], titles[0]
+            getattr(experiments, name)(stage)
+        return [what.replace(" rmq", " ") for what in actions], stage.chaos.confirmed[0].title
 
     return run
 
@@ -161,6 +164,28 @@ def test_first_stopped_broker_waits_alone_and_the_last_one_is_up_before_the_rest
 
     assert actions == [*STOPPED[:size], "start 1", "watch 1", *started.split(", ")]
     assert title == f"cluster stopped in the order {', '.join('12345'[:size])}; node 1 started alone, then {then}"
+
+
+@pytest.mark.parametrize(
+    ("error", "raised"), [(KeyboardInterrupt(), KeyboardInterrupt), (ToolFailed("no answer"), NotHealed)]
+)
+def test_aborted_restart_in_the_wrong_order_restores_the_cluster_in_the_safe_order(restart_cluster, error, raised):
+    world = World()
+
+    with pytest.raises(raised):
+        restart_cluster("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", world, "3.10", error)
+
+    assert world.containers.done[3:] == ["start rmq1", "watch rmq1", "start rmq3", "watch rmq3", "start rmq2"]
+
+
+def test_interrupted_stop_is_undone_without_a_wait_for_the_last_broker(restart_cluster, monkeypatch):
+    world = World()
+    monkeypatch.setattr("pytest_rmqha.faults.cluster.await_match", MagicMock(side_effect=[None, KeyboardInterrupt]))
+
+    with pytest.raises(KeyboardInterrupt):
+        restart_cluster("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", world, "3.10")
+
+    assert world.containers.done == ["stop rmq1", "stop rmq2", "start rmq2", "start rmq1"]
 
 
 def test_five_brokers_and_the_vip_report_the_same_cluster_name(suite: Any) -> None:

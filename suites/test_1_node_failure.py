@@ -83,7 +83,7 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
 ):
     """One node leads a quorum queue and a mirrored one (``ha-mode: all``, automatic sync, ``when-synced`` promotion).
     It gets SIGKILL under load. On a stack without mirroring, both are quorum queues."""
-    kill = rmq_observe(kill_leader_node)
+    kill = rmq_observe(kill_leader_node)  # runs the load and the kill, once for all the tests that observe it
 
     judge(*check_new_leaders(kill.failover, rmq_series))
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))

@@ -14,6 +14,7 @@ from experiments.balancers.failover import (
     HaproxyKill,
     TwoHolders,
     await_preemption,
+    await_takeover,
     drop_vrrp_packets,
     find_successor,
     kill_keepalived,
@@ -110,8 +111,13 @@ STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 ×
 def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """keepalived gets SIGTERM on the VIP's holder, so it advertises priority 0. The VIP must move once, in time."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
+    old_holder = rmq_stage.vip.holder()
 
-    old_holder = run_failover(rmq_stage, workload, keepalived_stopped)
+    with workload.running():
+        with rmq_stage.chaos.inject(keepalived_stopped(old_holder, rmq_stage.vip)):
+            await_takeover(rmq_stage, workload, old_holder)
+        await_preemption(rmq_stage, old_holder)
+        workload.await_progress(within=seconds(15))
 
     rmq_note(*describe_preemption(rmq_stage, old_holder))
     judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, situation=BALANCER_HANDOVER)
@@ -125,10 +131,42 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
 def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_diagnose):
     """The holder's host dies under load and boots again. Its peer must take over in time and keep the VIP."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
+    old_holder = rmq_stage.vip.holder()
 
-    old_holder = run_failover(rmq_stage, workload, balancer_host_killed)
+    with workload.running():
+        with rmq_stage.chaos.inject(balancer_host_killed(old_holder, rmq_stage.vip)):
+            await_takeover(rmq_stage, workload, old_holder)
+        await_preemption(rmq_stage, old_holder)
+        workload.await_progress(within=seconds(15))
 
     judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, situation=BALANCER_FAILOVER)
+
+
+def judge_failover(
+    stage: Stage, history: History, old_holder: Balancer, budget: Budgets, diagnose: Diagnoser, *, situation: str
+) -> None:
+    """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time."""
+    failover = measure_failover(stage, old_holder)
+    limit = budget.of(situation, "failover")
+    is_late = failover.took >= limit.seconds
+    takeover_diagnosis = diagnose(Symptom.TAKE_OVER, host=failover.slow_host if is_late else None)
+
+    moves_once = check_vip_moves_once(failover, takeover_diagnosis, diagnose)
+    one_holder = check_one_holder(failover, limit, budget)
+    in_time = check_time(
+        "the_vip_is_taken_over", failover.took, limit, "the VIP", "fail over", diagnosis=takeover_diagnosis
+    )
+    # A late takeover explains a time without a holder. Any other wrong number of holders points to VRRP itself.
+    holder_diagnosis = takeover_diagnosis if is_late else diagnose(Symptom.ONE_HOLDER)
+    judge(moves_once, in_time, blame(one_holder, holder_diagnosis))
+    judge_clients(history, budget, diagnose)
+
+
+def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser) -> None:
+    """Check that clients lost nothing, and were served again within the limits of a balancer's failover."""
+    served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
+    served = attach_diagnosis(served, diagnose, Symptom.CONNECTIONS_SERVED)
+    verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)
 
 
 @pytest.mark.rmq_scenario(
@@ -175,33 +213,6 @@ def check_one_holder(failover: VipFailover, limit: Budget, budget: Budgets) -> V
     """
     unheld = None if budget.objectives.is_reference else with_grace(limit)
     return one_holder_outside_transitions(failover.events, VIP_TRANSITION, window=failover.window, unheld=unheld)
-
-
-def judge_failover(
-    stage: Stage, history: History, old_holder: Balancer, budget: Budgets, diagnose: Diagnoser, *, situation: str
-) -> None:
-    """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time."""
-    failover = measure_failover(stage, old_holder)
-    limit = budget.of(situation, "failover")
-    is_late = failover.took >= limit.seconds
-    takeover_diagnosis = diagnose(Symptom.TAKE_OVER, host=failover.slow_host if is_late else None)
-
-    moves_once = check_vip_moves_once(failover, takeover_diagnosis, diagnose)
-    one_holder = check_one_holder(failover, limit, budget)
-    in_time = check_time(
-        "the_vip_is_taken_over", failover.took, limit, "the VIP", "fail over", diagnosis=takeover_diagnosis
-    )
-    # A late takeover explains a time without a holder. Any other wrong number of holders points to VRRP itself.
-    holder_diagnosis = takeover_diagnosis if is_late else diagnose(Symptom.ONE_HOLDER)
-    judge(moves_once, in_time, blame(one_holder, holder_diagnosis))
-    judge_clients(history, budget, diagnose)
-
-
-def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser) -> None:
-    """Check that clients lost nothing, and were served again within the limits of a balancer's failover."""
-    served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
-    served = attach_diagnosis(served, diagnose, Symptom.CONNECTIONS_SERVED)
-    verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)
 
 
 @pytest.mark.rmq_scenario(

@@ -50,12 +50,17 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
     holder = stage.vip.holder()
     with workload.running():
         with stage.chaos.inject(make_fault(holder, stage.vip)):
-            if successor := find_successor(stage, holder):
-                with blaming([Symptom.CONNECTIONS_SERVED], [successor.service]):
-                    workload.await_progress(within=seconds(15))
+            await_takeover(stage, workload, holder)
         await_preemption(stage, holder)
         workload.await_progress(within=seconds(15))
     return holder
+
+
+def await_takeover(stage: Stage, workload: Workload, former: Balancer) -> None:
+    """Wait until a peer holds the VIP and serves the workload. If none takes the VIP, the checks report that."""
+    if successor := find_successor(stage, former):
+        with blaming([Symptom.CONNECTIONS_SERVED], [successor.service]):
+            workload.await_progress(within=seconds(15))
 
 
 @dataclass

@@ -12,26 +12,22 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from experiments.clients import default_publisher
-from experiments.clients.default_publisher import DefaultPublisherResult
 from experiments.events import find_last_event, list_down_events, list_events
-from experiments.node_failure.failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
+from experiments.node_failure.failover import FAILOVER_WITHIN, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
-from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
+from experiments.probes.definitions import declare_everything, read_exports
 from experiments.waits import await_counter
 from pytest_rmqha.scenarios.experiment import Companion, Steps
-from pytest_rmqha.scenarios.sharing import run_alone
 from pytest_rmqha.testing import (
     Cluster,
     EventKind,
     Fault,
-    History,
     InvariantNotUpheld,
     Node,
     NoVerdict,
     Replicas,
     Stage,
-    Stream,
     Symptom,
     UnsupportedSetting,
     Workload,
@@ -39,6 +35,7 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
     find_clients,
+    find_stream,
     killed,
     poll_until,
     seconds,
@@ -50,6 +47,40 @@ DOWN_WITHIN = seconds(15)
 NEW_MIRROR_WITHIN = seconds(15)
 FLOOD = "flood"  # the publisher that sends at full speed, and its stream of messages
 ATTEMPTS_PER_OTHER_NODE = 12  # declarations for each other node on which RabbitMQ may place a mirror
+
+
+@experiment(seconds=34, faults=[killed], symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
+def kill_leader_node(stage: Stage) -> LeaderKilled:
+    """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
+    victim = stage.choose_broker_with_clients(get_victim(stage.cluster))
+    observed = LeaderKilled(stage, victim)  # declares a replicated and a quorum queue that the victim leads
+
+    with observed.workload.running():
+        observed.start_further_publishers()
+        with stage.chaos.inject(killed(stage.cluster, victim)):
+            observed.await_new_leaders()
+            observed.probe_during_outage()
+        observed.probe_after_restart()
+
+    observed.summarise()
+    return observed
+
+
+def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
+    """Take the steps of ``kill_leader_node`` around the kill of another experiment, which saves the gate a boot."""
+    observed = LeaderKilled(stage, stage.cluster.node(kill.targets[0]))
+
+    def observe_outage() -> None:
+        observed.await_new_leaders()
+        observed.probe_during_outage()
+
+    with observed.workload.running():
+        observed.start_further_publishers()
+        yield observe_outage
+        observed.probe_after_restart()
+
+    observed.summarise()
+    return observed
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -64,154 +95,91 @@ class Queues:
     unreplicated: str  # exists only on the victim, and must return with its messages
 
 
-@dataclass(frozen=True)
 class LeaderKilled:
-    """Observations of the kill. Nodes are given by node name, and times in seconds after the kill."""
+    """The steps of the experiment, in their order. Each keeps what it observes in public attributes, for the tests.
 
-    history: History
-    victim: str
-    failover: Failover
+    Nodes are given by node name, and times in seconds after the kill.
+    """
 
-    # The queue that the keeper leads, and its clients
-    other_leader_before: str
-    other_leader_after: str
-    clients_on_victim: tuple[str, ...]
-    reconnected: set[str]  # every client that connected after the kill
+    def __init__(self, stage: Stage, victim: Node) -> None:
+        """Declare the queues, note their replicas, and leave a backlog in those that have no live traffic."""
+        self._stage = stage
+        self._victim = victim
+        self._keeper = stage.cluster.others(victim)[0]
+        self.victim = victim.name
+        self.other_leader_before = self._keeper.name
 
-    # The unreplicated queue
-    unreplicated_response: str  # to a declaration while the victim was down
-    unreplicated_counts: dict[str, int]  # its messages after the restart, as each node reports them
+        queues = _declare_queues(stage, victim=victim, keeper=self._keeper)
+        self._queues = queues
+        self.workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere)
+        self._victim_servers = _find_servers(stage, victim)
+        self._in_sync = stage.cluster.replicas(queues.replicated).in_sync
+        self.two_replicas_before = stage.cluster.replicas(queues.two_replicas) if queues.two_replicas else None
+        self.workload.prepare()
+        _leave_backlogs(self.workload, queues)
 
-    # The queue with two replicas; None without mirroring
-    two_replicas_before: Replicas | None
-    two_replicas_during: Replicas | None
+    def start_further_publishers(self) -> None:
+        """Start publishers on the victim, one with a library's defaults, and one that sends at full speed."""
+        self.clients_on_victim = self._stage.place_publishers(self.workload, self._queues.led_elsewhere, self._victim)
+        default_publisher.begin(self.workload, self._queues.quorum)
+        self._other_clients = _list_clients_elsewhere(self._stage.cluster, self.workload, self._victim)
+        _start_flood(self.workload, self._queues.flooded, self._victim)
 
-    # The balancers, and the clients of the other nodes
-    backend_down_after: dict[str, float]  # by balancer; empty without HAProxy
-    others_stayed_up: bool
-    clients_elsewhere: int
-    disconnected_elsewhere: tuple[str, ...]
+    def await_new_leaders(self) -> None:
+        """Wait until other nodes lead the victim's queues and serve the clients, whose outages the history records."""
+        self._hand_over = _measure_hand_over(self._stage)
+        within = FAILOVER_WITHIN.minus(self._hand_over)
+        self.failover = await_failover(self._stage.cluster, self._victim, self._in_sync, within)
+        self.workload.await_progress(within=seconds(15))
+        self.reconnected = _await_reconnected(self._stage, self.clients_on_victim)
 
-    # Definitions
-    declared_during: NamesByKind  # while the victim was down
-    exports_after: dict[str, NamesByKind]  # by node
+    def probe_during_outage(self) -> None:
+        """Look at the other queues and the balancers, and declare definitions that the victim misses."""
+        stage = self._stage
+        queues = self._queues
+        responses = unreplicated_queues.try_declarations(stage, self.workload, queues.unreplicated, self._victim)
+        self.unreplicated_response = responses.active
+        self.other_leader_after = stage.cluster.leader_of(queues.led_elsewhere).name
 
-    # Publishers
-    flood: Stream
-    flood_unanswered: int  # its messages that the kill left without an answer, and that were then republished
-    default_publisher: DefaultPublisherResult
+        self.two_replicas_during: Replicas | None = None
+        self.may_be_replaced_late = False
+        if queues.two_replicas:
+            earliest_deadline_alone = clock.now() + NEW_MIRROR_WITHIN.minus(self._hand_over).seconds
+            self.two_replicas_during = _await_new_mirror(stage.cluster, queues.two_replicas, self._keeper, self._victim)
+            # The wait begins later if the kill is shared, and the mirror may have met its limit only because of that.
+            self.may_be_replaced_late = stage.is_companion and clock.now() > earliest_deadline_alone
 
-    may_be_replaced_late: bool = False
-    """Whether the new mirror may have met its limit only because the kill was shared, so that the wait began later."""
+        self.backend_down_after = await_marked_down(stage, self._victim_servers)
+        self.declared_during = declare_everything(stage.cluster, self._keeper, user=f"rmqha-during.{stage.started:.0f}")
 
+    def probe_after_restart(self) -> None:
+        """Republish the messages that the kill left without an answer, and count and consume the backlogs."""
+        self._is_default_served = default_publisher.is_served(self.workload)
+        default_publisher.end(self.workload)
 
-@dataclass(frozen=True, kw_only=True)
-class _Outage:
-    """The fields of ``LeaderKilled`` that are observed while the victim is down."""
+        self.flood_unanswered = _count_unanswered(self.workload, FLOOD)
+        self.workload.republish(FLOOD, host=self.workload.access.host)
 
-    failover: Failover
-    reconnected: set[str]
-    unreplicated_response: str
-    other_leader_after: str
-    two_replicas: Replicas | None
-    may_be_replaced_late: bool
-    backend_down_after: dict[str, float]
-    declared: NamesByKind
+        cluster = self._stage.cluster
+        unreplicated = self._queues.unreplicated
+        self.unreplicated_counts = {str(node): cluster.settled_messages(unreplicated, node) for node in cluster.nodes}
+        _consume_backlogs(self.workload, self._queues)
+
+    def summarise(self) -> None:
+        """Read the history, the timeline and each node's definitions, once the workload has ended."""
+        history = self.workload.history
+        self.history = history.without_waits_of(default_publisher.NAME)  # its outage is judged separately
+        self.others_stayed_up = only_victim_was_down(self._stage, self._victim_servers)
+        self.clients_elsewhere = len(self._other_clients)
+        self.disconnected_elsewhere = _find_disconnected(self._stage, self._other_clients)
+        self.exports_after = read_exports(self._stage.cluster)
+        self.flood = find_stream(history, FLOOD)
+        self.default_publisher = default_publisher.summarise(self._stage, history, self._is_default_served)
 
 
 def get_victim(cluster: Cluster) -> Node:
     """Return the second broker, which is killed if it has clients. Most other experiments strike the last."""
     return cluster.nodes[1]
-
-
-@experiment(seconds=34, faults=[killed], symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
-def kill_leader_node(stage: Stage) -> LeaderKilled:
-    """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
-    kill = killed(stage.cluster, stage.choose_broker_with_clients(get_victim(stage.cluster)))
-    return run_alone(stage.chaos, _observe_kill(stage, kill), kill)
-
-
-def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
-    cluster = stage.cluster
-    victim = cluster.node(kill.targets[0])
-    keeper = cluster.others(victim)[0]
-    queues = _declare_queues(stage, victim=victim, keeper=keeper)
-    workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere)
-    victim_servers = _find_servers(stage, victim)
-    in_sync = cluster.replicas(queues.replicated).in_sync
-    two_replicas_before = cluster.replicas(queues.two_replicas) if queues.two_replicas else None
-    workload.prepare()
-    _leave_backlogs(workload, queues)
-
-    def observe_outage() -> _Outage:
-        hand_over = _measure_hand_over(stage)
-        failover = await_failover(cluster, victim, in_sync, FAILOVER_WITHIN.minus(hand_over))
-        # These only wait for the clients. Their outages are judged from the history.
-        workload.await_progress(within=seconds(15))
-        reconnected = _await_reconnected(stage, clients_on_victim)
-
-        responses = unreplicated_queues.try_declarations(stage, workload, queues.unreplicated, victim)
-        other_leader_after = cluster.leader_of(queues.led_elsewhere).name
-        two_replicas = None
-        may_be_replaced_late = False
-        if queues.two_replicas:
-            earliest_deadline_alone = clock.now() + NEW_MIRROR_WITHIN.minus(hand_over).seconds
-            two_replicas = _await_new_mirror(cluster, queues.two_replicas, keeper, victim)
-            may_be_replaced_late = stage.is_companion and clock.now() > earliest_deadline_alone
-
-        return _Outage(
-            failover=failover,
-            reconnected=reconnected,
-            unreplicated_response=responses.active,
-            other_leader_after=other_leader_after,
-            two_replicas=two_replicas,
-            may_be_replaced_late=may_be_replaced_late,
-            backend_down_after=await_marked_down(stage, victim_servers),
-            declared=declare_everything(cluster, keeper, user=f"rmqha-during.{stage.started:.0f}"),
-        )
-
-    with workload.running():
-        clients_on_victim = stage.place_publishers(workload, queues.led_elsewhere, victim)
-        default_publisher.begin(workload, queues.quorum)
-        clients_elsewhere = _list_clients_elsewhere(cluster, workload, victim)
-        _start_flood(workload, queues.flooded, victim)
-
-        outage: _Outage = yield observe_outage
-
-        # The victim is running again.
-        is_default_publisher_served = default_publisher.is_served(workload)
-        default_publisher.end(workload)
-
-        flood_unanswered = _count_unanswered(workload, FLOOD)
-        workload.republish(FLOOD, host=workload.access.host)
-
-        unreplicated_counts = {str(node): cluster.settled_messages(queues.unreplicated, node) for node in cluster.nodes}
-        _consume_backlogs(workload, queues)
-
-    history = workload.history
-    return LeaderKilled(
-        history=history.without_waits_of(default_publisher.NAME),  # its outage is judged separately
-        victim=victim.name,
-        failover=outage.failover,
-        other_leader_before=keeper.name,
-        other_leader_after=outage.other_leader_after,
-        clients_on_victim=clients_on_victim,
-        reconnected=outage.reconnected,
-        unreplicated_response=outage.unreplicated_response,
-        unreplicated_counts=unreplicated_counts,
-        two_replicas_before=two_replicas_before,
-        two_replicas_during=outage.two_replicas,
-        may_be_replaced_late=outage.may_be_replaced_late,
-        backend_down_after=outage.backend_down_after,
-        others_stayed_up=only_victim_was_down(stage, victim_servers),
-        clients_elsewhere=len(clients_elsewhere),
-        disconnected_elsewhere=_find_disconnected(stage, clients_elsewhere),
-        declared_during=outage.declared,
-        exports_after=read_exports(cluster),
-        flood=next(stream for stream in history.streams if stream.name == FLOOD),
-        flood_unanswered=flood_unanswered,
-        default_publisher=default_publisher.summarise(stage, history, is_default_publisher_served),
-    )
 
 
 def _has_suitable_victim(stage: Stage, kill: Fault) -> bool:

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from pytest_rmqha.base.waiting import await_match, seconds
-from pytest_rmqha.faults import vip as vip_faults
+from pytest_rmqha.scenarios.stage import Stage
 
 CLIENT, PUBLISHER = "rmqha-client", "p.quorum.load"
 
@@ -42,19 +42,20 @@ def drop_resets(stage, workload):
 
 @pytest.fixture(autouse=True)
 def _plant(monkeypatch):
-    """The experiments are imported late, because only collection puts them on the path."""
-    import test_7_balancers as failover
+    """Drop the resets from just before the fault until the workload has ended."""
+    workload_led_by = Stage.workload_led_by
 
-    run_failover = failover.run_failover
+    def make_workload(stage, *homes):
+        workload = workload_led_by(stage, *homes)
+        running = workload.running
 
-    def run_without_resets(stage, workload, make_fault):
-        with contextlib.ExitStack() as rules:
-
-            def drop_and_make_fault(holder, vip):
+        @contextlib.contextmanager
+        def running_without_resets():
+            with contextlib.ExitStack() as rules, running():
                 rules.enter_context(drop_resets(stage, workload))
-                return make_fault(holder, vip)
+                yield workload
 
-            assert make_fault is vip_faults.keepalived_stopped
-            return run_failover(stage, workload, drop_and_make_fault)
+        workload.running = running_without_resets
+        return workload
 
-    monkeypatch.setattr(failover, "run_failover", run_without_resets)
+    monkeypatch.setattr(Stage, "workload_led_by", make_workload)

@@ -8,6 +8,7 @@ import pytest
 from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.scenarios.sharing import run_alone
 from tests.mutation.scenarios import SUITES
 
 CONFIRMED_AT = 100.0
@@ -39,9 +40,11 @@ def observe(leader_killed, monkeypatch):
         monkeypatch.setattr(leader_killed, "await_replicas", await_replicas)
         events = [MagicMock(kind=kind, at=CONFIRMED_AT) for kind in (EventKind.FAULT_INJECTED, EventKind.FAULT_SEEN)]
         stage = MagicMock(events=events, started=0.0, is_companion=hand_over > 0)
-        steps = leader_killed._observe_kill(stage, MagicMock())
-        observe_outage = next(steps)
-        return stage, observe_outage()
+        observed = leader_killed.LeaderKilled(stage, MagicMock())
+        observed.start_further_publishers()
+        observed.await_new_leaders()
+        observed.probe_during_outage()
+        return stage, observed
 
     return run
 
@@ -70,3 +73,20 @@ def test_mirror_in_doubt_leaves_its_scenario_undecided(leader_killed, monkeypatc
 
     with pytest.raises(NoVerdict, match="run S10 alone"):
         suite.test_killed_mirror_is_replaced_under_ha_mode_exactly(lambda _experiment: kill, None, None)
+
+
+def test_shared_kill_has_the_same_steps_as_a_kill_of_its_own(leader_killed, monkeypatch):
+    def list_steps(run):
+        recorder = MagicMock()
+        monkeypatch.setattr(leader_killed, "LeaderKilled", recorder.observed)
+        run(MagicMock(chaos=recorder.chaos))
+        return [name for name, _arguments, _options in recorder.mock_calls]
+
+    def share_kill(stage):
+        kill = MagicMock()
+        run_alone(stage.chaos, leader_killed.LEADER_KILL.steps(stage, kill), kill)
+
+    steps = list_steps(leader_killed.kill_leader_node)
+
+    assert steps.index("chaos.inject().__enter__") < steps.index("observed().await_new_leaders")
+    assert list_steps(share_kill) == steps

@@ -468,7 +468,9 @@ def check_takeover(
     cause = f"{takeover.address}; fault on {takeover.failed}: {takeover.how}"
     took = math.inf if takeover.taken_after is None else takeover.taken_after
     diagnosis = diagnose(Symptom.TAKE_OVER, takeover.slow_hosts) if took >= limit.seconds else None
-    in_time = check_time("the_vip_is_taken_over", took, limit, successor, "take over the VIP", diagnosis, detail=cause)
+    in_time = check_time(
+        "the_vip_is_taken_over", took, limit, successor, "take over the VIP", diagnosis=diagnosis, detail=cause
+    )
     yield in_time.about_one(name_turn(takeover.address, takeover.how, takeover.failed), untried=untried)
 
     if takeover.served is not None:

@@ -9,6 +9,7 @@ from experiments.node_failure import unacknowledged_messages as unsettled
 from experiments.node_failure.failover import await_replicas
 from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
+from experiments.waits import count_delivered
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -229,14 +230,9 @@ def test_two_restarts_with_automatic_sync_keep_all_messages(rmq_stage, rmq_budge
 
 def consume_backlog(workload: Workload, queue: str) -> int:
     """Consume both streams and return the number of messages delivered. A shortfall is not an error here."""
-
-    def count_delivered(stream: str) -> int:
-        _, delivered = workload.progress()[stream]
-        return delivered
-
     workload.consume(queue)
     return poll_until(
-        lambda: count_delivered("filled") + count_delivered("more"),
+        lambda: count_delivered(workload, "filled") + count_delivered(workload, "more"),
         lambda count: count == FILLED + ADDED,
         what=f"all {FILLED + ADDED} messages of {queue} to be delivered by its remaining node",
         within=seconds(15),

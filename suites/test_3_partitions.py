@@ -116,7 +116,9 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
     how_many = "every" if others_answered else "not every"
     answered = f"{how_many} broker in the majority responded; all must"
     judge(
-        check_time("an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis),
+        check_time(
+            "an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis=diagnosis
+        ),
         check("majority_keeps_serving", others_answered, answered, diagnosis, timed=True),
     )
 
@@ -278,7 +280,7 @@ def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Dia
     healed_at = max(event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED)
     stall = measure_stall_after(history, healed_at)
     action = "resume after the partition ended"
-    return check_time("served_again", stall, limit, "the slowest client", action, diagnosis, history=history)
+    return check_time("served_again", stall, limit, "the slowest client", action, diagnosis=diagnosis, history=history)
 
 
 def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, diagnose: Diagnoser) -> None:
@@ -525,7 +527,9 @@ def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diag
     reason = f"paused brokers: {format_names(paused)}; {third} was not cut off and must not pause"
     if rmq_stage.series.has_partition_strategies:
         limit = rmq_budget.of(SILENT_PARTITION, "noticed")
-        judge(check_time("a_one_way_cut_is_noticed", noticed_after, limit, "brokers", "detect a cut", diagnosis))
+        judge(
+            check_time("a_one_way_cut_is_noticed", noticed_after, limit, "brokers", "detect a cut", diagnosis=diagnosis)
+        )
     judge(
         check("third_broker_does_not_pause", paused <= {str(sender), str(receiver)}, reason, diagnosis, timed=True),
         check_recovery(rmq_stage, workload.history, rmq_budget.of(SILENT_PARTITION, "recovery"), diagnosis),

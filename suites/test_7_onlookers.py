@@ -125,8 +125,12 @@ def test_management_api_accepts_logins_across_failovers(rmq_observe, rmq_budget,
     action = f"accept {IN_A_ROW} consecutive logins after the kill of"
     judge(
         *check_management(logins, monitoring.cluster_names, diagnosis),
-        check_time("login_after_broker_kill", times[DEAD], broker_limit, api, f"{action} a broker", diagnosis),
-        check_time("login_after_haproxy_kill", times[MOVED], haproxy_limit, api, f"{action} HAProxy", diagnosis),
+        check_time(
+            "login_after_broker_kill", times[DEAD], broker_limit, api, f"{action} a broker", diagnosis=diagnosis
+        ),
+        check_time(
+            "login_after_haproxy_kill", times[MOVED], haproxy_limit, api, f"{action} HAProxy", diagnosis=diagnosis
+        ),
     )
     verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 from experiments.balancers.reload import Reload, reload_haproxy, require_reload
 from experiments.maintenance.rolling_upgrade import await_healthy
-from experiments.waits import time_match
+from experiments.waits import count_confirmed, time_match
 
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
@@ -125,12 +125,7 @@ def is_listening(stage: Stage, proxy: Balancer) -> bool:
 
 def start_and_time_confirm(stage: Stage, workload: Workload, proxy: Balancer) -> float:
     """Start the proxy, and return the seconds from the opening of the entry point to the next confirm, or infinity."""
-    stream = workload.stream_of(workload.queue)
-
-    def count_confirms() -> int:
-        confirmed, _ = workload.progress()[stream]
-        return confirmed
-
+    count_confirms = partial(count_confirmed, workload, workload.stream_of(workload.queue))
     before = count_confirms()
     stage.timeline.add(EventKind.NOTE, str(proxy), "started while every other proxy stays down")
     proxy.start()

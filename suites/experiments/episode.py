@@ -103,7 +103,7 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
             stage.report_no_recovery()  # the lease need not wait for it again
         episode.verdicts += _check_messages(stage, load)
 
-    _check_live_traffic(stage, episode, load, repertoire, budgets, ended)
+    _check_live_traffic(stage, episode, load, repertoire, budgets, ended=ended)
     if stage.stack.vip:
         episode.verdicts.append(_check_single_holder(stage, began, ended))
 
@@ -125,7 +125,7 @@ def _allow_expected_crashes(stage: Stage, schedule: Schedule) -> None:
 
 
 def _check_live_traffic(
-    stage: Stage, episode: Episode, load: QueueLoad, repertoire: Repertoire, budgets: Budgets, ended: float
+    stage: Stage, episode: Episode, load: QueueLoad, repertoire: Repertoire, budgets: Budgets, *, ended: float
 ) -> None:
     """Add the verdicts on the integrity and availability of the queue that was consumed throughout."""
     standard_stream = load.workload.stream_of(load.workload.queue)

@@ -142,7 +142,7 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
         snapshots.take(BEFORE, stage.balancers, since=clock.now())
         shares[BEFORE] = _open_connections(stage, workload, BEFORE)
         with stage.chaos.inject(node_faults.killed(stage.cluster, victim)):
-            snapshots.take(DEAD, stage.balancers, since=_find_injection_time(stage))
+            snapshots.take(DEAD, stage.balancers, since=find_last_injection(stage.events).at)
 
         _await_open_ports(stage)
         snapshots.take(BACK, stage.balancers, since=clock.now())
@@ -194,7 +194,7 @@ def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots:
     """Kill HAProxy on the holder, and take a snapshot during and after that fault. Return the successor."""
     standbys = [balancer for balancer in stage.balancers if balancer != holder]
     with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
-        snapshots.take(MOVED, standbys, since=_find_injection_time(stage))
+        snapshots.take(MOVED, standbys, since=find_last_injection(stage.events).at)
         successor = stage.vip.await_successor(holder, within=seconds(15))
         workload.await_progress(within=seconds(15))
     snapshots.take(AFTER, stage.balancers, since=clock.now())
@@ -311,7 +311,3 @@ def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], restarte
     if are_new_uneven and is_total_uneven:
         return "neither the new connections nor the total are evenly distributed"
     return ""
-
-
-def _find_injection_time(stage: Stage) -> float:
-    return find_last_injection(stage.events).at

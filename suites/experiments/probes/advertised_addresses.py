@@ -138,9 +138,9 @@ def _is_elsewhere(stage: Stage, server: RouteServer, brokers: Brokers) -> bool:
     try:
         ipaddress.ip_address(server.host)
     except ValueError:  # a name or a variable, which may stand for a broker
-        stream_ports = [
-            port for broker in brokers.values() for port, kind in broker.listeners.items() if _is_stream(kind)
-        ]
+        stream_ports: list[int] = []
+        for broker in brokers.values():
+            stream_ports += [port for port, kind in broker.listeners.items() if _is_stream(kind)]
         return server.port not in stream_ports
     return True
 

@@ -29,7 +29,7 @@ class PluginPort:
     """A port, and how a client greets it."""
 
     name: str
-    """Of its owner, as messages show it."""
+    """Of the proxy or the brokers that listen on it, as messages show it."""
     addresses: tuple[str, ...]
     """A client tries them in turn."""
     number: int
@@ -39,7 +39,7 @@ class PluginPort:
     source: ProxyRoute | None = field(default=None, compare=False)
     backend: tuple[int, ...] = ()
     """The lines of its servers, which tell apart the routes of one port."""
-    dedicated_to: str = ""
+    dedicated_to: str | None = None
     is_missing: bool = False
     """Whether this balancer lacks the port. ``source`` is then the route of another balancer."""
     has_mismatch: bool = field(default=False, compare=False)
@@ -57,7 +57,7 @@ class PluginPort:
 
     @property
     def subject(self) -> str:
-        """Its name in a known failure. It omits the owner, because chance decides which balancer is the standby."""
+        """Its name in a known failure. It omits the proxy, because chance decides which balancer is the standby."""
         return f"{self.protocol} port {self.number}"
 
     def __str__(self) -> str:
@@ -76,7 +76,7 @@ def list_plugin_ports(
             continue
         name, address = _find_address(stage, source)
         port = _make_port(source, source.kind, brokers, name, address)
-        if address:
+        if address is not None:
             owner = _find_owner(stage, source, source.kind, routes, brokers)
             ports.append(replace(port, dedicated_to=owner))
         else:
@@ -106,8 +106,8 @@ def _list_other_routes(stage: Stage, routes: Sequence[ProxyRoute], brokers: Brok
             yield Note(NOT_TESTED, "any MQTT, STOMP or stream ports, because its files were not read", (proxy.service,))
 
 
-def _find_address(stage: Stage, source: ProxyRoute) -> tuple[str, str]:
-    """Return the name of a route's owner, and the address at which it can be dialled now, or ""."""
+def _find_address(stage: Stage, source: ProxyRoute) -> tuple[str, str | None]:
+    """Return how messages name a route's proxy, and the address at which it can be dialled now, if there is one."""
     host = source.route.host
     addresses = resolve(host, stage.stack.topology) or [host]
     name, own_address = _find_own_address(stage, source.proxy.service)
@@ -118,8 +118,9 @@ def _find_address(stage: Stage, source: ProxyRoute) -> tuple[str, str]:
 
     for vip in filter(None, (stage.stack.vip, *stage.other_vips)):
         if vip.address in addresses and any(holder.service == source.proxy.service for holder in vip.holders()):
-            return name if vip is stage.stack.vip else vip.address, vip.address
-    return name, ""
+            vip_name = name if vip is stage.stack.vip else vip.address
+            return vip_name, vip.address
+    return name, None
 
 
 def _find_own_address(stage: Stage, service: str) -> tuple[str, str]:
@@ -133,7 +134,7 @@ def _find_own_address(stage: Stage, service: str) -> tuple[str, str]:
     return f"the standby {service}", address
 
 
-def _make_port(source: ProxyRoute, kind: ListenerKind, brokers: Brokers, name: str, address: str) -> PluginPort:
+def _make_port(source: ProxyRoute, kind: ListenerKind, brokers: Brokers, name: str, address: str | None) -> PluginPort:
     route = source.route
     targets = [brokers[service] for service in source.servers]
     paths = _list_paths(route.paths, targets[0].get_path(kind.protocol))
@@ -147,7 +148,7 @@ def _make_port(source: ProxyRoute, kind: ListenerKind, brokers: Brokers, name: s
     reaches_verifying_broker = route.tls is None and any(broker.verifies_clients(kind) for broker in targets)
     return PluginPort(
         name=name,
-        addresses=(address,),
+        addresses=() if address is None else (address,),
         number=route.port,
         greeting=greeting,
         other_paths=tuple(paths[1:]),
@@ -200,17 +201,17 @@ def _list_missing_ports(
 
 def _find_owner(
     stage: Stage, source: ProxyRoute, kind: ListenerKind, routes: Sequence[ProxyRoute], brokers: Brokers
-) -> str:
-    """Return the broker for which a port is meant, or "". A single server alone is no evidence, but a mistake."""
+) -> str | None:
+    """Return the broker for which a port is meant, if any. A single server alone is no evidence, but a mistake."""
     if len(source.servers) != 1:
-        return ""
+        return None
     if kind.protocol is ClientProtocol.STREAM:
         advertisers = [service for service, broker in brokers.items() if _advertises(stage, broker, source, routes)]
         if len(advertisers) == 1:
             return advertisers[0]
 
     (service,) = source.servers
-    return service if _has_siblings(source, kind, routes, brokers) else ""
+    return service if _has_siblings(source, kind, routes, brokers) else None
 
 
 def resolve_advertised(stage: Stage, host: str) -> list[str]:
@@ -235,7 +236,8 @@ def _advertises(stage: Stage, broker: RunningBroker, source: ProxyRoute, routes:
 def _has_siblings(source: ProxyRoute, kind: ListenerKind, routes: Sequence[ProxyRoute], brokers: Brokers) -> bool:
     """Return whether the port is one of a set in which each broker has a port of its own.
 
-    If its broker has more such ports than another, those whose numbers are nearest to the others' belong to the set.
+    The servers of the routes show whose port it is. Numbers matter only if one broker has more such ports than another:
+    one of them is then a shared port that lacks servers, and the files do not say which.
     """
     ports_by_broker: dict[str, set[int]] = defaultdict(set)
     for other in routes:
@@ -249,11 +251,13 @@ def _has_siblings(source: ProxyRoute, kind: ListenerKind, routes: Sequence[Proxy
     own_ports = ports_by_broker.pop(owner)
     other_ports = set().union(*ports_by_broker.values())
 
-    def rank(port: int) -> tuple[int, int]:
-        distance = sum(abs(port - other) for other in other_ports)
-        return port in brokers[owner].listeners and port not in other_ports, distance  # the usual port comes last
+    def list_signs_of_sharing(port: int) -> tuple[bool, int]:
+        is_usual_port = port in brokers[owner].listeners and port not in other_ports
+        distance_from_set = sum(abs(port - other) for other in other_ports)
+        return is_usual_port, distance_from_set
 
-    return source.route.port in sorted(own_ports, key=rank)[:set_count]
+    dedicated_ports = sorted(own_ports, key=list_signs_of_sharing)[:set_count]
+    return source.route.port in dedicated_ports
 
 
 def _list_broker_ports(brokers: Brokers) -> Iterator[PluginPort]:
@@ -273,7 +277,7 @@ def _list_broker_ports(brokers: Brokers) -> Iterator[PluginPort]:
                 yield port
             else:
                 addresses = tuple(broker.node.address for broker in owners)
-                yield replace(port, name="the brokers", addresses=addresses, dedicated_to="")
+                yield replace(port, name="the brokers", addresses=addresses, dedicated_to=None)
 
 
 def make_direct_port(broker: RunningBroker, number: int, kind: ListenerKind) -> PluginPort:
@@ -303,13 +307,13 @@ def greet_port(port: PluginPort) -> GreetingFailure | None:
     return failure
 
 
-def explain_refusal(port: PluginPort, failure: GreetingFailure) -> str:
-    """Return why the port may rightly refuse the test client, or ""."""
+def explain_refusal(port: PluginPort, failure: GreetingFailure) -> str | None:
+    """Return why the port may rightly refuse the test client, if it may."""
     if port.is_missing or port.has_mismatch or failure.is_refused:
-        return ""
+        return None
     if failure.wants_certificate or port.may_want_certificate:
         return NEEDS_CERTIFICATE
-    return MAY_SELECT_CLIENTS if port.may_refuse else ""
+    return MAY_SELECT_CLIENTS if port.may_refuse else None
 
 
 def choose_path(port: PluginPort, attempts: int) -> PluginPort:
@@ -333,17 +337,16 @@ def find_unanswered(stage: Stage, ports: Sequence[PluginPort], within: Budget) -
     One greeting per broker must be answered in a row, because a single one could miss the broker that is down.
     """
     failures: dict[PluginPort, GreetingFailure] = {}
-    pending = list(ports)
 
     def greet_pending() -> bool:
+        pending = list(failures or ports)  # all of them at first, and then those that have failed
         failures.clear()
         for port in pending:
             for _ in stage.cluster.nodes:
                 if failure := greet_port(port):
                     failures[port] = failure
                     break
-        pending[:] = failures
-        return not pending
+        return not failures
 
     matches_in_time(greet_pending, bool, what="answers at the ports of the plugins", within=within, every=0.5)
     return failures

@@ -104,11 +104,11 @@ def survey_ports(stage: Stage, within: Budget) -> PortSurvey:
     return survey
 
 
-def _find_excuse(port: PluginPort, failure: GreetingFailure, attempts: int) -> str:
-    """Return why the port may rightly refuse the test client, or "". One that sometimes answers admits it."""
+def _find_excuse(port: PluginPort, failure: GreetingFailure, attempts: int) -> str | None:
+    """Return why the port may rightly refuse the test client, if it may. One that sometimes answers admits it."""
     excuse = explain_refusal(port, failure)
     if excuse and is_ever_answered(port, attempts):
-        return ""
+        return None
     return excuse
 
 
@@ -221,7 +221,7 @@ def _locate_mismatches(port: PluginPort, source: ProxyRoute, brokers: Brokers) -
         elif expects_proxy and not server.sends_proxy:
             why = f"the {protocol} listener of {service} expects a PROXY header"
             fix = f"Send the header (send-proxy in HAProxy), or remove {key} from the brokers."
-        elif port.dedicated_to not in ("", service):
+        elif port.dedicated_to not in (None, service):
             why = f"{port.dedicated_to} advertises this port"
             fix = "Forward each advertised port to the broker that advertises it."
         elif len(source.servers) == 1 and not port.dedicated_to:

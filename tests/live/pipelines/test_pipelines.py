@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from pytest_rmqha.backends.containers.adapters import engine_check
+from pytest_rmqha.results.exit_code import NO_VERDICT
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.settings.image_spec import TOXIPROXY, official_image
 from tests.support.pipelines.github import GitHubRun
@@ -54,14 +55,15 @@ def runner(tmp_path):
 
 
 def assert_shards_passed_and_were_published(runner, published):
-    assert [runner.exit_codes.get(job) for job in ("plan", "verify-1", "verify-2")] == [0, 0, 0], runner.format_logs()
+    # A selection of scenarios is INCOMPLETE, which --fail-on-new lets pass neither in a shard nor in the merge.
+    exit_codes = [runner.exit_codes.get(job) for job in ("plan", "verify-1", "verify-2", "verdict")]
+    assert exit_codes == [0, NO_VERDICT, NO_VERDICT, NO_VERDICT], runner.format_logs()
     assert (published / "verdict.html").is_file(), runner.format_logs()
     assert (published / "allure-report" / "index.html").is_file(), runner.format_logs()
     merged = read_manifest(published, asked_by="the test")
     assert len(merged.merged) == 2
     assert {record.outcome for record in merged.scenarios} == {"passed"}
     assert {name for record in merged.scenarios for name in record.ids} >= set(SCENARIOS)
-    assert runner.exit_codes["verdict"] == 3, "a selection of scenarios is INCOMPLETE, and must not pass the check"
 
 
 def test_github_caches_the_images_and_verifies_a_pull_request(runner):

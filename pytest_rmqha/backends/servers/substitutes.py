@@ -22,7 +22,7 @@ file=$1
 cookie_file=$2
 
 if grep -q -e '-----BEGIN .*PRIVATE KEY' "$file"; then
-  sed -n '/^-----BEGIN CERTIFICATE-----[[:space:]]*$/,/^-----END /p' "$file"
+  sed -n '/^-----BEGIN CERTIFICATE-----[[:space:]]*$/,/-----/p' "$file"
   echo '@rmqha: private key@'
   exit
 fi

@@ -14,10 +14,12 @@ from typing import Any
 from pytest_rmqha.base.masking.values import Values, join_alternatives
 from pytest_rmqha.base.masking.words import MASKED, find_secrets_in_data, redact
 
-_LINE_BREAK = r"(?:\s|\\[nr])"  # real, or escaped as in JSON
+_LINE_BREAK = r"(?:\s|\\+[nr])"  # real, or escaped as in JSON
+_KEY_HEADER = r"(?:Proc-Type|DEK-Info):[ ]*[\w,*-]+"  # of an encrypted key: "Proc-Type: 4,ENCRYPTED"
 _PRIVATE_KEY = re.compile(
     rf"""
-    ( -----BEGIN[ ] [A-Z ]* PRIVATE[ ]KEY----- )                  # the heading, which stays visible
+    ( -----BEGIN[ ] [A-Z0-9 ]* PRIVATE[ ]KEY----- )               # the heading, which stays visible
+    (?: {_LINE_BREAK}+ (?: {_KEY_HEADER} | \*+ ) )*               # a line that a known key shares is already masked
     (?: {_LINE_BREAK}+ [\w+/=]{{16,}} )+                          # lines of base64, such as MIIEvQIBADANBgkqhkiG9w0B
     (?: {_LINE_BREAK}+ [\w+/=]+ (?= {_LINE_BREAK}* -----END ) )?  # a shorter last line
     """,

@@ -9,7 +9,7 @@ import math
 import re
 import shlex
 import string
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cached_property
 
 from pytest_rmqha.base.masking.words import MASKED
@@ -77,27 +77,22 @@ class Values:
 
     @cached_property
     def _distinctive_encodings(self) -> _Index:
-        encodings: set[str] = set()
-        for value in self.known:
-            if is_distinctive(value):
-                encodings.update(_encodings(value))
-        return _Index(encodings)
+        return _Index(self._encode_all(_encodings, distinctive=True))
 
     @cached_property
-    def _word_encodings(self) -> frozenset[str]:
-        encodings: set[str] = set()
-        for value in self.known:
-            if not is_distinctive(value):
-                encodings.update(_encodings(value))
-        return frozenset(encodings)
+    def _word_encodings(self) -> set[str]:
+        return self._encode_all(_encodings, distinctive=False)
 
     @cached_property
     def _distinctive_fragments(self) -> _Index:
-        fragments: set[str] = set()
+        return _Index(self._encode_all(_base64_fragments, distinctive=True))
+
+    def _encode_all(self, encode: Callable[[str], Iterable[str]], *, distinctive: bool) -> set[str]:
+        encodings: set[str] = set()
         for value in self.known:
-            if is_distinctive(value):
-                fragments.update(_base64_fragments(value))
-        return _Index(fragments)
+            if is_distinctive(value) == distinctive:
+                encodings.update(encode(value))
+        return encodings
 
 
 def join_alternatives(texts: Collection[str]) -> str:

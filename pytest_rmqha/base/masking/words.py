@@ -75,6 +75,7 @@ _LOGIN = r"""
 _NGINX_UPSTREAM = r"(?-i: (?:proxy|grpc|fastcgi|uwsgi|scgi|memcached) _pass \s )"
 
 _KEY_HINTS = ("pass", "secret", "token", "cookie", "key")
+_HTTP_LINE_END = r"\r\n"  # as it is written in a health check
 
 
 class _SecretSyntax:
@@ -131,6 +132,8 @@ _SYNTAXES = (
     _SecretSyntax(rf"\b (?: hdr | (?:set|add)-header ) \s+ {_HEADER} \s+ {_CREDENTIALS}", hints=["header", "hdr"]),
     # HTTP: X-Auth-Token: SECRET
     _SecretSyntax(rf"(?<![\w-]) {_HEADER_IN_TEXT} : {_SPACES} {_CREDENTIALS}", hints=[*_KEY_HINTS, "auth"]),
+    # The same within a request on one line, where the previous match may include the name: \r\nCookie: SECRET
+    _SecretSyntax(rf"\\r\\n {_HEADER_IN_TEXT} : [ ]+ (?={_CREDENTIALS})", hints=[_HTTP_LINE_END]),
     # keepalived: auth_pass SECRET, but not its warning "Truncating auth_pass to 8 characters"
     _SecretSyntax(rf"(?<!Truncating[ ]) \b auth_pass \s+ {_VALUE}", hints=["auth_pass"]),
     # Any command: --password SECRET
@@ -206,6 +209,13 @@ _HINTS = frozenset(itertools.chain.from_iterable(syntax.hints for syntax in _SYN
 
 _SECRET_NAME = re.compile(_NAME + "|pass|secret|token|cookie", re.IGNORECASE | re.VERBOSE)  # DB_PASSWORD, token
 _PATH_SUFFIX = re.compile(r"[_-](?:file|dir|path|location)$", re.IGNORECASE)  # the end of DB_PASSWORD_FILE
+_PUBLIC_HTTP_LINE = re.compile(
+    r"""
+      (?: [\w-]+ : )?   # an empty line, or only the name of a header
+    | (?: accept | connection | content-length | content-type | host | user-agent ) : (?:\\?[ ])* [\w.:/*-]+
+    """,
+    re.IGNORECASE | re.VERBOSE,
+)
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
 """Control characters, bidirectional overrides and code points that HTML forbids."""
 
@@ -221,9 +231,17 @@ def redact(line: str) -> str:
     position = 0
     for start, end in _find_spans(line):
         kept.append(line[position:start])
-        position = end
+        position = start + len(_strip_public_lines(line[start:end]))
     kept.append(line[position:])
     return MASKED.join(kept)
+
+
+def _strip_public_lines(value: str) -> str:
+    """Remove the rest of an HTTP request from a value. An unknown header or a body stays, as it may be secret too."""
+    secret, *later_lines = value.split(_HTTP_LINE_END)
+    while later_lines and _PUBLIC_HTTP_LINE.fullmatch(later_lines[-1]):
+        later_lines.pop()
+    return _HTTP_LINE_END.join([secret, *later_lines])
 
 
 def find_secrets(line: str) -> Iterator[str]:

@@ -16,7 +16,7 @@ from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.references import VALUE_IN_A_FILE, resolve_path
 
-_KEY_BODY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END", re.DOTALL)
+_KEY_BODY = re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----(.*?)-----END", re.DOTALL)
 """Matches a private key in PEM format. The group is the text between its first and last line."""
 
 

@@ -113,3 +113,15 @@ def test_reissued_chain_verifies_and_keeps_its_names_and_dates():
     assert (leaf.not_valid_before_utc, leaf.not_valid_after_utc) == DATES
     assert [*leaf.extensions] == [*x509.load_pem_x509_certificate(original).extensions]
     assert normalise(copy) == normalise(original) != normalise(issue("other.test", key, ca_key) + KEY_REMOVED + b"\n")
+
+
+@pytest.mark.parametrize(
+    "before", [b"", b"-----BEGIN CERTIFICATE-----\nMIIB\n"], ids=["alone", "after_cut_certificate"]
+)
+def test_encrypted_key_stays_on_the_server(redact, before):
+    key = b"-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nqhkiG9w0\n-----END RSA PRIVATE KEY-----\n"
+
+    collected = redact(before + key)
+
+    assert KEY_REMOVED in collected
+    assert b"qhkiG9w0" not in collected

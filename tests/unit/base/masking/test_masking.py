@@ -150,3 +150,40 @@ def test_secrets_in_data_are_found_by_their_keys() -> None:
 def test_an_nginx_upstream_is_not_a_password() -> None:
     assert list(find_secrets("server { listen 5675; proxy_pass brokers; }")) == []
     assert set(find_secrets("setenv PROXY_PASS correct-horse")) == {"correct-horse"}
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\n    ", " ", r"\n", r"\\n"])
+@pytest.mark.parametrize("lines_of_another_key", [[], ["Proc-Type: 4,ENCRYPTED"]])
+@pytest.mark.parametrize("kind", ["RSA", "SM2"])
+def test_encrypted_private_key_is_masked(newline, lines_of_another_key, kind):
+    known.learn(lines_of_another_key)
+    begin = f"-----BEGIN {kind} PRIVATE KEY-----"
+    end = f"-----END {kind} PRIVATE KEY-----"
+    body = ["Proc-Type: 4,ENCRYPTED", "DEK-Info: AES-256-CBC,0A1B2C3D", "", "qhkiG9w0BAQEFAASCBKcwggSjA", "short="]
+
+    assert known.masked(newline.join([begin, *body, end])) == f"{begin}***{newline}{end}"
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        r'send "PUT / HTTP/1.0\r\nAuthorization: Basic SECRET\r\nContent-Type: application/json\r\n\r\n"',
+        r'send "GET / HTTP/1.0\r\nAuthorization: Basic SECRET\r\n\r\n"',
+        r"httpchk GET / HTTP/1.1\r\nX-Token:\ SECRET\r\nHost:\ mq.example:15672\r\nAccept:\ */*",
+        r'send "GET / HTTP/1.0\r\nAuthorization: Bearer SECRET\r\nX-Api-Key: SECRET\r\nCookie: SECRET\r\n"',
+    ],
+)
+def test_only_the_secrets_of_a_request_are_masked(template):
+    line = template.replace("SECRET", "b3BzOnR1bGlw")
+    expected = template.replace("SECRET", "***")
+
+    assert known.clean(line) == expected
+    known.learn(find_secrets(line))
+    assert known.clean(line) == known.clean(expected) == expected
+
+
+@pytest.mark.parametrize(
+    "rest", [r"\r\nX-Signature:\ tulip", r"\r\nHost:\ mq\r\n\r\ntulip", r"\r\nHost:\ ops:tulip@mq", r"\ntulip"]
+)
+def test_unknown_text_after_a_secret_stays_masked(rest):
+    assert known.clean(rf"X-Token:\ b3BzOnR1bGlw{rest}") == r"X-Token:\ ***"

@@ -181,3 +181,10 @@ def test_dump_masks_the_passwords_of_the_files(tmp_path: Path, monkeypatch: pyte
     Stack.dump(cast(Stack, stack), "red", "it broke")
 
     assert kept == ["sh -c curl -u monitor:***; cookie ***; user guest"]
+
+
+@pytest.mark.parametrize("kind", ["RSA", "SM2"])
+def test_lines_of_an_encrypted_key_are_secrets(kind):
+    key = f"-----BEGIN {kind} PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nqhkiG9w0\n-----END {kind} PRIVATE KEY-----\n"
+
+    assert "qhkiG9w0" in extract_secrets([file(key, "key.pem")])

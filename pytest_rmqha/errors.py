@@ -187,6 +187,12 @@ class ConsentRequired(UserInputError):
         return clean(f"{self.summary}\n\n{self.commands}")
 
 
+class RecordedNote(str):
+    """A note for a traceback that only repeats recorded checks, which the terminal shows anyway."""
+
+    __slots__ = ()
+
+
 def add_further_error(error: BaseException, label: str, other: BaseException) -> None:
     """Attach a second error to the one that is raised: as a note for the traceback, and for the run's problems."""
     text = f"{label}: {type(other).__name__}: {other}"

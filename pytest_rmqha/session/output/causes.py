@@ -10,6 +10,7 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width, wrap
+from pytest_rmqha.errors import RecordedNote
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.results.problems import collect_test_problems
 
@@ -54,8 +55,8 @@ def attach_causes(report: pytest.TestReport, record: ScenarioRecord) -> None:
     setattr(report, CAUSES, causes)
 
 
-def attach_notes(report: pytest.TestReport, error: BaseException) -> None:
-    setattr(report, NOTES, [clean(note) for note in getattr(error, "__notes__", ())])
+def list_unrecorded_notes(error: BaseException) -> list[str]:
+    return [clean(note) for note in getattr(error, "__notes__", ()) if not isinstance(note, RecordedNote)]
 
 
 class CausePrinter:
@@ -65,15 +66,15 @@ class CausePrinter:
         self._config = config
         self._hidden = hidden
         self._first_ids: dict[tuple[str, ...], str] = {}  # the scenarios for which each cause was printed in full
-        self._printed: set[tuple[str, str]] = set()  # node ids and messages
+        self._printed: set[tuple[str, str]] = set()  # labels and messages
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Print the causes that no earlier phase of the test has reported."""
+        """Print the causes that no earlier phase or test of the same scenario has reported."""
         causes: list[_PrintedCause] = getattr(report, CAUSES, [])
         indent_by_text: dict[str, str] = {}  # a text that several causes share is printed once
         for cause in causes:
-            key = (report.nodeid, cause["message"])
+            key = (cause["ids"], cause["message"])
             if key not in self._printed:
                 self._printed.add(key)
                 indent_by_text |= self._describe_once(cause)

@@ -8,7 +8,7 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, NoVerdict
-from pytest_rmqha.session.output.causes import attach_causes, attach_notes
+from pytest_rmqha.session.output.causes import NOTES, attach_causes, list_unrecorded_notes
 from pytest_rmqha.session.output.outlook import format_outlook
 from pytest_rmqha.session.output.summary import build_summary, has_summary, write_lines
 from pytest_rmqha.session.runtest import inapplicable
@@ -42,10 +42,10 @@ def pytest_runtest_makereport(
     error = call.excinfo.value if call.excinfo else None
     if isinstance(error, DiagnosedError) and is_command_output(item.config):
         # The user of a command has not written the test. They need its notes, such as a failed heal, but no traceback.
-        attach_notes(report, error)
+        setattr(report, NOTES, list_unrecorded_notes(error))
         setattr(report, EXPLAINED, _is_recorded(item, error))
     elif isinstance(error, InvariantNotUpheld | NoVerdict):
-        setattr(report, EXPLAINED, _is_recorded(item, error) and not hasattr(error, "__notes__"))
+        setattr(report, EXPLAINED, _is_recorded(item, error) and not list_unrecorded_notes(error))
     return report
 
 
@@ -88,8 +88,7 @@ def _hiding_explained_reports(reporter: pytest.TerminalReporter) -> Iterator[Non
     try:
         yield
     finally:
-        for outcome, reports in all_reports.items():
-            stats[outcome] = reports
+        stats.update(all_reports)
 
 
 def _wants_details(config: pytest.Config) -> bool:

@@ -15,6 +15,7 @@ import pytest
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.errors import (
     DiagnosedError,
+    RecordedNote,
     add_further_error,
     get_further_errors,
 )
@@ -144,7 +145,7 @@ def _choose_error(deferred: BaseException | None, later: BaseException | None) -
         worst = later
         other = deferred
     if other is deferred and not get_further_errors(other):  # it says no more than its recorded checks
-        worst.add_note(f"Also: {type(other).__name__}: {other}")
+        worst.add_note(RecordedNote(f"Also: {type(other).__name__}: {other}"))
     else:
         add_further_error(worst, "Also", other)
     return worst

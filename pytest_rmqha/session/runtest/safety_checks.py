@@ -12,10 +12,7 @@ import pytest
 
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, to_unfinished
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
-from pytest_rmqha.errors import (
-    DiagnosedError,
-    add_further_error,
-)
+from pytest_rmqha.errors import DiagnosedError, RecordedNote, add_further_error
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.execution.safety import find_unreported
@@ -70,7 +67,7 @@ def _add_safety_failures(item: pytest.Item, error: BaseException) -> None:
         add_verdicts(item, [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.UNDECIDED])
     add_verdicts(item, failures)
     for verdict in failures:
-        error.add_note(f"Also: {verdict}")
+        error.add_note(RecordedNote(f"Also: {verdict}"))
 
 
 def _judge_clocks(item: pytest.Item) -> None:

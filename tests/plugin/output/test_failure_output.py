@@ -50,6 +50,12 @@ def test_each_cause_is_printed_once_and_masked(session, options):
     assert "tulip-9-orchard" not in output
 
 
+def test_cause_that_two_tests_of_a_scenario_share_is_printed_once(session):
+    output = session(FAILS.replace('"N2"', '"N1"')).stdout.str()
+
+    assert output.partition("RabbitMQ HA verdict")[0].count("N1 failed") == 1
+
+
 def test_cause_is_in_the_log_of_a_session_that_is_killed_later(session):
     result = session(KILLED)
 

@@ -54,6 +54,8 @@ def test_it(observe):
     if "requires" in CASE:
         raise NoVerdict("precondition not met")
     assert "asserts" not in CASE
+    if "fails" in CASE:
+        judge(Verdict(Outcome.BROKEN, "recovers", "it stayed down"))
     if "silent" not in CASE:
         judge(Verdict(Outcome.HELD, "recovers", "it recovered"))
 """
@@ -88,6 +90,16 @@ def test_loss_fails_the_test_regardless_of_its_outcome(run, case):
 )
 def test_scenario_passes_only_with_evidence(run, case, outcome):
     assert [record.outcome for record in run(case).scenarios] == [outcome]
+
+
+@pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.commands.output.console")], ids=["pytest", "command"])
+def test_loss_beside_another_failure_is_repeated_only_in_junit(run, capsys, options):
+    run("fails", "--junitxml=junit.xml", *options)
+
+    output = capsys.readouterr().out
+    assert f"N13 failed: {LOSS}" in output
+    assert "Also: BROKEN" not in output
+    assert "Also: BROKEN" in Path("junit.xml").read_text()
 
 
 def test_withheld_fault_leaves_its_promise_open_also_after_a_merge(run):

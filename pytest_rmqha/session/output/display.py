@@ -12,7 +12,8 @@ import pytest
 
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.session.output.status import Status
+from pytest_rmqha.session.output.status import Status, cut
+from pytest_rmqha.session.stash import DESELECTED
 
 REDRAW_INTERVAL = 0.5
 HEARTBEAT = 30.0  # seconds between two lines if the output is not a terminal
@@ -97,8 +98,8 @@ class Display:
             may_draw = self._show_depth > 0 and self._hide_depth <= 0
             if not may_draw or self._fd is None:
                 return False
-            if self._is_terminal:
-                self._write(DRAW.format(self._fit_to_terminal(line)))
+            if width is not None:
+                self._write(DRAW.format(cut(line, excess=len(line) - width)))
                 self._is_drawn = True
             else:
                 self._write_heartbeat(line)
@@ -118,13 +119,6 @@ class Display:
             return os.get_terminal_size(fd).columns or DEFAULT_COLUMNS
         except OSError:
             return DEFAULT_COLUMNS
-
-    def _fit_to_terminal(self, line: str) -> str:
-        columns = self._count_columns()
-        if len(line) < columns:
-            return line
-        kept = max(columns - 2, 1)  # one column for the ellipsis, and a free one so that the line does not wrap
-        return line[:kept] + "…"
 
     def _write(self, text: str) -> None:
         """Write to the output, if there is one. The caller holds the lock."""
@@ -149,15 +143,21 @@ class Display:
     @contextlib.contextmanager
     def hidden(self) -> Iterator[None]:
         """Erase the status line, and prevent drawing during the block."""
-        with self._lock:
-            self._hide_depth += 1
-            self._wipe()
+        self._hide()
         try:
             yield
         finally:
-            with self._lock:
-                self._hide_depth -= 1
-                self._at_line_start = False
+            self._unhide()
+
+    def _hide(self) -> None:
+        with self._lock:
+            self._hide_depth += 1
+            self._wipe()
+
+    def _unhide(self) -> None:
+        with self._lock:
+            self._hide_depth -= 1
+            self._at_line_start = False
 
     def _wipe(self) -> None:
         if self._is_drawn:
@@ -170,7 +170,8 @@ class Display:
         try:
             return (yield)
         finally:
-            self.status.end(item.nodeid)
+            is_deselected = any(test.nodeid == item.nodeid for test in item.config.stash[DESELECTED])
+            self.status.end(item.nodeid, is_deselected=is_deselected)
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_setup(self) -> Generator[None, object, object]:
@@ -180,15 +181,8 @@ class Display:
 
     pytest_runtest_call = pytest_runtest_teardown = pytest_runtest_setup
 
-    def pytest_enter_pdb(self) -> None:
-        """Stop drawing while the debugger uses the terminal."""
-        with self._lock:
-            self._hide_depth += 1
-            self._wipe()
-
-    def pytest_leave_pdb(self) -> None:
-        with self._lock:
-            self._hide_depth -= 1
+    pytest_enter_pdb = _hide  # the debugger uses the terminal
+    pytest_leave_pdb = _unhide
 
 
 class WorkersDisplay(Display):

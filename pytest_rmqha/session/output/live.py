@@ -32,20 +32,13 @@ def prepare(config: pytest.Config) -> None:
 
 def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estimates) -> None:
     """Start the display, unless there is no terminal reporter or -qq is given."""
-    if _is_wanted(config) and items:
-        fd = config.stash[OUTPUT]
-        status = Status(_plan_tests(items, estimates), estimates.bring_up().seconds)
-        terminal = is_terminal(fd, config, os.environ)
-        _start(config, Display(status, fd, terminal=terminal, whole_lines=is_command_output(config)))
+    if items:
+        _start_if_wanted(config, Display, _build_status(items, estimates))
 
 
 def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[WorkerProgress]]) -> None:
     """Start the display of a parallel run. ``read`` returns the progress of each busy worker."""
-    if _is_wanted(config):
-        fd = config.stash[OUTPUT]
-        terminal = is_terminal(fd, config, os.environ)
-        whole_lines = is_command_output(config)
-        _start(config, WorkersDisplay(WorkersStatus(read), fd, terminal=terminal, whole_lines=whole_lines))
+    _start_if_wanted(config, WorkersDisplay, WorkersStatus(read))
 
 
 def relay(
@@ -53,13 +46,15 @@ def relay(
 ) -> None:
     """Pass a worker's status line and its remaining seconds to ``send``, instead of displaying them."""
     if items:
-        status = Status(_plan_tests(items, estimates), estimates.bring_up().seconds)
-        _start(config, StatusSender(status, send))
+        _start(config, StatusSender(_build_status(items, estimates), send))
 
 
-def _is_wanted(config: pytest.Config) -> bool:
+def _start_if_wanted(config: pytest.Config, display_type: type[Display], status: Status) -> None:
     can_write = config.pluginmanager.hasplugin("terminalreporter") and OUTPUT in config.stash
-    return can_write and get_verbosity(config) >= QUIET
+    if can_write and get_verbosity(config) >= QUIET:
+        fd = config.stash[OUTPUT]
+        terminal = is_terminal(fd, config, os.environ)
+        _start(config, display_type(status, fd, terminal=terminal, whole_lines=is_command_output(config)))
 
 
 def _start(config: pytest.Config, display: Display) -> None:
@@ -91,7 +86,7 @@ def end(config: pytest.Config) -> None:
         del config.stash[OUTPUT]
 
 
-def _plan_tests(items: Sequence[pytest.Item], estimates: Estimates) -> list[PlannedTest]:
+def _build_status(items: Sequence[pytest.Item], estimates: Estimates) -> Status:
     planned = {}
     for experiment in group_by_experiment(items):
         seconds = estimates.of(experiment.nodeids, experiment.estimate).seconds
@@ -100,4 +95,4 @@ def _plan_tests(items: Sequence[pytest.Item], estimates: Estimates) -> list[Plan
             planned[item] = PlannedTest(
                 nodeid=item.nodeid, label=label, experiment=experiment.nodeids[0], seconds=seconds
             )
-    return [planned[item] for item in items]
+    return Status([planned[item] for item in items], estimates.bring_up().seconds)

@@ -78,8 +78,8 @@ class _LineParts:
 
     def shorten_to(self, width: int) -> None:
         """Shorten the name of the wait and, if that is not enough, the phase."""
-        self.awaited = _cut(self.awaited, excess=len(self.join()) - width)
-        self.phase = _cut(self.phase, excess=len(self.join()) - width)
+        self.awaited = cut(self.awaited, excess=len(self.join()) - width)
+        self.phase = cut(self.phase, excess=len(self.join()) - width)
 
 
 class _LoadTotals(NamedTuple):
@@ -93,29 +93,27 @@ class LoadRates:
 
     def __init__(self, clock: Callable[[], float] = now) -> None:
         self._clock = clock
-        self._samples: list[_LoadTotals] = []  # the last two; always replaced whole, as another thread reads it
+        self._latest: _LoadTotals | None = None
+        self._rates: MessageRates | None = None
 
     def record(self, at: float, confirmed: int, delivered: int) -> None:
         """Record the totals at a monotonic time, from any thread. Lower totals mean that a new workload has begun."""
-        sample = _LoadTotals(at, confirmed, delivered)
-        previous = self._samples[-1] if self._samples else None
+        previous = self._latest
         if previous is None or confirmed < previous.confirmed or delivered < previous.delivered:
-            self._samples = [sample]
-        elif at - previous.at >= MIN_SAMPLE_INTERVAL:
-            self._samples = [previous, sample]
+            self._rates = None
+        elif at - previous.at < MIN_SAMPLE_INTERVAL:
+            return
+        else:
+            span = at - previous.at
+            rates = MessageRates((confirmed - previous.confirmed) / span, (delivered - previous.delivered) / span)
+            # The totals also stand still after their workload has ended, while that of a shared fault may be running.
+            self._rates = rates if any(rates) else None
+        self._latest = _LoadTotals(at, confirmed, delivered)
 
     def __call__(self) -> MessageRates | None:
-        """Return the current rates, or None without recent samples."""
-        samples = self._samples
-        if len(samples) < 2:
-            return None
-        previous, latest = samples
-        span = latest.at - previous.at
-        if self._clock() - latest.at > STALE_AFTER or span <= 0:
-            return None
-        confirmed = (latest.confirmed - previous.confirmed) / span
-        delivered = (latest.delivered - previous.delivered) / span
-        return MessageRates(confirmed, delivered)
+        """Return the current rates, or None if no message was counted recently."""
+        is_recent = self._latest is not None and self._clock() - self._latest.at <= STALE_AFTER
+        return self._rates if is_recent else None
 
 
 class Status:
@@ -136,8 +134,7 @@ class Status:
     ) -> None:
         self.rates = rates
         self._tests = {test.nodeid: test for test in tests}
-        self._numbers = {test.nodeid: number for number, test in enumerate(tests, 1)}
-        self._seconds_by_experiment = {test.experiment: test.seconds for test in tests}
+        self._unfinished = {test.experiment: test.seconds for test in tests}  # the estimate of each experiment
         self._bring_up_seconds = bring_up
         self._get_wait = awaits
         self._clock = clock
@@ -146,7 +143,6 @@ class Status:
         self._current_began = self._session_began
         self._current: PlannedTest | None = None
         self._has_begun_experiment = False  # whether the current test has begun its first experiment
-        self._finished_experiments: set[str] = set()
         self._is_stack_up = False
         self._phase = "bring-up"
 
@@ -161,10 +157,13 @@ class Status:
             if self._is_stack_up:
                 self._phase = "steady state"
 
-    def end(self, nodeid: str) -> None:
+    def end(self, nodeid: str, *, is_deselected: bool = False) -> None:
+        """Note the end of a test. One that has turned out not to apply is not counted, as in the summary."""
         with self._lock:
+            if is_deselected:
+                self._tests.pop(nodeid, None)
             if self._current is not None and self._current.nodeid == nodeid:
-                self._finished_experiments.add(self._current.experiment)
+                self._unfinished.pop(self._current.experiment, None)
                 self._is_stack_up = True
                 self._current = None
                 self._phase = "between scenarios"
@@ -193,11 +192,7 @@ class Status:
         """Estimate the seconds until the session ends. An overdue experiment counts as zero."""
         with self._lock:
             moment = self._clock()
-            remaining = {
-                name: estimate
-                for name, estimate in self._seconds_by_experiment.items()
-                if name not in self._finished_experiments
-            }
+            remaining = dict(self._unfinished)
             current_estimate = remaining.pop(self._current.experiment, 0.0) if self._current else 0.0
             later_estimates = sum(remaining.values())
             if self._is_stack_up:
@@ -210,8 +205,7 @@ class Status:
         with self._lock:
             if self._current is None or not self._is_stack_up:
                 return False
-            estimate = self._seconds_by_experiment.get(self._current.experiment, 0.0)
-            return self._clock() - self._current_began > estimate + OVERDUE
+            return self._clock() - self._current_began > self._current.seconds + OVERDUE
 
     def line(self, width: int | None = None, *, with_left: bool = True) -> str:
         """Format the scenario, the phase, the current wait, the rates and the remaining time.
@@ -219,20 +213,20 @@ class Status:
         To fit ``width``, only words are dropped or shortened, so that all numbers remain visible at 80 columns.
         """
         with self._lock:
-            test = self._current
+            position = self._format_position(self._current)
             phase = self._phase
         wait = self._get_wait()
         rates = self._read_rates()
         qualifier = "at least" if self._is_overdue() else "about"
-        time_left = f"{_format_duration(self.left())} left" if with_left else ""
+        time_left = _format_time_left(self.left()) if with_left else ""
 
         parts = _LineParts(
-            position=self._format_position(test),
+            position=position,
             phase=phase,
             awaited=wait.what if wait else "",
             wait_seconds_left=wait.left if wait else None,
             rates=rates.format() if rates else "",
-            time_left=f"session: {qualifier} {time_left}" if with_left else "",
+            time_left=f"session: {qualifier} {time_left}" if time_left else "",
         )
         if width is not None and len(parts.join()) > width:
             parts.rates = rates.format_briefly() if rates else ""
@@ -244,7 +238,8 @@ class Status:
         """Return a text such as "3/12 N1" or, while no test runs, "12 tests"."""
         if test is None:
             return format_count(len(self._tests), "test")
-        return f"{self._numbers[test.nodeid]}/{len(self._tests)} {test.label}"
+        number = list(self._tests).index(test.nodeid) + 1
+        return f"{number}/{len(self._tests)} {test.label}"
 
     def _read_rates(self) -> MessageRates | None:
         try:
@@ -265,13 +260,14 @@ class WorkersStatus(Status):
         if not workers:
             return "waiting for the workers"
         longest = max(seconds_left for _, _, seconds_left in workers)
-        left = f"about {_format_duration(longest)} left" if with_left else ""
+        time_left = _format_time_left(longest)
+        left = f"about {time_left}" if with_left and time_left else ""
 
         parts = [_make_printable(f"{name} {line}") for name, line, _ in workers]
         if width is not None:
             width_per_worker = (width - len(left)) // len(parts)
             text_width = width_per_worker - len(WORKER_SEPARATOR)
-            parts = [_cut(part, excess=len(part) - text_width) for part in parts]
+            parts = [cut(part, excess=len(part) - text_width) for part in parts]
         if left:
             parts.append(left)
         return WORKER_SEPARATOR.join(parts)
@@ -283,7 +279,7 @@ def _make_printable(text: str) -> str:
     return " ".join(visible.split())
 
 
-def _cut(text: str, excess: int) -> str:
+def cut(text: str, excess: int) -> str:
     """Shorten the text by ``excess`` characters, but keep a readable minimum."""
     keep = max(len(text) - excess - len(ELLIPSIS), MIN_CHARACTERS)
     if excess <= 0 or keep + len(ELLIPSIS) >= len(text):
@@ -291,5 +287,7 @@ def _cut(text: str, excess: int) -> str:
     return text[:keep].rstrip() + ELLIPSIS
 
 
-def _format_duration(seconds: float) -> str:
-    return f"{seconds / 60:.0f} min" if seconds >= SHOW_MINUTES_FROM else f"{seconds:.0f} s"
+def _format_time_left(seconds: float) -> str:
+    if seconds < 1:  # the estimate is used up, so the time is unknown
+        return ""
+    return f"{seconds / 60:.0f} min left" if seconds >= SHOW_MINUTES_FROM else f"{seconds:.0f} s left"

@@ -132,3 +132,23 @@ def test_a_terminal_that_tests_write_to_gets_plain_lines(fast: Session, pytester
     text = run_on_terminal(pytester, "-s")
     assert "Z [1/2 N1] fault in effect" in text
     assert "\x1b7" not in text
+
+
+def test_status_counts_the_same_tests_as_the_summary(session):
+    body = """
+        from pytest_rmqha.session.output.live import LIVE
+        from pytest_rmqha.session.runtest.inapplicable import deselect
+
+        @pytest.mark.rmq_scenario("N1")
+        def test_first(request): deselect(request.node, "requires a publisher")
+
+        @pytest.mark.rmq_scenario("N2")
+        def test_second(request):
+            print(request.config.stash[LIVE].status.line())
+            holds()
+        """
+
+    output = session(body, "-s").stdout.str()
+
+    assert "[1/1 N2]" in output
+    assert "\n1 test: " in output

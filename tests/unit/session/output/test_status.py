@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.base.timeline import Event, Timeline
 from pytest_rmqha.base.waiting import ActiveWait, await_match, get_current_wait, seconds
 from pytest_rmqha.errors import BudgetSpent
-from pytest_rmqha.session.output.status import LoadRates, MessageRates, PlannedTest, Status
+from pytest_rmqha.session.output.status import LoadRates, MessageRates, PlannedTest, Status, WorkersStatus
 
 STEPS = [PlannedTest("a", "N1", "kill", 30), PlannedTest("b", "N5", "kill", 30), PlannedTest("c", "P2", "cut", 60)]
 
@@ -199,3 +199,26 @@ def test_an_overdue_experiment_makes_the_remaining_time_a_lower_bound():
     fake_clock.at += 1000
 
     assert shown.line().endswith("session: at least 60 s left")
+
+
+@pytest.mark.parametrize("elapsed", [59.8, 65, 1000])
+def test_remaining_time_is_omitted_once_the_estimate_is_used_up(elapsed):
+    fake_clock = ManualClock()
+    shown = status(fake_clock)
+    shown.begin("a")
+    shown.end("a")
+    shown.begin("c")
+    fake_clock.at += elapsed
+
+    assert shown.line() == "[3/3 P2] steady state"
+    assert WorkersStatus(lambda: [("gw0", "healing", shown.left())]).line() == "gw0 healing"
+
+
+@pytest.mark.parametrize(("delivered", "expected"), [(400, None), (500, MessageRates(confirmed=0, delivered=50))])
+def test_totals_that_stand_still_give_no_rates(delivered, expected):
+    rates = LoadRates(ManualClock())
+    rates.record(996, 100, 100)
+    rates.record(998, 500, 400)
+    rates.record(1000, 500, delivered)
+
+    assert rates() == expected

@@ -12,6 +12,7 @@ from pathlib import Path
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.protocol import ManagedStack
+from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.scenario import OpenStack
@@ -60,7 +61,7 @@ def open_stack(
 
     def print_warnings(warnings: list[str]) -> None:
         for warning in warnings:
-            say(f"preflight: {warning}")
+            say(f"preflight: {shorten_paths(warning, files.own)}")
 
     try:
         say(f"bringing up {settings.topology_name} with RabbitMQ {settings.series} as run {name}")

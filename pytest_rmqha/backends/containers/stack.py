@@ -34,7 +34,7 @@ from pytest_rmqha.base.timeline import BRING_UP, EventKind
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.diagnosis.stack_check import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.findings import refuse
+from pytest_rmqha.config.source.findings import format_each_once, refuse
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.model.expectations.series import Series
@@ -84,7 +84,7 @@ class Stack(Parts):
             new_images = {**self.images, **target.release.built_images}
             findings += check_balancers(self.topology, new_images, target.files.members, labels)
         refuse(findings)
-        return [str(finding) for finding in findings]
+        return format_each_once(findings)
 
     def start(self, settings: Settings) -> None:
         """Start the stack, or attach to the kept one. Its files are saved first, in case it never becomes healthy."""

@@ -107,6 +107,16 @@ def format_findings(findings: Sequence[Finding], most: int = MAX_SHOWN) -> list[
     return lines
 
 
+def format_each_once(findings: Sequence[Finding]) -> list[str]:
+    """Return a line for each text, worst first, with all the places that have it."""
+    lines = []
+    for group in group_findings(findings, by_rule=False):
+        _, *other_places = dict.fromkeys(escape(finding.place) for finding in group)
+        suffix = f" (also in {', '.join(other_places)})" if other_places else ""
+        lines.append(f"{group[0]}{suffix}")
+    return lines
+
+
 def group_findings(findings: Sequence[Finding], *, by_rule: bool) -> list[list[Finding]]:
     """Group the findings that have the same text, worst first. ``by_rule`` also groups the warnings of one rule."""
     groups: dict[tuple[object, ...], list[Finding]] = {}

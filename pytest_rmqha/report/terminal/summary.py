@@ -10,6 +10,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.location import MAX_SHOWN, Diagnosis
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.model.expectations.scenarios import describe_test
 from pytest_rmqha.model.notes import format_count, format_list
@@ -336,6 +337,9 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
     notes += _list_preflight(manifest.preflight, verbose)
     if format_final_lines(manifest):  # otherwise there is no result to qualify
         notes += list_note_lines(manifest, is_short=not verbose)
+    folder = manifest.deployment.folder if manifest.deployment else manifest.setting("config")
+    if folder:
+        notes = [shorten_paths(note, Path(folder)) for note in notes]
     if verbose:
         costs = [cost for record in manifest.scenarios for cost in record.costs]
         notes += [f"cost: {cost}" for cost in dict.fromkeys(costs)]

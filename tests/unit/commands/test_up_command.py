@@ -34,7 +34,7 @@ class Stack:
 
     def run_preflight(self, *_: object) -> list[str]:
         self.operations.append("checked")
-        return ["haproxy.cfg: a warning"]
+        return ["/srv/mq/haproxy.cfg: a warning"]
 
     def mark_as_kept(self, *_: object) -> list[str]:
         self.operations.append("kept")
@@ -55,7 +55,7 @@ def run_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool) ->
     stack = Stack(strikes)
     monkeypatch.setattr(from_settings, "make_stack", lambda *_: stack)
     monkeypatch.setattr(container_stack, "check_running_version", lambda *_: stack.operations.append("version"))
-    monkeypatch.setattr(lifecycle, "load_configuration", lambda *_: object())
+    monkeypatch.setattr(lifecycle, "load_configuration", lambda *_: argparse.Namespace(own=Path("/srv/mq")))
     for name in ("read_topology", "validate_files", "validate_machine"):
         monkeypatch.setattr(from_settings, name, lambda *_, **__: object())
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _topology: settings)

@@ -233,9 +233,7 @@ def _report_incomplete(member: str, step: _Step, check: CheckOutput) -> Finding:
 
 
 def _parse_check(step: _Step, check: CheckOutput, files: Files, keepalived_version: str) -> list[Finding]:
-    if check.code is None:  # of an unfinished check, only the rows about paths are used
-        return _parse_path_rows(check, files)
-    if step is _Step.PATHS:
+    if step is _Step.PATHS or check.code is None:  # of an unfinished check, only the rows about paths are used
         return _parse_path_rows(check, files)
     if step is _Step.SCRIPTS:
         return parse_shell_output(check.text) + check_shebangs(files)

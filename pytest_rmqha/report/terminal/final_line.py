@@ -79,20 +79,12 @@ def _describe_subject(manifest: Manifest) -> list[str]:
         return [f"Tested: the deployment {deployment}."]
 
     topology = manifest.setting("topology")
-    if config := manifest.setting("config"):
-        return [
-            f"Tested: the configuration folder {config}, on the topology {topology}.",
-            *_describe_assumed_series(manifest),
-        ]
-    if not topology:
-        return []
-    is_own_file = PurePath(topology).name != topology
-    if is_own_file:
-        return [
-            f"Tested: the reference configuration, on the topology {topology}.",
-            *_describe_assumed_series(manifest),
-        ]
-    return [f"Tested: the reference stack ({topology})."]
+    config = manifest.setting("config")
+    is_own_topology = topology and PurePath(topology).name != topology
+    if config or is_own_topology:
+        files = f"the configuration folder {config}" if config else "the reference configuration"
+        return [f"Tested: {files}, on the topology {topology}.", *_describe_assumed_series(manifest)]
+    return [f"Tested: the reference stack ({topology})."] if topology else []
 
 
 def _describe_assumed_series(manifest: Manifest) -> list[str]:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.text_layout import wrap
+from pytest_rmqha.base.text_layout import wrap, wrap_all
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.source.findings import Finding, describe_expected_failure
 from pytest_rmqha.model.notes import format_list
@@ -155,10 +155,7 @@ def _join_sections(sections: Mapping[str, list[str]]) -> list[str]:
 
 
 def _format_items(items: Iterable[str], width: int) -> list[str]:
-    lines = []
-    for item in items:
-        lines += wrap(item, width, first="  - ", rest="    ")
-    return lines
+    return wrap_all(items, width, first="  - ", rest="    ")
 
 
 def _format_questions(questions: Mapping[str, str], width: int) -> list[str]:
@@ -170,8 +167,7 @@ def _format_repairs(repairs: Iterable[tuple[Repair, str]], originals: Revision, 
     lines = []
     for number, (repair, sentence) in enumerate(repairs, 1):
         lines += wrap(f"{repair.edit.purpose} [{repair.rule.id}]", width, first=f"{number:>3}. ", rest=INDENT)
-        for paragraph in (sentence, *list_cautions(repair)):
-            lines += wrap(paragraph, width, first=INDENT, rest=INDENT)
+        lines += wrap_all([sentence, *list_cautions(repair)], width, first=INDENT, rest=INDENT)
         before = {**originals, **repair.before}
         after = {**originals, **repair.after}
         lines += [INDENT + line for line in format_diff(before, after, width - len(INDENT), originals)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.text_layout import format_outage, format_table, wrap
+from pytest_rmqha.base.text_layout import format_outage, format_table, wrap, wrap_all
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView, name_step, view_upgrade
@@ -55,10 +55,7 @@ def format_upgrade(manifest: Manifest, width: int, *, verbose: bool) -> Iterator
 
 def _format_host_needs(upgrade: UpgradeView, width: int) -> list[str]:
     heading = ENGLISH("host_needs").lower()
-    lines = [f"{heading}:"]
-    for need in upgrade.list_host_needs():
-        lines += wrap(need, width, first="  ", rest=CONTINUATION)
-    return lines
+    return [f"{heading}:", *wrap_all(upgrade.list_host_needs(), width, first="  ", rest=CONTINUATION)]
 
 
 def _format_finding(report: UpgradeStepReport, finding: UpgradeFinding, width: int) -> list[str]:
@@ -88,9 +85,8 @@ def _format_upgrade_runbook(upgrade: UpgradeView, width: int, verbose: bool) -> 
     title = "runbook" if shows_commands else "runbook (commands: -v, or the report)"
     heading, *rows = _format_runbook_table(title, entries)
 
-    lines = []
-    for paragraph in filter(None, [upgrade.runbook_warning, *upgrade.introduce_runbook()]):
-        lines += wrap(paragraph, width)
+    paragraphs = filter(None, [upgrade.runbook_warning, *upgrade.introduce_runbook()])
+    lines = wrap_all(paragraphs, width)
     lines.append(heading)
     for number, (entry, row) in enumerate(zip(entries, rows, strict=True), 1):
         if entry.is_point_of_no_return:

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.backends.common.upgrade_files import find_software_at
 from pytest_rmqha.base.escaping import escape
-from pytest_rmqha.base.text_layout import get_width, wrap
+from pytest_rmqha.base.text_layout import get_width, wrap_all
 from pytest_rmqha.procedures.upgrade.blockers import UpgradeBlocker, predict_blockers
 from pytest_rmqha.session.stash import CONFIGURATION, NEW_FILES, SETTINGS
 
@@ -27,8 +27,7 @@ def list_blockers(config: pytest.Config) -> list[UpgradeBlocker]:
 
 
 def format_blockers(blockers: Sequence[UpgradeBlocker]) -> list[str]:
-    lines = [HEADING] if blockers else []
-    for blocker in blockers:
-        text = escape(f"{blocker.location.position}: {blocker.id}: {blocker.message}")
-        lines += wrap(text, get_width(), first="  ", rest="    ")
-    return lines
+    if not blockers:
+        return []
+    texts = [escape(f"{blocker.location.position}: {blocker.id}: {blocker.message}") for blocker in blockers]
+    return [HEADING, *wrap_all(texts, get_width(), first="  ", rest="    ")]

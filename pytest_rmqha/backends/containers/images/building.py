@@ -170,8 +170,6 @@ def run_tool(
 
 def _stop(process: subprocess.Popen[bytes]) -> None:
     """Terminate the process if it is still running, and kill it if that does not end it."""
-    if process.poll() is not None:
-        return
     process.terminate()
     try:
         process.wait(timeout=10)

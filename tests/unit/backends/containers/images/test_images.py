@@ -436,3 +436,13 @@ def test_a_balancer_that_cannot_be_built_names_the_option(monkeypatch: pytest.Mo
         image_store.ensure(
             image_specs("3.8", {})[:2], registry=None, say=discard_progress, puller=ScriptedPuller(None, {})
         )
+
+
+def test_output_of_a_build_appears_only_in_its_error_and_without_colour_codes(capsys):
+    client = Mock()
+    client.api.build.return_value = [{"stream": "\x1b[91mE: no such package\n\x1b[0m"}, {"error": "code 100"}]
+
+    with pytest.raises(ToolFailed, match=r"failed: code 100\nE: no such package\n$"):
+        building.build(client, image_specs("3.10", {})[0], {}, {})
+
+    assert capsys.readouterr() == ("", "")

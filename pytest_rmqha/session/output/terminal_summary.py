@@ -88,7 +88,7 @@ def _hiding_explained_reports(reporter: pytest.TerminalReporter) -> Iterator[Non
     try:
         yield
     finally:
-        stats.update(all_reports)
+        stats.update(all_reports.items())
 
 
 def _wants_details(config: pytest.Config) -> bool:

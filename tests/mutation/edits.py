@@ -1,7 +1,6 @@
 """Edits of a configuration folder.
 
-An edit that cannot be applied raises EditFailed, so a mutant never silently equals the reference. The repr of an edit
-is part of a fingerprint: renaming a class or a field expires the stored results.
+An edit that cannot be applied raises EditFailed, so a mutant never silently equals the reference.
 """
 
 from __future__ import annotations

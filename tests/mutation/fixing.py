@@ -49,7 +49,7 @@ class CaseScenarios:
             stopped_early = not revision and not trial.is_finished
             if revision == self.workspace.revision and not (stopped_early and has_tested_patch):
                 return trial
-        if describe_files(self.workspace.folder) == describe_reference(self.change.line):
+        if describe_files(self.workspace.folder) == describe_reference(self.change.series):
             raise ReferenceRestored(subject)
         trial = self.runner(self.change.scenarios, subject)
         self.trials.append((self.workspace.revision, trial))
@@ -69,7 +69,7 @@ def describe_reference(line):
 
 def try_fix(change, result: Result, folder: Path, reports: Path, budget_scale: str) -> Result:
     """Return the result with what the fix has achieved. ``reports`` holds the run that gave ``result``."""
-    words = [f"--config={folder}", f"--version={change.line}", f"--budget-scale={budget_scale}"]
+    words = [f"--config={folder}", f"--version={change.series}", f"--budget-scale={budget_scale}"]
     words += [f"--from={manifest.parent}" for manifest in reports.glob("*/manifest.json")]
     request = fix_request.read_request(fix_request.build_parser().parse_args(words))
     earlier = fix_request.read_earlier_run(request)

@@ -18,23 +18,23 @@ BALANCERS = (*STATIC, "G7", "G8", "V4")
 SERVER_1, SERVER_2, SERVER_3 = AMQP_SERVERS.splitlines(keepends=True)
 
 
-def _build_control(line: str) -> Harmless:
+def _build_control(series: str) -> Harmless:
     """Return the unchanged reference of a release series, with every scenario that its cases use."""
     scenarios: set[str] = set()
     for case in (*MUTANTS, *PUBLIC_STACKS):
-        if case.line == line:
+        if case.series == series:
             scenarios.update(case.scenarios)
     return Harmless(
-        id="control" if line == "3.10" else f"control-{line}",
-        what="the unchanged reference",
+        id="control" if series == "3.10" else f"control-{series}",
+        description="the unchanged reference",
         edits=(),
         scenarios=tuple(sorted(scenarios, key=order)),
-        untouched=True,
-        line=line,
+        is_control=True,
+        series=series,
     )
 
 
-CONTROLS = {line: _build_control(line) for line in dict.fromkeys(mutant.line for mutant in MUTANTS)}
+CONTROLS = {series: _build_control(series) for series in dict.fromkeys(mutant.series for mutant in MUTANTS)}
 """The control of each release series. A scenario that fails on it would appear to catch every mutant."""
 CONTROL = CONTROLS["3.10"]
 
@@ -42,37 +42,37 @@ HARMLESS: tuple[Harmless, ...] = (
     *CONTROLS.values(),
     Harmless(
         id="rename-backend",
-        what="a backend renamed consistently",
+        description="a backend renamed consistently",
         edits=(Replaced(CFG, "amqp_brokers", "rabbits", times=2),),
         scenarios=(*BALANCERS, "V11", "V12"),
     ),
     Harmless(
         id="reorder-servers",
-        what="server lines in another order",
+        description="server lines in another order",
         edits=(Replaced(CFG, AMQP_SERVERS, SERVER_3 + SERVER_1 + SERVER_2),),
         scenarios=(*STATIC, "G4", "G5", "V12"),
     ),
     Harmless(
         id="extra-vhost",
-        what="an extra, unused vhost",
+        description="an extra, unused vhost",
         edits=(Replaced(DEFINITIONS, VHOST, VHOST.rstrip("\n") + ',\n    {\n      "name": "unused"\n    }\n'),),
         scenarios=BROKERS,
     ),
     Harmless(
         id="extra-user",
-        what="an extra user",
+        description="an extra user",
         edits=(Replaced(DEFINITIONS, USER, USER.rstrip("\n") + ",\n" + USER.replace("orders-app", "orders-report")),),
         scenarios=BROKERS,
     ),
     Harmless(
         id="log-level",
-        what="the broker's log level",
+        description="the broker's log level",
         edits=(Replaced(CONF, "log.console.level = info", "log.console.level = warning"),),
         scenarios=BROKERS,
     ),
     Harmless(
         id="comments",
-        what="comments and white space",
+        description="comments and white space",
         edits=(
             Replaced(CONF, HEARTBEAT, f"\n# Twenty seconds.\n{HEARTBEAT}\n"),
             Replaced(CFG, "    retries 3\n", "    # three tries\n    retries   3\n"),
@@ -82,49 +82,49 @@ HARMLESS: tuple[Harmless, ...] = (
     ),
     Harmless(
         id="inter-faster",
-        what="`inter 1s` → `inter 500ms`",
+        description="`inter 1s` → `inter 500ms`",
         edits=(Replaced(CFG, "inter 1s", "inter 500ms", times=2),),
         scenarios=(*STATIC, "G5", "V11", "V12"),
     ),
     Harmless(
         id="inter-2s",
-        what="`inter 1s` → `inter 2s`",
+        description="`inter 1s` → `inter 2s`",
         edits=(Replaced(CFG, "inter 1s", "inter 2s", times=2),),
         scenarios=(*STATIC, "G5", "V11", "V12"),
     ),
     Harmless(
         id="leastconn",
-        what="round robin → `leastconn`",
+        description="round robin → `leastconn`",
         edits=(Replaced(CFG, "    balance roundrobin\n", "    balance leastconn\n", times=2),),
         scenarios=BROKERS,
     ),
     Harmless(
         id="H14",
-        what="`balance source`",
+        description="`balance source`",
         edits=(Replaced(CFG, "    balance roundrobin\n", "    balance source\n", times=2),),
         scenarios=("G5", "G6"),
     ),
     Harmless(
         id="other-vrid",
-        what="another VRID on both",
+        description="another VRID on both",
         edits=tuple(Replaced(file, "virtual_router_id 111", "virtual_router_id 112") for file in (LB1_CONF, LB2_CONF)),
         scenarios=BALANCERS,
     ),
     Harmless(
         id="heartbeat-15",
-        what="heartbeat 20 → 15",
+        description="heartbeat 20 → 15",
         edits=(Replaced(CONF, HEARTBEAT, "heartbeat = 15\n"),),
         scenarios=(*STATIC, "G1", "G2"),
     ),
     Harmless(
         id="priorities",
-        what="priorities 150/100 → 200/120 with an unweighted script",
+        description="priorities 150/100 → 200/120 with an unweighted script",
         edits=(Replaced(LB1_CONF, "priority 150", "priority 200"), Replaced(LB2_CONF, "priority 100", "priority 120")),
         scenarios=BALANCERS,
     ),
     Harmless(
         id="statistics-port",
-        what="the statistics page on another port",
+        description="the statistics page on another port",
         edits=(Replaced(CFG, "    bind 0.0.0.0:8888\n", "    bind 0.0.0.0:8404\n"),),
         scenarios=(*BALANCERS, "V12"),
     ),

@@ -40,7 +40,7 @@ class Result:
     - ``blamed`` is the file, line number and text of that failure's first suspect.
     - ``preflight`` is whether the preflight reported anything, or None if the run ended before it.
     - ``preflight_said`` is the preflight's first report.
-    - ``asked_of`` is the fingerprint of the case at the time of the run.
+    - ``commit``, ``commit_note`` and ``files_digest`` say what was measured; see provenance.py.
     - ``fix`` is what the edits of ``rmqha fix`` have achieved on a detected mistake, and ``fix_rules`` has their ids.
     - Only a shape has a ``verdict``, with the promises that ``failed`` or are ``undecided``.
     """
@@ -56,7 +56,9 @@ class Result:
     preflight_said: str = ""
     seconds: float = 0.0
     ran: tuple[str, ...] = field(default=())
-    asked_of: str = ""
+    commit: str = ""
+    commit_note: str = ""
+    files_digest: str = ""
     blamed: tuple[str, int | None, str] | None = None
     fix: str = ""
     fix_rules: str = ""
@@ -106,10 +108,10 @@ def _build_result(
     return replace(result, measure=problem.checker, value=value, budget=budget)
 
 
-def judge_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, output: str) -> Result:
+def judge_mutant(change: str, expected_failure: str, manifest: Mapping[str, Any] | None, output: str) -> Result:
     """Classify the run of a mutant.
 
-    It is caught only if a test failed with a message that matches ``because``. A harness error never counts.
+    It is caught only if a test failed with a message that matches ``expected_failure``. A harness error never counts.
     """
     if manifest is None or not manifest["scenarios"]:
         return _judge_early_exit(change, output)
@@ -123,7 +125,7 @@ def judge_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, 
     ran = tuple(dict.fromkeys(ids))
 
     for record, problem in failures:
-        if re.search(because, _format_headline(problem)):
+        if re.search(expected_failure, _format_headline(problem)):
             return _build_result(change, CAUGHT, record, problem, ran)
     if failures:
         record, problem = failures[0]

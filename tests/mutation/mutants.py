@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from tests.mutation import mutants_brokers, mutants_haproxy, mutants_keepalived, mutants_line_4
+from tests.mutation import mutants_brokers, mutants_haproxy, mutants_keepalived, mutants_series_4
 from tests.mutation.mutant import Mutant
 
 MUTANTS: tuple[Mutant, ...] = (
     *mutants_brokers.ALL,
     *mutants_haproxy.ALL,
     *mutants_keepalived.ALL,
-    *mutants_line_4.ALL,
+    *mutants_series_4.ALL,
 )
 BY_ID = {mutant.id: mutant for mutant in MUTANTS}
 

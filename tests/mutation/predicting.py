@@ -33,7 +33,7 @@ class PredictedFailure(NamedTuple):
 @functools.cache
 def predict_case(change: Mutant | Harmless) -> tuple[PredictedFailure, ...]:
     with tempfile.TemporaryDirectory() as scratch:
-        words = [f"--config={change.write(Path(scratch) / 'config')}", f"--version={change.line}"]
+        words = [f"--config={change.write(Path(scratch) / 'config')}", f"--version={change.series}"]
         request = fix_request.read_request(fix_request.build_parser().parse_args(words))
         rules = select_predicting_rules(AgreementTerms(), budget_scale=1)
         matches = predict(rules, request.files, request.settings.series)

@@ -139,24 +139,24 @@ def _with_two_vips(file: str, priority: int, own: str, other: str) -> tuple[Edit
 PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     Harmless(
         id="other-port",
-        what="AMQP at the VIP on 5670, because a broker on the same host uses 5672",
+        description="AMQP at the VIP on 5670, because a broker on the same host uses 5672",
         edits=OTHER_PORTS,
         scenarios=("G6", "G5"),
     ),
     MutantOfStack(
         id="other-port-killall",
-        bad="AMQP at the VIP on 5670, and `killall -0 haproxy` as keepalived's check",
-        bites="HAFREEZE",
+        description="AMQP at the VIP on 5670, and `killall -0 haproxy` as keepalived's check",
+        exposed_by="HAFREEZE",
         edits=tuple(
             Replaced(file, SCRIPT, '    script "/usr/bin/killall -0 haproxy"\n') for file in (LB1_CONF, LB2_CONF)
         ),
         scenarios=("G7",),
-        because=NOT_TAKEN,
-        around=OTHER_PORTS,
+        expected_failure=NOT_TAKEN,
+        base_edits=OTHER_PORTS,
     ),
     Harmless(
         id="one-active",
-        what="one active broker, two that are `backup`",
+        description="one active broker, two that are `backup`",
         edits=tuple(
             Replaced(CFG, f":5672 check\n{after}", f":5672 check backup\n{after}")
             for after in ("    server rmq3", "\n")
@@ -165,7 +165,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         id="one-keepalived-conf",
-        what="one `keepalived.conf` for both balancers, with `@lb1` and `@lb2` lines",
+        description="one `keepalived.conf` for both balancers, with `@lb1` and `@lb2` lines",
         edits=(
             Shared("lb1", VRRP),
             Removed(LB2_CONF),
@@ -178,7 +178,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         id="management-only",
-        what="only the management API is behind the VIP: clients know all brokers",
+        description="only the management API is behind the VIP: clients know all brokers",
         edits=(
             Replaced(CFG, AMQP_SECTIONS, "# AMQP is not here: clients have a list of the brokers.\n"),
             Replaced(CFG, MANAGEMENT, "    mode http\n    option forwardfor\n    bind 198.18.40.46:15672\n"),
@@ -188,7 +188,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         id="tls-at-haproxy",
-        what="TLS terminates at HAProxy; clients have only port 5671",
+        description="TLS terminates at HAProxy; clients have only port 5671",
         edits=(
             Certificate("tls/rabbitmq.pem"),
             Replaced(CFG, AMQP, f"    bind *:5671 {TLS}\n"),
@@ -198,30 +198,30 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Mutant(
         id="quorum-loaded-alone",
-        bad="a quorum queue in `load_definitions`: the first broker declares it alone",
-        bites="BOOT",
+        description="a quorum queue in `load_definitions`: the first broker declares it alone",
+        exposed_by="BOOT",
         edits=(QUORUM_QUEUE,),
         scenarios=("G3",),
-        because=r"each_queue_has_its_replicas.*queue events in vhost orders",
+        expected_failure=r"each_queue_has_its_replicas.*queue events in vhost orders",
     ),
     Harmless(
         id="quorum-loaded-late",
-        what="a quorum queue in `load_definitions`, with `cluster_formation.target_cluster_size_hint = 3`",
+        description="a quorum queue in `load_definitions`, with `cluster_formation.target_cluster_size_hint = 3`",
         edits=(QUORUM_QUEUE, Replaced(CONF, HEARTBEAT, f"{HEARTBEAT}cluster_formation.target_cluster_size_hint = 3\n")),
         scenarios=("G10", "G3"),
     ),
     MutantOfStack(
         id="nopreempt-weight",
-        bad="a weight larger than the gap between the priorities, with `nopreempt`",
-        bites="HAFREEZE",
+        description="a weight larger than the gap between the priorities, with `nopreempt`",
+        exposed_by="HAFREEZE",
         edits=tuple(Replaced(file, FALL, f"{FALL}    weight 2\n") for file in (LB1_CONF, LB2_CONF)),
         scenarios=("G7",),
-        because=NOT_TAKEN,
-        around=(Replaced(LB1_CONF, "priority 150", "priority 101"),),
+        expected_failure=NOT_TAKEN,
+        base_edits=(Replaced(LB1_CONF, "priority 150", "priority 101"),),
     ),
     Harmless(
         id="two-vips",
-        what="two VIPs without a sync group, braces on lines of their own",
+        description="two VIPs without a sync group, braces on lines of their own",
         edits=(
             *_with_two_vips(LB1_CONF, 150, LB1_ADDRESS, LB2_ADDRESS),
             *_with_two_vips(LB2_CONF, 100, LB2_ADDRESS, LB1_ADDRESS),
@@ -230,7 +230,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         id="time-outs-overridden",
-        what="short time-outs in `defaults`, 3 h where AMQP is",
+        description="short time-outs in `defaults`, 3 h where AMQP is",
         edits=(
             Replaced(CONF, HEARTBEAT, "heartbeat = 30\n"),
             Replaced(CFG, "timeout client 3m", "timeout client 50000"),
@@ -242,25 +242,25 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     MutantOfStack(
         id="advanced-heartbeat",
-        bad="`heartbeat` 0 in `advanced.config`, overriding the good value in `rabbitmq.conf`",
-        bites="LBCUT, FREEZE",
+        description="`heartbeat` 0 in `advanced.config`, overriding the good value in `rabbitmq.conf`",
+        exposed_by="LBCUT, FREEZE",
         edits=(_in_advanced("{heartbeat, 0}"),),
         scenarios=("G2",),
-        because=BY_ID["R08"].because,
-        around=(ONE_SETTING_PER_LINE, *LONG_IDLE),
+        expected_failure=BY_ID["R08"].expected_failure,
+        base_edits=(ONE_SETTING_PER_LINE, *LONG_IDLE),
     ),
     MutantOfStack(
         id="advanced-partitions",
-        bad="`cluster_partition_handling` ignore in `advanced.config`",
-        bites="PART + heal",
+        description="`cluster_partition_handling` ignore in `advanced.config`",
+        exposed_by="PART + heal",
         edits=(_in_advanced("{cluster_partition_handling, ignore}"),),
         scenarios=("P2", "P3"),
-        because=BY_ID["R01"].because,
-        around=(ONE_SETTING_PER_LINE,),
+        expected_failure=BY_ID["R01"].expected_failure,
+        base_edits=(ONE_SETTING_PER_LINE,),
     ),
     Harmless(
         id="windows-definitions",
-        what="definitions saved on Windows, with BOM, CRLF and umlauts",
+        description="definitions saved on Windows, with BOM, CRLF and umlauts",
         edits=(
             UMLAUTS,
             Replaced(DEFINITIONS, POLICIES, QUEUE.format("ha.aufträge", "") + POLICIES),
@@ -270,20 +270,20 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Harmless(
         id="windows-definitions-4.3",
-        what="the same on a release series that strips the BOM",
+        description="the same on a release series that strips the BOM",
         edits=(UMLAUTS, SavedOnWindows(DEFINITIONS)),
         scenarios=("G3",),
-        line="4.3",
+        series="4.3",
     ),
     Harmless(
         id="default-ticks",
-        what="no `advanced.config`, so a silent cut is noticed after a minute",
+        description="no `advanced.config`, so a silent cut is noticed after a minute",
         edits=(Removed(ADVANCED),),
         scenarios=("P2", "P3"),
     ),
     Harmless(
         id="slow-adverts",
-        what="`advert_int 2`, and a `maxconn` beyond the open files with `no strict-limits`",
+        description="`advert_int 2`, and a `maxconn` beyond the open files with `no strict-limits`",
         edits=(
             *(Replaced(file, "advert_int 1", "advert_int 2") for file in (LB1_CONF, LB2_CONF)),
             Replaced(CFG, "    maxconn 8000\n", "    maxconn 600000\n    no strict-limits\n"),
@@ -292,19 +292,19 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     MutantOfStack(
         id="master-and-nopreempt",
-        bad="a weight on a `state MASTER` whose partner has `nopreempt`",
-        bites="HAKILL",
+        description="a weight on a `state MASTER` whose partner has `nopreempt`",
+        exposed_by="HAKILL",
         edits=tuple(Replaced(file, FALL, f"{FALL}    weight -20\n") for file in (LB1_CONF, LB2_CONF)),
         scenarios=("V4",),
-        because=NOT_TAKEN,
-        around=(
+        expected_failure=NOT_TAKEN,
+        base_edits=(
             Replaced(LB1_CONF, "    state BACKUP\n", "    state MASTER\n"),
             Replaced(LB1_CONF, "    nopreempt\n", ""),
         ),
     ),
     Harmless(
         id="chained",
-        what=(
+        description=(
             "TLS from a `crt-list` whose certificate was left out, forwarded through a socket; an `include` "
             "after `@lb1`"
         ),
@@ -318,31 +318,31 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
     ),
     Mutant(
         id="loopback-broker",
-        bad="one broker listens only on the loopback address",
-        bites="BOOT",
+        description="one broker listens only on the loopback address",
+        exposed_by="BOOT",
         edits=(OwnCopy("rmq2", CONF), Replaced(f"rmq2/{CONF}", "default = 5672", "default = 127.0.0.1:5672")),
         scenarios=("G3",),
-        because=r"broker rmq2 is running but unreachable",
+        expected_failure=r"broker rmq2 is running but unreachable",
     ),
     Mutant(
         id="few-connections",
-        bad="`maxconn 14` for AMQP: consumers cannot connect, but nothing is lost",
-        bites="KILL",
+        description="`maxconn 14` for AMQP: consumers cannot connect, but nothing is lost",
+        exposed_by="KILL",
         edits=(Replaced(CFG, AMQP, f"{AMQP}    maxconn 14\n"),),
         scenarios=("G5",),
-        because=r"survivors_accept_clients",
+        expected_failure=r"survivors_accept_clients",
     ),
     Mutant(
         id="vip-of-one",
-        bad="the second balancer has a different address from the VIP",
-        bites="HAKILL",
+        description="the second balancer has a different address from the VIP",
+        exposed_by="HAKILL",
         edits=(Replaced(LB2_CONF, "198.18.40.46", "198.18.40.45"),),
         scenarios=("V4",),
-        because=f"{NOT_TAKEN}|no balancer holds",
+        expected_failure=f"{NOT_TAKEN}|no balancer holds",
     ),
     Harmless(
         id="erlang-terms",
-        what="a `rabbitmq.config` in Erlang terms",
+        description="a `rabbitmq.config` in Erlang terms",
         edits=(Removed(CONF), Removed(ADVANCED), Added(CLASSIC, TERMS)),
         scenarios=("G10", "G2", "P2"),
     ),

@@ -4,7 +4,7 @@ Each case gets its own stack, and the gate runs in a subprocess, as it would for
 results.json at once, so an interrupted benchmark loses nothing, and several can run side by side. The tables in
 README.md are generated from that file.
 
-The control of a release series (its unchanged reference) runs first, unless it has a current, passing result. If a
+The control of a release series (its unchanged reference) runs first, unless its stored result is a pass. If a
 control does not pass, the benchmark stops. A shape is not an edit of the reference, so it needs no control.
 """
 
@@ -26,11 +26,11 @@ from functools import partial
 from pathlib import Path
 
 from tests.mutation import fixing, judging, table
-from tests.mutation.expiry import fingerprint, is_current
 from tests.mutation.harmless import CONTROLS, HARMLESS
 from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS
+from tests.mutation.provenance import find_commit, is_measured, measure
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.scenarios import build_selection, index_tests
 from tests.mutation.shape_runs import run_shape
@@ -71,11 +71,7 @@ def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None
             result = fixing.try_fix(change, result, folder, reports, budget_scale)
         if evidence is not None:
             shutil.copytree(scratch, evidence / change.id, dirs_exist_ok=True)
-    return replace(
-        result,
-        seconds=round(time.monotonic() - began, 1),
-        asked_of=fingerprint(change),
-    )
+    return replace(result, seconds=round(time.monotonic() - began, 1))
 
 
 def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
@@ -83,7 +79,7 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
     command = [
         sys.executable, "-m", "pytest", "suites/", "--rmq-topology=3node", f"--rmq-config={folder}",
         f"--rmq-reports={reports}", "-q", "--tb=line", "-p", "no:cacheprovider",
-        f"--rmq-version={change.line}", "--rmq-profile=gate", *options,
+        f"--rmq-version={change.series}", "--rmq-profile=gate", *options,
     ]  # fmt: skip
     try:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("RMQ_")}
@@ -96,7 +92,7 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
     manifest = judging.load_manifest(reports, without=f"{folder}/")
     output = output.replace(f"{folder}/", "").replace(f"{folder.parent}/", "")
     if isinstance(change, Mutant):
-        result = judging.judge_mutant(change.id, change.because, manifest, output)
+        result = judging.judge_mutant(change.id, change.expected_failure, manifest, output)
     else:
         result = judging.judge_harmless(change.id, manifest, output, change.scenarios)
     return judging.with_preflight(result, manifest)
@@ -110,8 +106,10 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--harmless", action="store_true", help="without ids, run the harmless changes")
     parser.add_argument("--public", action="store_true", help="without ids, run the public stacks")
     parser.add_argument("--shapes", action="store_true", help="without ids, run the whole gate on each shape")
+    parser.add_argument("--all", action="store_true", help="without ids, run the cases of every group")
     parser.add_argument("--whole", action="store_true", help="run the whole gate, not only each case's scenarios")
-    parser.add_argument("--missing", action="store_true", help="skip the cases that have a current result")
+    parser.add_argument("--missing", action="store_true", help="skip the cases that have a result for their files")
+    parser.add_argument("--since", metavar="COMMIT", help="as --missing, but only results from COMMIT onwards count")
     parser.add_argument("--budget-scale", default="1", help="as --rmq-budget-scale, for a busy machine")
     parser.add_argument("--evidence", type=Path, metavar="DIR", help="keep each case's files and reports there")
     parser.add_argument("--together", action="store_true", help="run compatible harmless changes on one stack")
@@ -123,12 +121,16 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     unknown = [name for name in options.ids if name not in known]
     if unknown:
         parser.error(f"no change is called {', '.join(unknown)}; there are {', '.join(known)}")
+    if options.since is not None and not find_commit(options.since):
+        parser.error(f"--since: got {options.since}; expected a commit of this repository. Choose one from git log")
     return options
 
 
 def select_cases(options: argparse.Namespace) -> list[Change]:
     if options.ids:
         return [CASES[name] for name in options.ids if name in CASES]
+    if options.all:
+        return list(CASES.values())
     cases: list[Change] = []
     if options.harmless:
         cases += HARMLESS
@@ -142,13 +144,13 @@ def select_cases(options: argparse.Namespace) -> list[Change]:
 def select_shapes(options: argparse.Namespace) -> list[Shape]:
     if options.ids:
         return [SHAPES_BY_ID[name] for name in options.ids if name in SHAPES_BY_ID]
-    return list(SHAPES) if options.shapes else []
+    return list(SHAPES) if options.shapes or options.all else []
 
 
 def run_shapes(shapes: Sequence[Shape], results: dict[str, Result], options: argparse.Namespace) -> None:
     """Run the shapes, adding to ``results`` and saving them."""
     for shape in shapes:
-        result = run_shape(shape, budget_scale=options.budget_scale, evidence=options.evidence)
+        result = measure(shape, partial(run_shape, budget_scale=options.budget_scale, evidence=options.evidence))
         results[shape.id] = result
         save_result(shape.id, result)
         report(f"bench: {shape.id:<22} {result.outcome:<24} {result.seconds:>6.1f} s  {result.line[:160]}")
@@ -159,7 +161,7 @@ def run_cases(cases: Sequence[Change], results: dict[str, Result], options: argp
     run_alone = partial(run, whole=options.whole, budget_scale=options.budget_scale, evidence=options.evidence)
     run_case = share_stack(cases, run_alone) if options.together else run_alone
     for change in cases:
-        result = run_case(change)
+        result = measure(change, run_case)
         results[change.id] = result
         save_result(change.id, result)
         report(f"bench: {change.id:<22} {result.outcome:<24} {result.seconds:>6.1f} s  {result.line[:160]}")
@@ -175,19 +177,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
     cases = select_cases(options)
     shapes = select_shapes(options)
     results = read_results()
-    if options.missing:
-        cases = [change for change in cases if not is_current(change, results.get(change.id))]
-        shapes = [shape for shape in shapes if not is_current(shape, results.get(shape.id))]
+    if options.missing or options.since:
+        cases = [change for change in cases if not is_measured(change, results.get(change.id), options.since)]
+        shapes = [shape for shape in shapes if not is_measured(shape, results.get(shape.id), options.since)]
     if options.list:
         for change in cases:
-            report(f"{change.id:<22} {' '.join(change.scenarios):<24} {_describe(change)}")
+            report(f"{change.id:<22} {' '.join(change.scenarios):<24} {change.description}")
         for shape in shapes:
-            report(f"{shape.id:<22} {'the whole gate':<24} {shape.what}")
+            report(f"{shape.id:<22} {'the whole gate':<24} {shape.description}")
         return 0
 
     controls_passed = True
     if not options.table:
-        cases = with_control(cases, results)
+        cases = with_control(cases, results, options.since)
         controls_passed = run_cases(cases, results, options)
         if controls_passed:
             run_shapes(shapes, results, options)
@@ -205,27 +207,30 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return 1 if unexpected or len(finished) < len(selected) else 0
 
 
-def with_control(cases: Sequence[Change], results: Mapping[str, Result]) -> list[Change]:
-    """Return the cases with the controls first, adding each relevant control that has no current, passing result."""
-    chosen_lines = {change.line for change in cases}
+def with_control(cases: Sequence[Change], results: Mapping[str, Result], since: str | None = None) -> list[Change]:
+    """Return the cases with the controls first, adding each relevant control that has yet to pass."""
+    chosen_series = {change.series for change in cases}
     controls = []
-    for line, control in CONTROLS.items():
-        if line not in chosen_lines:
+    for series, control in CONTROLS.items():
+        if series not in chosen_series:
             continue
-        if control in cases or not _has_passed(control, results.get(control.id)):
+        if control in cases or not _has_passed(control, results.get(control.id), since):
             controls.append(control)
     others = [change for change in cases if change not in controls]
     return [*controls, *others]
 
 
-def _has_passed(control: Harmless, stored: Result | None) -> bool:
-    return stored is not None and stored.outcome == judging.PASSED_GATE and is_current(control, stored)
+def _has_passed(control: Harmless, stored: Result | None, since: str | None) -> bool:
+    if stored is None or stored.outcome != judging.PASSED_GATE:
+        return False
+    has_run_every_scenario = set(control.scenarios) <= set(stored.ran)  # a new mutant can add one
+    return has_run_every_scenario and is_measured(control, stored, since)
 
 
 def _is_expected(change: Change | Shape, result: Result) -> bool:
-    """Return whether the outcome is acceptable. A mutant may be missed only if its ``missed`` explains why."""
+    """Return whether the outcome is acceptable. A mutant may be missed only if its ``miss_reason`` explains why."""
     if result.outcome == judging.MISSED:
-        return isinstance(change, Mutant) and bool(change.missed)
+        return isinstance(change, Mutant) and bool(change.miss_reason)
     return result.outcome in judging.EXPECTED_OUTCOMES and result.fix not in (fixing.WORSE, fixing.NEEDLESS_PATCH)
 
 
@@ -260,10 +265,6 @@ def _lock_files() -> Iterator[None]:
     with PAGE.open("rb") as page:
         fcntl.flock(page, fcntl.LOCK_EX)
         yield
-
-
-def _describe(change: Change) -> str:
-    return change.bad if isinstance(change, Mutant) else change.what
 
 
 if __name__ == "__main__":

@@ -15,7 +15,6 @@ from typing import IO
 
 from tests.live import imitation
 from tests.mutation import judging
-from tests.mutation.expiry import fingerprint
 from tests.mutation.judging import Result
 from tests.mutation.shapes import Shape
 
@@ -39,21 +38,20 @@ def run_shape(shape: Shape, *, budget_scale: str, evidence: Path | None = None) 
 
 
 def _run_in(folder: Path, shape: Shape, budget_scale: str) -> Result:
-    asked_of = fingerprint(shape)
     shape.write(folder / shape.id)
     command = [sys.executable, "-m", "pytest_rmqha.cli", "verify", shape.id, f"--budget-scale={budget_scale}"]
     log = folder / "output.txt"
     with log.open("w", encoding="utf-8") as output:
         if shape.is_compose:  # it names official images, and the benchmark must not need a registry
-            _execute([sys.executable, imitation.__file__, "nginx", shape.line], folder, output)
-            command += [f"--image={imitation.management(shape.line)}", f"--balancer-image={imitation.plain('nginx')}"]
+            _execute([sys.executable, imitation.__file__, "nginx", shape.series], folder, output)
+            command += [f"--image={imitation.management(shape.series)}", f"--balancer-image={imitation.plain('nginx')}"]
         began = time.monotonic()
         _execute(command, folder, output)
     seconds = round(time.monotonic() - began, 1)
 
     manifest = judging.load_manifest(folder / "reports", without=f"{folder}/")
     text = log.read_text(encoding="utf-8").replace(f"{folder}/", "")
-    return replace(judging.judge_shape(shape.id, manifest, text), seconds=seconds, asked_of=asked_of)
+    return replace(judging.judge_shape(shape.id, manifest, text), seconds=seconds)
 
 
 def _execute(command: Sequence[str], folder: Path, output: IO[str]) -> None:

@@ -56,8 +56,8 @@ class Shape:
     """A stack. A host that is among both ``brokers`` and ``balancers`` runs both."""
 
     id: str
-    what: str
-    line: str = "4.3"
+    description: str
+    series: str = "4.3"
     brokers: tuple[str, ...] = THREE_BROKERS
     balancers: tuple[str, ...] = ()
     haproxy: Haproxy | None = None
@@ -77,7 +77,7 @@ class Shape:
 
     @property
     def is_mirrored(self) -> bool:
-        return self.line == "3.10"
+        return self.series == "3.10"
 
     def qualify(self, host: str) -> str:
         return f"{host}.{self.domain}" if self.domain else host
@@ -95,14 +95,14 @@ PROXY_PROTOCOL = "proxy_protocol = true"
 SHAPES = (
     Shape(
         id="three-controllers",
-        what="three hosts that each run a broker, HAProxy and keepalived, whose check needs 20 s to rise",
+        description="three hosts that each run a broker, HAProxy and keepalived, whose check needs 20 s to rise",
         balancers=THREE_BROKERS,
         haproxy=Haproxy(bind="0.0.0.0:5673"),
         keepalived=Keepalived(vips=(Vip("amqp", AMQP_VIP, (1, 2, 3)),), interval=2, rise=10),
     ),
     Shape(
         id="active-backup",
-        what="two `backup` servers, with a stick table against failing back; a second VIP for management",
+        description="two `backup` servers, with a stick table against failing back; a second VIP for management",
         balancers=("gate1", "gate2"),
         haproxy=Haproxy(
             bind=f"{AMQP_VIP}:5672",
@@ -117,7 +117,7 @@ SHAPES = (
     ),
     Shape(
         id="split-files-by-source",
-        what="`balance source` in `conf.d`; TLS at HAProxy; management servers without checks",
+        description="`balance source` in `conf.d`; TLS at HAProxy; management servers without checks",
         balancers=("gate1", "gate2"),
         haproxy=Haproxy(
             bind="0.0.0.0:5671 ssl crt /etc/haproxy/tls/depot.pem",
@@ -134,7 +134,7 @@ SHAPES = (
     ),
     Shape(
         id="local-proxies",
-        what="HAProxy on the loopback address of two application hosts; `leastconn` with weights; the PROXY protocol",
+        description="HAProxy on the loopback address of two application hosts; `leastconn` with weights; the PROXY protocol",
         balancers=("app1", "app2"),
         haproxy=Haproxy(
             bind="127.0.0.1:5672",
@@ -146,14 +146,14 @@ SHAPES = (
     # nginx has no active checks. It needs a series on which a broker in the minority closes its ports.
     Shape(
         id="nginx-compose",
-        what="a Compose project with two nginx proxies, no VIP, and mirrored queues",
-        line="3.10",
+        description="a Compose project with two nginx proxies, no VIP, and mirrored queues",
+        series="3.10",
         balancers=("gate1", "gate2"),
         is_compose=True,
     ),
     Shape(
         id="five-listed",
-        what="a list of five brokers, with queues on three; TLS at the brokers, and long node names",
+        description="a list of five brokers, with queues on three; TLS at the brokers, and long node names",
         brokers=(*THREE_BROKERS, "hare4", "hare5"),
         domain="depot.test",
         broker_settings=(
@@ -176,7 +176,7 @@ def build_files(shape: Shape) -> dict[str, str]:
 
 
 def _build_server_files(shape: Shape) -> dict[str, str]:
-    files = {"rmqha.yaml": f'version: "{shape.line}"\n'}
+    files = {"rmqha.yaml": f'version: "{shape.series}"\n'}
     if shape.keepalived and len(shape.keepalived.vips) > 1:
         files["rmqha.yaml"] += f"vip: {AMQP_VIP}\n"
 
@@ -209,7 +209,7 @@ def _build_compose_project(shape: Shape) -> dict[str, str]:
     services: dict[str, dict[str, Any]] = {}
     for host in shape.brokers:
         services[host] = {
-            "image": f"rabbitmq:{shape.line}-management",
+            "image": f"rabbitmq:{shape.series}-management",
             "environment": {"RABBITMQ_ERLANG_COOKIE": "example-only-5b1e"},
             "volumes": [f"{host}:/var/lib/rabbitmq", *mounts],
         }

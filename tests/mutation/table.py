@@ -8,12 +8,12 @@ from pathlib import Path
 
 from pytest_rmqha.base.location import Location
 from tests.mutation import blame, judging
-from tests.mutation.expiry import is_current
 from tests.mutation.harmless import HARMLESS
 from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS, NOT_FILES
 from tests.mutation.predicting import list_confirmed, predict_case
+from tests.mutation.provenance import Case, is_measured
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.shapes import SHAPES
 
@@ -21,7 +21,6 @@ Change = Mutant | Harmless
 BEGIN = "<!-- bench: begin -->"
 END = "<!-- bench: end -->"
 NOT_RUN = "not run"
-EXPIRED = "†"
 GROUPS: Mapping[str, Sequence[Change]] = {
     "Mutants": MUTANTS,
     "Harmless changes": HARMLESS,
@@ -51,22 +50,18 @@ def write(page: Path, results: Mapping[str, Result]) -> None:
     _, end, after = rest.partition(END)
     if not begin or not end:
         raise ValueError(f"{page} needs the markers {BEGIN} and {END} around its results")
-    parts = [_format_summary(results), _format_table(results), _format_shapes(results), _format_gaps()]
+    parts = [
+        _format_summary(results),
+        _format_commits(results),
+        _format_table(results),
+        _format_shapes(results),
+        _format_gaps(),
+    ]
     body = "\n\n".join("\n".join(lines) for lines in parts)
     page.write_text(f"{before}{BEGIN}\n{body}\n{END}{after}", encoding="utf-8")
 
 
 def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
-    stored: list[Change] = []
-    for changes in GROUPS.values():
-        stored += [change for change in changes if change.id in results]
-    expired = [change for change in stored if not is_current(change, results[change.id])]
-    if expired:
-        yield (
-            f"**Expired results ({EXPIRED}): {len(expired)} of {len(stored)}.** They were measured before the latest "
-            "change to the scenarios or the configurations, and have not been confirmed since.\n"
-        )
-
     for title, changes in GROUPS.items():
         yield _summarise_group(title, changes, results)
 
@@ -83,6 +78,23 @@ def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
         if any(not prediction.is_race for prediction in list_confirmed(mutant, results[mutant.id])):
             predicted.append(mutant)
     yield f"- The plan names the right line and the promise that fails for {len(predicted)} of the mutants."
+
+
+def _format_commits(results: Mapping[str, Result]) -> Iterator[str]:
+    cases: list[Case] = [*MUTANTS, *HARMLESS, *PUBLIC_STACKS, *SHAPES]
+    stored = [case for case in cases if case.id in results]
+    commits = Counter(_name_commit(results[case.id]) for case in stored)
+    yield "The number of results from each [commit](#before-figures-are-published):\n"
+    yield from (f"- {commit}: {count}" for commit, count in commits.most_common())
+
+    changed = [case.id for case in stored if not is_measured(case, results[case.id])]
+    if changed:
+        yield f"\nThe files of these cases have changed since they were measured: {', '.join(changed)}."
+
+
+def _name_commit(result: Result) -> str:
+    name = f"`{result.commit}`" if result.commit else "unknown"
+    return f"{name} ({result.commit_note})" if result.commit_note else name
 
 
 def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str, Result]) -> str:
@@ -120,8 +132,7 @@ def _format_table(results: Mapping[str, Result]) -> Iterator[str]:
     for title, changes in GROUPS.items():
         yield f"| **{title}** | | | | | | | | |"
         for change in changes:
-            description = change.bad if isinstance(change, Mutant) else change.what
-            cells = [change.id, change.line, description.replace("|", "\\|")]
+            cells = [change.id, change.series, change.description.replace("|", "\\|")]
             cells += _format_result_cells(change, results.get(change.id))
             yield f"| {' | '.join(cells)} |"
 
@@ -131,8 +142,6 @@ def _format_result_cells(change: Change, result: Result | None) -> list[str]:
         return ["", "", NOT_RUN, "", "", ""]
     preflight = "reported" if result.preflight else ""
     outcome = OUTCOMES[result.outcome]
-    if not is_current(change, result):
-        outcome += f" {EXPIRED}"
     return [preflight, _format_predictions(change), outcome, result.id, _classify_suspect(change, result), result.fix]
 
 
@@ -156,11 +165,9 @@ def _format_shapes(results: Mapping[str, Result]) -> Iterator[str]:
     yield "| shape | RabbitMQ | stack | verdict | time | failed | undecided |"
     yield "|---|---|---|---|---|---|---|"
     for shape in SHAPES:
-        cells = [shape.id, shape.line, shape.what]
+        cells = [shape.id, shape.series, shape.description]
         if result := results.get(shape.id):
             verdict = result.verdict or result.outcome
-            if not is_current(shape, result):
-                verdict += f" {EXPIRED}"
             cells += [verdict, f"{result.seconds:.0f} s", ", ".join(result.failed), ", ".join(result.undecided)]
         else:
             cells += [NOT_RUN, "", "", ""]
@@ -169,6 +176,6 @@ def _format_shapes(results: Mapping[str, Result]) -> Iterator[str]:
 
 def _format_gaps() -> Iterator[str]:
     yield "The gate can miss these mutants:\n"
-    yield from (f"- {mutant.id}: {mutant.missed}." for mutant in MUTANTS if mutant.missed)
+    yield from (f"- {mutant.id}: {mutant.miss_reason}." for mutant in MUTANTS if mutant.miss_reason)
     yield "\nThese mistakes have no mutant:\n"
     yield from (f"- {reason}." for reason in NOT_FILES.values())

@@ -9,7 +9,6 @@ from functools import cache
 from pathlib import Path
 
 from tests.mutation.edits import Edit, EditFailed
-from tests.mutation.expiry import fingerprint
 from tests.mutation.harmless import HARMLESS
 from tests.mutation.judging import PASSED_GATE, Result
 from tests.mutation.mutant import Harmless, Mutant
@@ -32,7 +31,7 @@ def share_stack(cases: Sequence[Mutant | Harmless], run_alone: Run) -> Run:
         if change not in group or len(group) == 1 or run_group().outcome != PASSED_GATE:
             return run_alone(change)
         note = f"one of {len(group)} changes on one stack"
-        return replace(run_group(), change=change.id, line=note, asked_of=fingerprint(change))
+        return replace(run_group(), change=change.id, line=note)
 
     return run
 
@@ -44,7 +43,11 @@ def _combine(group: Sequence[Harmless]) -> Harmless:
         edits += change.edits
         scenarios += change.scenarios
     return Harmless(
-        id="together", what="", edits=tuple(edits), scenarios=tuple(dict.fromkeys(scenarios)), line=group[0].line
+        id="together",
+        description="",
+        edits=tuple(edits),
+        scenarios=tuple(dict.fromkeys(scenarios)),
+        series=group[0].series,
     )
 
 
@@ -54,4 +57,4 @@ def _is_compatible(candidate: Harmless, group: Sequence[Harmless]) -> bool:
             _combine([*group, candidate]).write(Path(scratch) / "config")
         except EditFailed:
             return False
-    return all(other.line == candidate.line for other in group)
+    return all(other.series == candidate.series for other in group)

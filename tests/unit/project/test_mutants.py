@@ -29,7 +29,7 @@ from tests.mutation.mutant import REFERENCE, Harmless, Mutant, write_reference
 from tests.mutation.mutants import MUTANTS, NOT_FILES
 from tests.mutation.scenarios import build_selection, index_tests
 
-CHANGES: tuple[Mutant | Harmless, ...] = (*MUTANTS, *(change for change in HARMLESS if not change.untouched))
+CHANGES: tuple[Mutant | Harmless, ...] = (*MUTANTS, *(change for change in HARMLESS if not change.is_control))
 AT_LEAST = 22
 
 
@@ -64,7 +64,7 @@ def find_original_lines(
 def test_a_change_differs_from_the_reference_in_its_own_lines_only(change: Mutant | Harmless, tmp_path: Path) -> None:
     folder, all_edits = change.write(tmp_path / "mutant"), (*getattr(change, "around", ()), *change.edits)
 
-    reference, mutant = contents(write_reference(change.line, tmp_path / "reference")), contents(folder)
+    reference, mutant = contents(write_reference(change.series, tmp_path / "reference")), contents(folder)
     differing = {name for name in reference.keys() | mutant.keys() if reference.get(name) != mutant.get(name)}
     assert differing == {edit.file for edit in all_edits}
     for name in differing:
@@ -107,8 +107,8 @@ def test_every_scenario_expected_to_catch_a_mutant_has_a_test(change: Mutant | H
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.id)
 def test_mutant_states_the_failure_that_it_must_cause(mutant: Mutant) -> None:
-    re.compile(mutant.because)
-    assert mutant.because and mutant.bad and mutant.bites
+    re.compile(mutant.expected_failure)
+    assert mutant.expected_failure and mutant.description and mutant.exposed_by
 
 
 @pytest.mark.parametrize(

@@ -1,20 +1,15 @@
-"""Which configuration line a failure blames first, and when a stored result expires."""
+"""Which configuration line a failure blames first."""
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from pytest_rmqha.base.location import Location
-from tests.mutation import judging
 from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, classify_first_suspect
-from tests.mutation.expiry import fingerprint, is_current
-from tests.mutation.judging import Result
 from tests.mutation.mutant import LINES, REFERENCE
 from tests.mutation.mutants import BY_ID
-from tests.mutation.scenarios import collect_sources
 from tests.support.inputs.read_folders import locate_suspects
 
 
@@ -59,55 +54,6 @@ def test_mutant_is_based_on_the_reference_of_its_series(tmp_path: Path) -> None:
 
     assert (folder / "definitions.json").read_bytes() == (LINES / "4.3" / "definitions.json").read_bytes()
     assert "classic_queue.default_version = 1" in (folder / "rabbitmq.conf").read_text()
-
-
-def test_result_expires_when_its_inputs_change() -> None:
-    mutant = BY_ID["R08"]
-    kept = Result("R08", judging.CAUGHT, asked_of=fingerprint(mutant))
-
-    assert is_current(mutant, kept)
-    assert not is_current(mutant, None)
-    assert not is_current(mutant, replace(kept, asked_of=""))
-    assert not is_current(replace(mutant, because="another"), kept)
-    assert not is_current(replace(mutant, scenarios=("G1",)), kept)
-    assert not is_current(replace(mutant, line="4.3"), kept)
-
-
-def test_experiments_of_a_test_count_as_its_inputs(tmp_path: Path) -> None:
-    (tmp_path / "plays").mkdir()
-    experiment = tmp_path / "plays" / "one.py"
-    experiment.write_text("def act(): ...\n")
-    (tmp_path / "test_x.py").write_text(
-        "from plays.one import act\n@pytest.mark.rmq_scenario('G1')\ndef test_a(observe):\n    observe(act)\n"
-        "@pytest.mark.rmq_scenario('G2')\ndef test_b():\n    pass\n"
-    )
-    before = [collect_sources([name], tmp_path) for name in ("G1", "G2")]
-
-    experiment.write_text("def act(): return 1\n")
-
-    assert collect_sources(["G1"], tmp_path) != before[0]
-    assert collect_sources(["G2"], tmp_path) == before[1]
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "expires"),
-    [("LONG = 5", "LONG = 6", True), ("return 1", "return 2", True), ("return 7", "return 8", False)],
-    ids=["what a play uses", "what a fixture uses", "another play of the same file"],
-)
-def test_result_expires_only_when_code_that_its_tests_use_changes(tmp_path, before, after, expires):
-    (tmp_path / "plays").mkdir()
-    (tmp_path / "plays" / "one.py").write_text("from plays.two import wait\ndef act(): wait()\n")
-    second_file = tmp_path / "plays" / "two.py"
-    second_file.write_text("LONG = 5\ndef wait(): return LONG\ndef look(): return 1\ndef other(): return 7\n")
-    (tmp_path / "test_x.py").write_text(
-        "from plays import two\nfrom plays.one import act\n@pytest.fixture\ndef whole(): return two.look()\n"
-        "@pytest.mark.rmq_scenario('G1')\ndef test_a(observe, whole):\n    observe(act)\n"
-    )
-    sources = collect_sources(["G1"], tmp_path)
-
-    second_file.write_text(second_file.read_text().replace(before, after))
-
-    assert (collect_sources(["G1"], tmp_path) != sources) is expires
 
 
 @pytest.mark.parametrize(

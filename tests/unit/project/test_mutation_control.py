@@ -5,6 +5,7 @@ from __future__ import annotations
 import filecmp
 import json
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,15 +13,15 @@ import pytest
 
 from tests.mutation import judging, run_mutants, table
 from tests.mutation.edits import EditFailed
-from tests.mutation.expiry import fingerprint
 from tests.mutation.harmless import CONTROL, CONTROLS, HARMLESS
 from tests.mutation.judging import Result
 from tests.mutation.mutant import REFERENCE, Harmless
 from tests.mutation.mutants import BY_ID, MUTANTS
+from tests.mutation.provenance import digest_files
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.run_mutants import with_control
 
-PASSED_CONTROL = Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, asked_of=fingerprint(CONTROL))
+PASSED_CONTROL = Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, files_digest=digest_files(CONTROL))
 RED = Result(CONTROL.id, judging.FALSE_ALARM, "G6", line="BROKEN connections_are_spread: …", ran=CONTROL.scenarios)
 K08, H05 = BY_ID["K08"], BY_ID["H05"]
 
@@ -41,7 +42,7 @@ def test_only_the_control_may_change_nothing(tmp_path: Path) -> None:
 
 def test_control_runs_every_scenario_of_the_mutants() -> None:
     assert set(CONTROL.scenarios) == {
-        name for mutant in (*MUTANTS, *PUBLIC_STACKS) if mutant.line == "3.10" for name in mutant.scenarios
+        name for mutant in (*MUTANTS, *PUBLIC_STACKS) if mutant.series == "3.10" for name in mutant.scenarios
     }
     assert HARMLESS[0] is CONTROL
 
@@ -55,10 +56,11 @@ def test_mutant_has_the_control_of_its_series() -> None:
     [
         (None, True),
         (RED, True),
-        (Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, asked_of="of-then"), True),
+        (replace(PASSED_CONTROL, files_digest="other"), True),
+        (replace(PASSED_CONTROL, ran=CONTROL.scenarios[1:]), True),
         (PASSED_CONTROL, False),
     ],
-    ids=["never-run", "was-red", "asked-something-else-then", "was-green"],
+    ids=["never-run", "failed", "other-files", "fewer-scenarios", "passed"],
 )
 def test_control_runs_first_until_a_pass_is_stored(kept: Result | None, runs_control: bool) -> None:
     results = {CONTROL.id: kept} if kept else {}
@@ -83,7 +85,7 @@ def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tupl
 
         def run(change: Any, **_: Any) -> Result:
             case_ids.append(change.id)
-            return gate_results.get(change.id) or Result(change.id, judging.CAUGHT, asked_of=fingerprint(change))
+            return gate_results.get(change.id) or Result(change.id, judging.CAUGHT)
 
         monkeypatch.setattr(run_mutants, "run", run)
         return run_mutants.main(arguments), case_ids
@@ -97,7 +99,7 @@ def test_bench_stops_if_the_control_fails(bench: Any, tmp_path: Path, capsys: py
     *_, last = capsys.readouterr().out.splitlines()
     assert last == "bench: the unchanged reference did not pass, so no other case was run"
     assert json.loads((tmp_path / "results.json").read_text())[CONTROL.id]["outcome"] == judging.FALSE_ALARM
-    assert f"| {CONTROL.what} |  |  | false alarm † | G6 |" in (tmp_path / "README.md").read_text()
+    assert f"| {CONTROL.description} |  |  | false alarm | G6 |" in (tmp_path / "README.md").read_text()
 
 
 def test_bench_continues_after_a_passing_control_and_stores_it(bench: Any) -> None:
@@ -115,8 +117,7 @@ def test_run_of_missing_results_starts_with_the_control(bench: Any) -> None:
 
 def test_public_stacks_run_on_request_after_their_control(bench: Any) -> None:
     passed_controls = {
-        control.id: Result(control.id, judging.PASSED_GATE, asked_of=fingerprint(control))
-        for control in CONTROLS.values()
+        control.id: Result(control.id, judging.PASSED_GATE, ran=control.scenarios) for control in CONTROLS.values()
     }
     names = [stack.id for stack in PUBLIC_STACKS]
 

@@ -14,7 +14,7 @@ MUTANT = BY_ID["K08"]
 
 @pytest.fixture
 def workspace(tmp_path):
-    return SimpleNamespace(folder=write_reference(MUTANT.line, tmp_path / "copy"), revision={})
+    return SimpleNamespace(folder=write_reference(MUTANT.series, tmp_path / "copy"), revision={})
 
 
 def test_restored_reference_is_not_run_again(workspace):

@@ -87,7 +87,7 @@ def test_table_has_a_row_per_mutant_and_keeps_the_surrounding_text(tmp_path: Pat
     assert text.startswith("before\n") and text.endswith(f"{table.END}\nafter\n") and "\nold\n" not in text
     assert all(f"| {mutant.id} |" in text for mutant in MUTANTS)
     assert "1 caught" in text and "Of the 1 that it did not report, the gate caught 1." in text
-    assert "Expired results (†): 1 of 1." in text and IDLE not in text
+    assert "have changed since they were measured: H05." in text and IDLE not in text
 
 
 def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> None:
@@ -122,8 +122,8 @@ def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> N
         stack.id: next(row for row in text.splitlines() if row.startswith(f"| {stack.id} |")) for stack in PUBLIC_STACKS
     }
     assert "First suspect: 1 right file, 1 right line." in text
-    assert rows["nopreempt-weight"].endswith("| reported | V4 | caught † | G7 | right line |  |")
-    assert "|  |  | passed † |" in rows["two-vips"]
+    assert rows["nopreempt-weight"].endswith("| reported | V4 | caught | G7 | right line |  |")
+    assert "|  |  | passed |" in rows["two-vips"]
     assert f"|  | {table.NOT_RUN} |" in rows["one-active"]
 
 

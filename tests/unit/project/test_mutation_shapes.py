@@ -79,7 +79,7 @@ def test_shape_is_planned_without_a_defect(shape, tmp_path):
 
     assert process.returncode == 0, process.stderr
     plan = json.loads(process.stdout)
-    assert plan["series"] == shape.line
+    assert plan["series"] == shape.series
     assert [host["address"] for host in plan["hosts"]] == list(shape.addresses.values())
     assert [finding for finding in plan["defects"] if finding["kind"] != "risk"] == []
     assert plan["findings"] + plan["obstacles"] + plan["ignored"] == []

@@ -37,7 +37,7 @@ def test_each_rule_lists_exactly_the_series_on_which_a_run_has_confirmed_it():
     confirmed = set()
     for case in CASES.values():
         if isinstance(case, Mutant) and RESULTS[case.id].outcome == judging.CAUGHT:
-            confirmed |= {(prediction.rule, case.line) for prediction in list_confirmed(case, RESULTS[case.id])}
+            confirmed |= {(prediction.rule, case.series) for prediction in list_confirmed(case, RESULTS[case.id])}
 
     for rule in PREDICTING_RULES:
         # Rules share one Prediction if they find the same state of the stack, such as a queue with one copy.

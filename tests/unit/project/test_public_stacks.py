@@ -44,12 +44,12 @@ def test_stack_ids_are_unique() -> None:
 @pytest.mark.parametrize("stack", PUBLIC_STACKS, ids=lambda stack: stack.id)
 def test_control_runs_every_scenario_of_the_public_stacks(stack: Mutant | Harmless) -> None:
     assert stack.scenarios
-    assert {*stack.scenarios} <= {*CONTROLS[stack.line].scenarios}
+    assert {*stack.scenarios} <= {*CONTROLS[stack.series].scenarios}
 
 
 @pytest.mark.parametrize("name", BY_ID)
 def test_preflight_reports_only_the_expected_findings(name: str, tmp_path: Path) -> None:
-    findings = format_findings(write_stack(name, tmp_path), line=BY_ID[name].line)
+    findings = format_findings(write_stack(name, tmp_path), line=BY_ID[name].series)
 
     if name in EXPECTED_FINDINGS:
         assert all(

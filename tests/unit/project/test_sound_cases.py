@@ -19,7 +19,7 @@ def list_defects(*words):
 
 
 def list_defects_of_case(case, folder):
-    return list_defects(f"--config={case.write(folder / 'config')}", f"--version={case.line}")
+    return list_defects(f"--config={case.write(folder / 'config')}", f"--version={case.series}")
 
 
 @pytest.mark.parametrize("case", SOUND_CASES, ids=lambda case: case.id)

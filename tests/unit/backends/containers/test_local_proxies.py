@@ -24,7 +24,7 @@ APP1 = "198.19.40.51"
 
 def load(folder, bind="127.0.0.1:5673", management_bind="", balancers=APPS, keepalived=None):
     haproxy = Haproxy(bind=bind, management_bind=management_bind)
-    Shape(id="", what="", balancers=balancers, haproxy=haproxy, keepalived=keepalived).write(folder)
+    Shape(id="", description="", balancers=balancers, haproxy=haproxy, keepalived=keepalived).write(folder)
     return Configuration.of_deployment(load_deployment(folder))
 
 
@@ -80,7 +80,7 @@ def test_clients_send_the_header_that_a_local_proxy_expects(tmp_path):
 
 @pytest.mark.parametrize(("published", "forwarded"), [([], {5672: "127.0.0.1"}), (["5672:5672"], None)])
 def test_nginx_can_be_a_local_proxy_unless_it_publishes_ports(tmp_path, published, forwarded):
-    config = Shape(id="", what="", balancers=APPS, is_compose=True).write(tmp_path) / "nginx.conf"
+    config = Shape(id="", description="", balancers=APPS, is_compose=True).write(tmp_path) / "nginx.conf"
     config.write_text(config.read_text().replace("listen 5672", "listen 127.0.0.1:5672"))
     project = yaml.safe_load((tmp_path / "compose.yaml").read_text())
     project["services"]["app1"]["ports"] = published

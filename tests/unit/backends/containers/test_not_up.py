@@ -245,7 +245,7 @@ def test_reference_has_no_suspect_for_any_problem(line: str, tmp_path: Path) -> 
 
 @pytest.mark.parametrize("change", SOUND, ids=lambda change: change.id)
 def test_harmless_stacks_have_no_suspect(change: Harmless, tmp_path: Path) -> None:
-    assert locate_suspects(change.write(tmp_path / "config"), UNHEALTHY, change.line) == []
+    assert locate_suspects(change.write(tmp_path / "config"), UNHEALTHY, change.series) == []
 
 
 @pytest.mark.parametrize(

@@ -73,7 +73,7 @@ def test_rule_reports_its_example_only_before_the_correction(rule, tmp_path):
 
 @pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape.id)
 def test_sound_shape_has_no_defect_of_the_deployment(shape, tmp_path):
-    findings = list_findings(load(shape.write(tmp_path), {}), Series(shape.line))
+    findings = list_findings(load(shape.write(tmp_path), {}), Series(shape.series))
 
     assert {finding.rule for finding in findings if finding.kind == "defect"}.isdisjoint(rule.id for rule in RULES)
 

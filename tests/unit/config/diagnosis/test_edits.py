@@ -117,12 +117,12 @@ def find_instance(workspace, balancer, name):
 @pytest.mark.parametrize(("case_id", "rule_id"), RULE_BY_CASE.items())
 def test_edit_removes_the_defect_of_a_mutant_and_adds_no_warning(case_id, rule_id, tmp_path):
     case = CASES[case_id]
-    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.line)
+    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.series)
 
-    (applied,) = apply_rules(workspace, rule_id, series=case.line)
+    (applied,) = apply_rules(workspace, rule_id, series=case.series)
 
-    assert match_configuration([applied.rule], workspace.files, Series(case.line)) == []
-    assert list_warnings(workspace.files, case.line) <= list_warnings(applied.files_before, case.line)
+    assert match_configuration([applied.rule], workspace.files, Series(case.series)) == []
+    assert list_warnings(workspace.files, case.series) <= list_warnings(applied.files_before, case.series)
     if case_id in RESTORED:
         assert read_folder(workspace.folder) == read_folder(case.without_mistake(tmp_path / "sound"))
 
@@ -131,9 +131,9 @@ def test_edit_removes_the_defect_of_a_mutant_and_adds_no_warning(case_id, rule_i
     "case", [case for case in CASES.values() if isinstance(case, Harmless)], ids=lambda case: case.id
 )
 def test_files_of_a_sound_stack_justify_no_edit(case, tmp_path):
-    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.line)
+    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.series)
 
-    plan = plan_fix(workspace, case.line)
+    plan = plan_fix(workspace, case.series)
 
     assert (plan.repairs, plan.decisions) == ((), ())
 

@@ -30,14 +30,14 @@ def list_edited(plan):
 @pytest.mark.parametrize("case_id", [case.id for case in CASES.values() if isinstance(case, Mutant)])
 def test_both_plans_name_the_same_defects(case_id, tmp_path):
     case = CASES[case_id]
-    series = Series(case.line)
-    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.line)
+    series = Series(case.series)
+    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.series)
     findings = list_findings(workspace.files, series)
     stated = {finding.rule for finding in findings}
     if list_empty_disk_risks(workspace.files, series):
         stated.add("haproxy.no-membership-check")
 
-    plan = plan_fix(workspace, case.line)
+    plan = plan_fix(workspace, case.series)
 
     listed = {*list_edited(plan), *plan.questions, *plan.not_editable}
     listed.update(item.rule.id for item in (*plan.deferred, *plan.decisions))

@@ -27,7 +27,9 @@ ALL: tuple[Mutant, ...] = (
         exposed_by="S",
         edits=(Replaced(CFG, AMQP_SERVERS, AMQP_SERVERS.replace(" check", "")),),
         scenarios=(*BRING_UP, "V12"),
-        expected_failure=r"amqp_brokers/rmq1.*not UP|no health check for .*amqp_brokers|a_frozen_broker_is_marked_down.*rmq3",
+        expected_failure=(
+            r"amqp_brokers/rmq1.*not UP|no health check for .*amqp_brokers|a_frozen_broker_is_marked_down.*rmq3"
+        ),
     ),
     Mutant(
         id="H02",
@@ -74,7 +76,9 @@ ALL: tuple[Mutant, ...] = (
     ),
     Mutant(
         id="H07",
-        description="`timeout client` far below `timeout server` (9 s and 3 h; 30 s would affect only heartbeats above 30 s)",
+        description=(
+            "`timeout client` far below `timeout server` (9 s and 3 h; 30 s would affect only heartbeats above 30 s)"
+        ),
         exposed_by="IDLE",
         edits=(
             Replaced(CFG, "timeout client 3m", "timeout client 9s"),

@@ -134,7 +134,9 @@ SHAPES = (
     ),
     Shape(
         id="local-proxies",
-        description="HAProxy on the loopback address of two application hosts; `leastconn` with weights; the PROXY protocol",
+        description=(
+            "HAProxy on the loopback address of two application hosts; `leastconn` with weights; the PROXY protocol"
+        ),
         balancers=("app1", "app2"),
         haproxy=Haproxy(
             bind="127.0.0.1:5672",

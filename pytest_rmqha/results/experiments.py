@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.model.expectations.scenarios import describe_test
+from pytest_rmqha.model.expectations.scenarios import describe_test, split_parameters
 from pytest_rmqha.results.model import (
     FAILED,
     STALL_CHECKS,
@@ -195,7 +195,7 @@ def _name_experiment(record: ScenarioRecord) -> str:
         return record.measured.experiment
     if _failed_at_startup(record):
         return NOT_STARTED
-    return record.nodeid.partition("[")[0]
+    return split_parameters(record.nodeid)[0]
 
 
 def _build_experiment(group: tuple[ScenarioRecord, ...], experiments_per_id: Counter[str]) -> Experiment:

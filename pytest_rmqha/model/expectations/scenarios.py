@@ -92,11 +92,19 @@ EXPECTATIONS: Mapping[str, Callable[[Series], ExpectedParts]] = {
 """The function that gives a scenario's expectations, by the name in its ``expects``."""
 
 
+def split_parameters(nodeid: str) -> tuple[str, str]:
+    """Split ``t.py::test_a[x]`` before ``[x]``. A parameter may contain ``::``, and a path may contain ``[``."""
+    end_of_path = max(nodeid.find("::"), 0)
+    bracket = nodeid.find("[", end_of_path)
+    return (nodeid, "") if bracket < 0 else (nodeid[:bracket], nodeid[bracket:])
+
+
 def describe_test(nodeid: str) -> str:
     """Return a test's name as a sentence, followed by its parameters."""
-    name, _, parameters = nodeid.rpartition("::")[2].partition("[")
+    function, parameters = split_parameters(nodeid)
+    name = function.rpartition("::")[2]
     sentence = name.removeprefix("test_").replace("_", " ")
-    return f"{sentence} [{parameters}" if parameters else sentence
+    return f"{sentence} {parameters}" if parameters else sentence
 
 
 def describe_expectations(name: str, series: Series) -> list[str]:

@@ -13,7 +13,7 @@ from pytest_rmqha.model.expectations import (
     expect_partition,
     expect_promotion,
 )
-from pytest_rmqha.model.expectations.scenarios import describe_expectations
+from pytest_rmqha.model.expectations.scenarios import describe_expectations, describe_test
 from pytest_rmqha.model.expectations.series import SERIES, find_series
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
@@ -68,7 +68,7 @@ def test_full_version_maps_to_its_series() -> None:
         ("3.13.7", "3.13"),
         ("4.1.0-beta.2", "4.1"),
         ("4.2.8", "4.2"),
-        ("5.0.0-rc.1", "4.3"),
+        ("5.0.0-rc.1", SERIES[-1]),
         ("3.7.28", None),
         ("main", None),
         ("", None),
@@ -87,7 +87,7 @@ def test_each_series_and_store_has_a_matching_configuration() -> None:
         "3.8 (mnesia)": "3.8",
         **{f"3.{minor} (mnesia)": "3.10" for minor in range(9, 14)},
         **{f"4.{minor} (mnesia)": "4.0" for minor in range(3)},
-        **{f"4.{minor} (khepri)": "4.3" for minor in range(4)},
+        **{f"{name} (khepri)": "4.3" for name in SERIES[SERIES.index("4.0") :]},
     }
 
 
@@ -206,7 +206,7 @@ def test_partial_partition_outcome_follows_the_strategy() -> None:
 
 def test_khepri_with_pause_minority_is_marked_as_unconfirmed() -> None:
     assert "not yet verified" in expect_partition(Series("4.0", "khepri"), "pause_minority", "minority").reason
-    assert "to be calibrated" not in expect_partition(Series("4.3"), "pause_minority", "minority").reason
+    assert "not yet verified" not in expect_partition(Series("4.3"), "pause_minority", "minority").reason
 
 
 def test_unknown_partition_case_is_refused() -> None:
@@ -221,3 +221,17 @@ def test_queue_that_the_series_refuses_has_no_expectation(series: str, expected:
     descriptions = describe_expectations(CATALOGUE["N15"].expects, Series(series))
 
     assert [text.partition(":")[0] for text in descriptions] == expected
+
+
+@pytest.mark.parametrize(
+    ("nodeid", "description"),
+    [
+        ("t.py::test_a_b", "a b"),
+        ("t.py::test_a_b[fd00::1]", "a b [fd00::1]"),
+        ("t.py::TestGroup::test_a_b[[::1]:5672-x_y]", "a b [[::1]:5672-x_y]"),
+        ("site[1]/t.py::test_a_b[x]", "a b [x]"),
+        ("test_a_b[x]", "a b [x]"),
+    ],
+)
+def test_description_of_a_test_keeps_its_parameters_whole(nodeid, description):
+    assert describe_test(nodeid) == description

@@ -133,7 +133,7 @@ def find_broker_files(settings: Sequence[ConfigFile]) -> Named:
 
 def _expand_variables(file: ConfigFile, variables: Mapping[str, str]) -> str:
     """Return the file's text without comments, and with the values of the known variables filled in."""
-    text = VARIABLE.sub(lambda reference: variables.get(reference[1], reference[0]), _strip_comments(file))
+    text = VARIABLE.sub(lambda reference: variables.get(reference[1], reference[0]), file.bare_text)
     if file.name == "rabbitmq-env.conf":
         # Append the final values, which may have been built in several steps or in a sourced file.
         for name, value in variables.items():
@@ -165,7 +165,7 @@ def _list_parsed_paths(
     for crt_list in paths.lists & files.keys():
         yield from expand_crt_list(files[crt_list], paths)
         # The options of an entry may name files too: site.pem [ca-file /etc/ca.pem]
-        entries = _strip_comments(files[crt_list]).replace("[", " ").replace("]", " ")
+        entries = files[crt_list].bare_text.replace("[", " ").replace("]", " ")
         yield from HAPROXY_FILE.findall(entries)
 
 
@@ -221,7 +221,7 @@ def find_keepalived_files(main: ConfigFile, included: Sequence[ConfigFile], host
 
 def find_script_files(script: ConfigFile, neighbours: Sequence[str]) -> Named:
     """Return what a script names. It may build the path of one of its ``neighbours``, so their names are enough."""
-    text = "\n".join(line for line in script.lines if not line.lstrip().startswith("#"))
+    text = script.bare_text
     named = Named(scripts=set(INTERPRETED.findall(text)), mentioned=find_paths(text))
     for path in neighbours:
         name = re.escape(PurePosixPath(path).name)
@@ -229,7 +229,3 @@ def find_script_files(script: ConfigFile, neighbours: Sequence[str]) -> Named:
         if whole_name.search(text):
             named.mentioned.add(path)
     return named
-
-
-def _strip_comments(file: ConfigFile) -> str:
-    return "\n".join(line for _, line in file.bare_lines)

@@ -28,10 +28,10 @@ def declares_mirroring(files: Configuration) -> bool:
 
 
 def _iter_commands(files: Configuration) -> Iterator[str]:
-    """Yield the lines of the brokers' scripts, without comments, and the Compose settings of every service."""
+    """Yield the brokers' scripts, without comments, and the Compose settings of every service."""
     for broker_files in files.brokers.values():
         for file in broker_files:
             if file.is_script:
-                yield from (line for line in file.text.splitlines() if not line.lstrip().startswith("#"))
+                yield file.bare_text
     for service in files.deployment.services.values():
         yield str(service.settings)

@@ -186,7 +186,7 @@ def _find_in_keepalived(files: Files) -> Iterator[AlarmCheck]:
             continue
         command = " ".join(statement.words[1:]).strip("\"'")
         script = find_file_at(files, command.partition(" ")[0])
-        text = "\n".join(line for _, line in script.bare_lines) if script else command
+        text = script.bare_text if script else command
         if not _is_local(text):
             location = locate_line(statement.line.file, statement.line.number, WHY, fix=FIX)
             yield AlarmCheck(location, _compute_script_reaction(statement, statements))

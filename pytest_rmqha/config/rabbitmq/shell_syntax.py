@@ -9,6 +9,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from pytest_rmqha.config.source.comments import HASH_AT_START_OF_WORD
+
 LITERAL_DOLLAR = "\ue000"
 """A placeholder for a ``$`` or backquote that is single-quoted or escaped, and so starts no expansion."""
 _EXPANSION = (
@@ -34,7 +36,7 @@ _IN_DOUBLE_QUOTES = re.compile(rf"{_EXPANSION}|\\([$`\"\\])")
 r"""Matches what is special in double quotes: an expansion, or an escape such as ``\$``."""
 _NO_QUOTE = ""
 _SPECIAL_CHARACTERS = {
-    _NO_QUOTE: re.compile(r"\\.|[\\\"']|(?:^|(?<=[\s;]))#"),  # an escape, a final backslash, a quote or a comment
+    _NO_QUOTE: re.compile(rf"\\.|[\\\"']|{HASH_AT_START_OF_WORD}"),  # an escape, final backslash, quote or comment
     '"': re.compile(r"\\.|[\\\"]"),  # an escape, a final backslash or the closing quote
     "'": re.compile("'"),
 }

@@ -82,6 +82,11 @@ class ConfigFile:
         return tuple((number, strip_comment(line)) for number, line in enumerate(self.lines, 1))
 
     @property
+    def bare_text(self) -> str:
+        """Return the text without comments."""
+        return "\n".join(line for _, line in self.bare_lines)
+
+    @property
     def is_script(self) -> bool:
         return self.name.endswith(".sh") or self.content.startswith(b"#!")
 

@@ -128,7 +128,7 @@ def find_erlang_strings(file: ConfigFile) -> Iterator[tuple[int, str, str]]:
 
     The key joins the atoms under which the string is nested, as in ``rabbit.ssl_options.keyfile``.
     """
-    text = "\n".join(line for _, line in file.bare_lines)
+    text = file.bare_text
     enclosing_keys: list[str] = []
     for part in _ERLANG_PART.finditer(text):
         if part["opening"]:

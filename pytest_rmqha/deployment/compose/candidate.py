@@ -11,6 +11,7 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
+from pytest_rmqha.config.source.comments import strip_shell_comment
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.deployment.compose.dockerfile import BuildStage
 from pytest_rmqha.deployment.compose.files import INACTIVE, MISSING
@@ -177,7 +178,7 @@ class Candidate:
     def start_script(self) -> str:
         """Return the start command and the scripts that it names, transitively, without comments."""
         words = self.command_words
-        text = " ".join(words)
+        text = " ".join(_strip_comments(word) for word in words)  # the word after "sh -c" is a script
         replaces_entrypoint_file = any(target.endswith("/docker-entrypoint.sh") for target in self.targets)
         if replaces_entrypoint_file and "entrypoint" not in self.body:
             text += " docker-entrypoint.sh"  # the base image runs it, although the project does not say so
@@ -325,8 +326,9 @@ def mentions(text: str, words: Iterable[object]) -> bool:
 
 
 def join_text(files: Iterable[ConfigFile]) -> str:
-    """Return the lines of the files that are not comments."""
-    lines = []
-    for file in files:
-        lines += [line for line in file.lines if not line.lstrip().startswith("#")]
-    return "\n".join(lines)
+    """Return the text of the files, without comments."""
+    return "\n".join(_strip_comments(file.text) for file in files)
+
+
+def _strip_comments(text: str) -> str:
+    return "\n".join(strip_shell_comment(line) for line in text.splitlines())

@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.config.editing.changes import NotEditable, Splice
 from pytest_rmqha.config.editing.derived import DerivedFile
+from pytest_rmqha.config.rabbitmq.shell_syntax import join_logical_lines
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import Volumes
@@ -121,7 +122,7 @@ def _list_commands(arguments: Sequence[str]) -> Iterator[list[str]]:
             yield list(arguments)
         return
 
-    lines = [line for line in scripts[0].replace("\\\n", " ").splitlines() if not line.lstrip().startswith("#")]
+    lines = [text for _, text in join_logical_lines(scripts[0].splitlines())]
     lexer = shlex.shlex("\n".join([*lines, ""]), posix=True, punctuation_chars="();<>|&\n")
     lexer.whitespace = " \t"
     lexer.commenters = ""

@@ -55,7 +55,6 @@ KUBERNETES = "Kubernetes"
 MAX_FILES_SHOWN = 10
 PLUGINS_VARIABLE = "RABBITMQ_ENABLED_PLUGINS"
 COOKIE = "RABBITMQ_ERLANG_COOKIE"
-NEWEST_SERIES = list(SERIES)[-1]
 KEYS_WITHOUT_EFFECT = ("compose", "hosts", "vip", "entry_port", "build")
 _SETS_DEFINITIONS = re.compile(
     r"set_(?:operator_)?policy|import_definitions|rabbitmqadmin|api/(?:policies|definitions)"
@@ -162,7 +161,7 @@ def _choose_image(
     if own_image is not None:
         return BrokerImageChoice(image, stated_version or own_image.version or read_version(image))
     if not image:
-        image = f"rabbitmq:{stated_version or NEWEST_SERIES}-management"
+        image = f"rabbitmq:{stated_version or SERIES[-1]}-management"
         if not stated_version:
             text = f"The operator chooses the image, taken to be {image}. State 'version:' in {FILE_NAME}."
             notes.assume(BrokerImageNote(text))

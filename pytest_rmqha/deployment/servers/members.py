@@ -216,7 +216,7 @@ def _read_hostname_file(tree: HostFiles) -> str:
     file = tree.read_system_file("/etc/hostname")
     if file is None:
         return ""
-    words = " ".join(line for _, line in file.bare_lines).split()
+    words = file.bare_text.split()
     if words and HOST_NAME.fullmatch(words[0]) and not words[0].startswith("localhost"):
         return words[0]
     return ""

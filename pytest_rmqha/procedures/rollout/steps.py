@@ -255,7 +255,7 @@ def _find_readers(path: str, files: Sequence[ConfigFile]) -> set[str]:
     """
     paths = [path]
     for file in files:
-        if any(path in line for _, line in file.bare_lines):
+        if path in file.bare_text:
             paths.append(file.target)
 
     readers = set()

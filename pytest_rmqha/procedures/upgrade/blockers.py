@@ -104,7 +104,7 @@ def _may_permit_transient_queues(files: Configuration, software: BrokerSoftware)
         settings = read_settings(broker_files)
         if settings.get_value(f"deprecated_features.permit.{TRANSIENT_QUEUES}") == "false":
             continue
-        if any(TRANSIENT_QUEUES in line for file in settings.files for _, line in file.bare_lines):
+        if any(TRANSIENT_QUEUES in file.bare_text for file in settings.files):
             return True
     return False
 

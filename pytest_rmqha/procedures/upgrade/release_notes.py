@@ -140,7 +140,7 @@ class _Usage:
         self._other_texts.update(_list_container_texts(files))
         for broker_files in files.brokers.values():
             for file in broker_files:
-                text = "\n".join(line for _, line in file.bare_lines)
+                text = file.bare_text
                 if file.target.endswith(".conf") and not file.target.endswith("-env.conf"):
                     self._conf_texts.add(text)
                 else:

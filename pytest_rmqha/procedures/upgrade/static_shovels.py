@@ -67,7 +67,7 @@ def find_unreadable_files(configuration: Configuration) -> list[Location]:
 
 
 def _may_define_shovels(file: ConfigFile) -> bool:
-    return file.target.endswith(".config") and any(PLUGIN in line for _, line in file.bare_lines)
+    return file.target.endswith(".config") and PLUGIN in file.bare_text
 
 
 def _iter_texts(term: Term) -> Iterator[str]:

@@ -120,7 +120,7 @@ def stop_expecting_proxy(match: Match, files: Configuration) -> Iterator[Change]
     for balancer in files.balancers.values():
         if not any(files.is_own(file) for file in balancer if file.name.endswith(".cfg")):
             raise NotEditable("your haproxy.cfg is not in the folder, and may send it")
-        if any("send-proxy" in text for file in balancer for _, text in file.bare_lines):
+        if any("send-proxy" in file.bare_text for file in balancer):
             raise NotEditable("some of HAProxy's servers do send it")
     yield from set_settings(match.context.settings, {"proxy_protocol": "false"})
 

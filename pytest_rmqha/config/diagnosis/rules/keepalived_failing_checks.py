@@ -19,6 +19,7 @@ from pytest_rmqha.config.diagnosis.rule import FIRST, Match, Place, always, find
 from pytest_rmqha.config.diagnosis.script_commands import ScriptRequest, list_requests
 from pytest_rmqha.config.diagnosis.script_syntax import find_syntax_problem
 from pytest_rmqha.config.diagnosis.tracked_checks import ScriptCheck, list_checks, list_serving_instances
+from pytest_rmqha.config.source.comments import strip_shell_comment
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.severity import Severity
 
@@ -65,7 +66,7 @@ def _locate_request(request: ScriptRequest, definition: ScriptCheck, detail: str
     """Return the line of a script that makes the request, or else the check's command."""
     for script in definition.scripts:
         for number, text in enumerate(script.lines, 1):
-            if not text.lstrip().startswith("#") and request in list_requests([text]):
+            if request in list_requests([strip_shell_comment(text)]):
                 return Place(file=script, number=number, text=text.strip(), detail=detail)
     return Place.at_line(definition.command, detail)
 

@@ -1,7 +1,6 @@
 """The table of RabbitMQ's release series, and of the changes that each one brought.
 
-To support a new series, add its row to ``RELEASES``, and a ``SeriesChange`` for each difference that matters to a test.
-``expectations.series`` combines the changes with a metadata store.
+CONTRIBUTING.md says how to add a series. ``expectations.series`` combines the changes with a metadata store.
 
 pytest loads this module in every project, so it imports no other module of the package.
 """
@@ -10,6 +9,15 @@ from __future__ import annotations
 
 from datetime import date
 from typing import NamedTuple
+
+
+class Packages(NamedTuple):
+    """The Debian suite that packages a release series, and also provides HAProxy and keepalived."""
+
+    suite: str
+    haproxy: str  # its release series
+    permits_transient_queues: bool = False
+    """Whether Debian's patch permits transient queues that are not exclusive, although upstream refuses them."""
 
 
 class ReleaseSeries(NamedTuple):
@@ -26,6 +34,8 @@ class ReleaseSeries(NamedTuple):
     support_source: str = "https://www.rabbitmq.com/release-information"
     minimum_patch: str = ""
     """The oldest patch release that can be upgraded to the next series, if not all can (rabbitmq.com/docs/upgrade)."""
+    packages: Packages | None = None
+    """What its images are built from. Without packages, the brokers use the official image."""
 
 
 class SeriesChange(NamedTuple):
@@ -64,6 +74,7 @@ RELEASES = {
         newest_erlang=24,
         end_of_support=date(2022, 7, 31),
         support_source=FORMER_TABLE,
+        packages=Packages("bullseye", haproxy="2.2"),
     ),
     "3.9": ReleaseSeries(
         upgrades_to=("3.10",),
@@ -77,6 +88,7 @@ RELEASES = {
         minimum_erlang="24.3.4.8",
         newest_erlang=25,
         end_of_support=date(2023, 12, 31),
+        packages=Packages("bookworm", haproxy="2.6"),
     ),
     "3.11": ReleaseSeries(
         upgrades_to=("3.12",),
@@ -102,6 +114,7 @@ RELEASES = {
         minimum_erlang="26.2",
         newest_erlang=27,
         end_of_support=date(2026, 9, 30),
+        packages=Packages("trixie", haproxy="3.0"),
     ),
     "4.1": ReleaseSeries(
         upgrades_to=("4.2",),
@@ -120,9 +133,13 @@ RELEASES = {
         minimum_erlang="27.0",
         newest_erlang=27,
         end_of_support=date(2028, 4, 30),
+        packages=Packages("forky", haproxy="3.2", permits_transient_queues=True),
     ),
 }
 SERIES = tuple(RELEASES)
+PACKAGED = {name: release.packages for name, release in RELEASES.items() if release.packages}
+EXPIRING_SUITES = ("forky",)
+"""The Debian suites whose release file may have expired on a frozen mirror."""
 REFERENCE = "3.10"
 """The default release series, whose configuration is the reference."""
 

@@ -10,8 +10,9 @@ from importlib.metadata import version
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, find_newest_series
-from pytest_rmqha.model.packages import PACKAGED as PACKAGED
-from pytest_rmqha.model.packages import Packages as Packages
+from pytest_rmqha.model.releases import EXPIRING_SUITES
+from pytest_rmqha.model.releases import PACKAGED as PACKAGED
+from pytest_rmqha.model.releases import Packages as Packages
 from pytest_rmqha.settings.client_files import read_client_files
 from pytest_rmqha.settings.parsers import suggest_series
 
@@ -19,7 +20,6 @@ TOXIPROXY = "2.12.0"
 TOXIPROXY_MODULE = f"github.com/Shopify/toxiproxy/v2/cmd/server@v{TOXIPROXY}"
 TOXIPROXY_IMAGE = f"ghcr.io/shopify/toxiproxy:{TOXIPROXY}"
 ROLES = ("broker", "balancer", "toxiproxy", "client")
-EXPIRED = ("forky",)  # the suites whose release file may have expired
 HARNESS_SUITE = "bookworm"  # for the images that are the same for every release series
 
 
@@ -52,7 +52,7 @@ class ImageSpec:
     @property
     def apt_options(self) -> str:
         """Return options that accept an expired release file, as forky's is on frozen mirrors."""
-        return "-o Acquire::Check-Valid-Until=false" if self.suite in EXPIRED else ""
+        return "-o Acquire::Check-Valid-Until=false" if self.suite in EXPIRING_SUITES else ""
 
 
 def nearest_packages(series: str) -> Packages:

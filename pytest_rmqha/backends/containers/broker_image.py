@@ -16,8 +16,6 @@ from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.image_spec import PACKAGED, find_packaged_series, official_image
 from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
 
-PERMITS_TRANSIENT_QUEUES = ("4.3",)
-"""Debian's build of these series permits transient queues that are not exclusive. Upstream's refuses them."""
 TRANSIENT_QUEUES = "transient_nonexcl_queues"
 UPSTREAM_DEFAULT = f"deprecated_features.permit.{TRANSIENT_QUEUES} = false"
 
@@ -38,15 +36,16 @@ def hides_image_settings(settings: Settings, topology: Topology, deployment: Dep
 
 def needs_upstream_default(image: str, files: Sequence[ConfigFile], deployment: Deployment) -> bool:
     """Return whether a broker with these files would permit transient queues only because of Debian's patch."""
-    if find_packaged_series(image) not in PERMITS_TRANSIENT_QUEUES:
+    if not _permits_transient_queues(image):
         return False
     if deployment.software is BrokerSoftware.DEBIAN_PACKAGE:
         return False
-    return not any(_mentions_transient_queues(file) for file in read_settings(files).files)
+    return not any(TRANSIENT_QUEUES in file.bare_text for file in read_settings(files).files)
 
 
-def _mentions_transient_queues(file: ConfigFile) -> bool:
-    return any(TRANSIENT_QUEUES in line for _, line in file.bare_lines)
+def _permits_transient_queues(image: str) -> bool:
+    series = find_packaged_series(image)
+    return series is not None and PACKAGED[series].permits_transient_queues
 
 
 def describe_broker_image(settings: Settings, topology: Topology, deployment: Deployment) -> Iterator[str]:
@@ -66,7 +65,7 @@ def describe_broker_image(settings: Settings, topology: Topology, deployment: De
             choice += " It is Debian's build."
         is_other_build = runs_debian_build and not packaged_series
         yield choice if is_other_build else UsualSubstitution(choice)
-    if packaged_series in PERMITS_TRANSIENT_QUEUES and not runs_debian_build:
+    if _permits_transient_queues(spec.tag) and not runs_debian_build:
         yield UsualSubstitution(f"Unless your files set it, upstream's default replaces Debian's: {UPSTREAM_DEFAULT}.")
     if not packaged_series and hides_image_settings(settings, topology, deployment):
         text = "The image's own files in /etc/rabbitmq/conf.d are hidden; the official ones open guest to the network."

@@ -1,4 +1,4 @@
-"""The names of the feature flags of RabbitMQ and its bundled plugins, from 3.8 to 4.3.
+"""The names of the feature flags of RabbitMQ and its bundled plugins, in every supported release series.
 
 They are those of the ``-rabbit_feature_flag`` attributes in the source of each series' last release.
 """

@@ -63,7 +63,7 @@ def test_the_environment_variable_is_named(world: World, name: str) -> None:
 def test_the_ini_setting_is_named(world: World) -> None:
     world.write("pytest.ini", "[pytest]\nrmq_version = 3.7\n")
     world.refuses(
-        world.pytest(), "ERROR: ini rmq_version: got 3.7; expected one of 3.8, 3.9, *, 4.2, 4.3. To do: write 3.*."
+        world.pytest(), "ERROR: ini rmq_version: got 3.7; expected one of 3.8, 3.9, *, 4.2, 4.3*. To do: write 3.*."
     )
 
 

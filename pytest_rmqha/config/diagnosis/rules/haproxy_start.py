@@ -13,8 +13,7 @@ from pytest_rmqha.config.diagnosis.rule import Match, Place, always, finder_rule
 from pytest_rmqha.config.haproxy.parser import get_word
 from pytest_rmqha.config.haproxy.removed_keywords import find_removed_keywords
 from pytest_rmqha.model.expectations.series import find_newest_series
-from pytest_rmqha.model.packages import PACKAGED
-from pytest_rmqha.model.releases import parse_release
+from pytest_rmqha.model.releases import PACKAGED, parse_release
 from pytest_rmqha.model.severity import Severity
 
 _SERIES_IN_TAG = re.compile(r"(?:^|/)haproxy[\w-]*:(\d+\.\d+)")  # haproxy:2.8-alpine

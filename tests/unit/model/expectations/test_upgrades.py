@@ -78,11 +78,11 @@ def test_upgrade_to_a_later_series_or_patch_is_accepted(running: str, target: st
     ("running", "target", "message"),
     [
         ("4.1.3", "3.13.7", "downgrades are not supported"),
-        ("4.3", "4.2", "none: 4.3 is the newest supported series.*downgrades are not supported"),
+        (SERIES[-1], "4.2", f"none: {SERIES[-1]} is the newest supported series.*downgrades are not supported"),
         ("4.2.5", "4.2.5", "a later release than 4.2.5"),
         ("4.2.5", "4.2.1", "a later release than 4.2.5"),
-        ("4.2.5", "4.9.1", "expected 4.3. To do: choose a supported series"),
-        ("3.13", "3.12", "expected 4.0 or 4.1 or 4.2 or 4.3. To do: downgrades"),
+        ("4.2.5", "4.9.1", "expected 4.3.* To do: choose a supported series"),
+        ("3.13", "3.12", "expected 4.0 or 4.1 or 4.2 or 4.3.* To do: downgrades"),
     ],
 )
 def test_unsupported_upgrade_is_refused_with_advice(running: str, target: str, message: str) -> None:
@@ -94,8 +94,8 @@ def test_upgrade_option_takes_a_series_or_an_image() -> None:
     assert make_settings().upgrade_to is None
     assert make_settings(upgrade_to="4.3").upgrade_to == "4.3"
     assert make_settings(upgrade_to=OFFICIAL.format("4.2")).upgrade_to == "rabbitmq:4.2-management"
-    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.4; expected one of the series 3.8, "):
-        make_settings(upgrade_to="4.4")
+    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.99; expected one of the series 3.8, "):
+        make_settings(upgrade_to="4.99")
 
 
 def test_series_of_the_target_image_is_known_before_the_start(

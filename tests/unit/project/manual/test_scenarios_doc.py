@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.scenarios import catalogue
 from scripts import scenarios
 
@@ -66,7 +67,7 @@ def test_a_row_states_only_the_restrictions_of_its_scenario(generated: str) -> N
         "promise",
         "gate",
         "",
-        "3.8 to 4.3",
+        f"3.8 to {SERIES[-1]}",
         "yes",
     ]
     assert rows["N19"][1:] == ["promise", "weekly", "3node", "3.9 to 4.3", "no"]

@@ -41,8 +41,10 @@ def test_every_scenario_of_the_page_is_collected_and_planned(written: Blocks) ->
 
     assert result.ret == pytest.ExitCode.OK
     plan = result.stdout.str()
-    assert "left out" not in plan
-    for name in re.findall(r'Scenario\("(X\d+)"', written["conftest.py"]):
+    assert "deselected" not in plan
+    declared = re.findall(r'Scenario\(\s*"(X\d+)"', written["conftest.py"])
+    assert declared
+    for name in declared:
         assert re.search(rf"\b{name}\b", plan), f"{name} is not in the plan:\n{plan}"
 
 

@@ -94,7 +94,7 @@ class World:
 
     def refuses(self, result: ProcessResult, message: str, code: int = 4) -> None:
         """Assert a clean refusal: one error that matches the glob ``message``, no traceback, and nothing created."""
-        errors = [line for line in result.text.splitlines() if "; expected " in line or "; allowed" in line]
+        errors = [line for line in result.text.splitlines() if "; expected " in line]
         assert len(errors) == 1, result.text
         assert fnmatch.fnmatchcase(errors[0], message.replace("[", "[[]")), f"{errors[0]}\nis not\n{message}"
         assert result.code == code, result.text

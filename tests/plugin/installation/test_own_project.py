@@ -65,4 +65,4 @@ def test_plan_with_another_collection_error_advises_no_run(installed_command: Wa
 
     assert result.returncode != 0
     assert result.stdout.splitlines()[-1] == "This plan is incomplete. Correct the 1 collection error above."
-    assert "without --plan" not in result.stdout
+    assert "run the same command" not in result.stdout

@@ -124,7 +124,8 @@ def test_terminal_gets_one_status_line_below_the_progress(session: Session, pyte
     text = run_on_terminal(pytester)
     assert re.search(r"\x1b7\r\r\n\[1/2 N1\] fault in[^|]*… \| awaiting a leader, \d+ s left \| .* (s|min) left", text)
     assert text.rindex("\x1b[J") > text.rindex("\x1b8")
-    assert "rmqha 1" not in text and "said by the test" not in text
+    assert "Z [1/2 N1]" not in text  # the line with a time stamp, which is for logs
+    assert "said by the test" not in text
 
 
 def test_a_terminal_that_tests_write_to_gets_plain_lines(fast: Session, pytester: pytest.Pytester) -> None:

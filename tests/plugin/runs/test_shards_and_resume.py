@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable
 
 import pytest
 
 from tests.plugin.bad_input import machine
-from tests.plugin.conftest import CONFTEST, Session, in_session
+from tests.plugin.conftest import Session, in_session
+from tests.support.doubles import fake_backend
 from tests.support.manifests import manifest, scenario
 from tests.support.session_results import list_manifests, list_passed_letters, read_newest_manifest
 from tests.support.session_scenarios import LETTERED_SCENARIOS, SCENARIOS_WITH_ENDINGS
@@ -41,19 +41,20 @@ def test_shards_partition_the_tests_and_keep_an_experiment_together(
 
 def test_measured_durations_do_not_change_the_shards(session: Session, pytester: pytest.Pytester) -> None:
     """Another machine would have other measurements, or none."""
-    plan = ("--rmq-shard=1/3", "--rmq-plan", "-v", "--rmq-seed=1")
-    before = session(LETTERED_SCENARIOS, *plan)
-    (pytester.path / "reports" / "slow").mkdir(parents=True)
-    slow = manifest("slow", scenario("test_scenarios.py::test_b", seconds=900))
-    (pytester.path / "reports" / "slow" / "manifest.json").write_text(json.dumps(slow))
-    after = session(LETTERED_SCENARIOS, *plan)
 
-    before.stdout.fnmatch_lines(
-        ["*in 1 experiment,*", "deselected *: belongs to shard 2/3", "deselected *: belongs to shard 3/3"]
-    )
-    assert [line for line in before.outlines if "left out" in line] == [
-        line for line in after.outlines if "left out" in line
-    ]
+    def list_other_shards() -> list[str]:
+        result = session(LETTERED_SCENARIOS, "--rmq-shard=1/3", "--rmq-plan", "-v", "--rmq-seed=1")
+        return [line for line in result.outlines if "belongs to shard" in line]
+
+    before = list_other_shards()
+    assert len(before) == 2
+
+    earlier_run = pytester.path / "reports" / "slow"
+    earlier_run.mkdir(parents=True)
+    slow = manifest("slow", scenario("test_scenarios.py::test_b", seconds=900))
+    (earlier_run / "manifest.json").write_text(json.dumps(slow))
+
+    assert list_other_shards() == before
 
 
 def test_more_shards_than_experiments_are_refused(session: Session) -> None:
@@ -68,12 +69,19 @@ def test_invalid_shard_is_refused(session: Session) -> None:
     result.stderr.fnmatch_lines(["ERROR: --rmq-shard: got 3/2; expected I/N*"])
 
 
-Ending = Callable[..., pytest.RunResult]
+def resume_newest(pytester: pytest.Pytester) -> str:
+    """Return the option that resumes the newest run."""
+    run = read_newest_manifest(pytester)["run"]
+    return f"--rmq-resume={run}"
 
 
 @pytest.fixture
-def ending(session: Session, monkeypatch: pytest.MonkeyPatch) -> Ending:
-    """Return a function that runs a session whose tests end as ``how`` says. Their code must not change to resume."""
+def run_scenarios(session: Session, monkeypatch: pytest.MonkeyPatch) -> Session:
+    """Return a function that runs test_a to test_d, which pass unless it is told otherwise, as in ``test_b="broken"``.
+
+    A test can also end with ``harness_fails``, ``ctrl_c`` or ``dies``, which kills the process. The endings are passed
+    in the environment, because a run whose code has changed cannot be resumed.
+    """
 
     def run(*arguments: str, **behaviour: str) -> pytest.RunResult:
         monkeypatch.setenv("ENDS", " ".join(f"{test}={outcome}" for test, outcome in behaviour.items()))
@@ -82,12 +90,12 @@ def ending(session: Session, monkeypatch: pytest.MonkeyPatch) -> Ending:
     return run
 
 
-def test_resumed_run_continues_where_the_first_stopped(ending: Ending, pytester: pytest.Pytester) -> None:
-    assert ending(test_b="harness_fails", test_c="ctrl_c").ret == pytest.ExitCode.INTERRUPTED
+def test_resumed_run_continues_where_the_first_stopped(run_scenarios: Session, pytester: pytest.Pytester) -> None:
+    assert run_scenarios(test_b="harness_fails", test_c="ctrl_c").ret == pytest.ExitCode.INTERRUPTED
     stopped = read_newest_manifest(pytester)
     assert [nodeid.partition("::")[2] for nodeid in stopped["not_reached"]] == ["test_c", "test_d"]
 
-    result = ending("-v", f"--rmq-resume={stopped['run']}")
+    result = run_scenarios("-v", f"--rmq-resume={stopped['run']}")
 
     assert result.ret == pytest.ExitCode.OK
     assert list_passed_letters(result) == {"b", "c", "d"}
@@ -100,154 +108,120 @@ def test_resumed_run_continues_where_the_first_stopped(ending: Ending, pytester:
     assert read_newest_manifest(pytester)["seed"] == stopped["seed"]
 
 
-def test_a_run_that_was_killed_can_be_resumed(ending: Ending, pytester: pytest.Pytester) -> None:
-    ending(test_c="dies")
+def test_a_run_that_was_killed_can_be_resumed(run_scenarios: Session, pytester: pytest.Pytester) -> None:
+    run_scenarios(test_c="dies")
     killed = read_newest_manifest(pytester)
     assert (killed["unfinished"], killed["exit_status"]) == (True, None)
-    assert list_passed_letters(ending("-v", f"--rmq-resume={killed['run']}")) == {"c", "d"}
+    assert list_passed_letters(run_scenarios("-v", f"--rmq-resume={killed['run']}")) == {"c", "d"}
     assert "unfinished" not in read_newest_manifest(pytester)
 
 
-def test_failure_is_kept_when_a_run_is_resumed(ending: Ending, pytester: pytest.Pytester) -> None:
-    ending(test_b="broken", test_d="harness_fails")
+def test_failure_is_kept_when_a_run_is_resumed(run_scenarios: Session, pytester: pytest.Pytester) -> None:
+    run_scenarios(test_b="broken", test_d="harness_fails")
     run = read_newest_manifest(pytester)["run"]
 
-    result = ending("-v", f"--rmq-resume={run}")
+    result = run_scenarios("-v", f"--rmq-resume={run}")
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert list_passed_letters(result) == {"d"}
     result.stdout.fnmatch_lines([f"failed already in {run} (a verdict is never retried): N2", "* (K1) * passed"])
 
 
-def test_resumed_run_can_itself_be_resumed(ending: Ending, pytester: pytest.Pytester) -> None:
-    for stop in ("test_b", "test_c"):
-        resume = [f"--rmq-resume={read_newest_manifest(pytester)['run']}"] if list_manifests(pytester) else []
-        ending(*resume, **{stop: "ctrl_c"})
-    assert list_passed_letters(ending("-v", f"--rmq-resume={read_newest_manifest(pytester)['run']}")) == {"c", "d"}
+def test_resumed_run_can_itself_be_resumed(run_scenarios: Session, pytester: pytest.Pytester) -> None:
+    run_scenarios(test_b="ctrl_c")
+    run_scenarios(resume_newest(pytester), test_c="ctrl_c")
+
+    assert list_passed_letters(run_scenarios("-v", resume_newest(pytester))) == {"c", "d"}
 
 
-EXPERIMENT = "def played(stage): return {}\n"
-USES = LETTERED_SCENARIOS.replace("def a_play(stage): pass", "from plays import played as a_play")
+WITH_IMPORTED_EXPERIMENT = """
+from own_experiments import restart
+
+@pytest.mark.rmq_scenario("N1")
+def test_restart():
+    restart(stage=None)
+    holds()
+"""
 
 
-@pytest.mark.parametrize(
-    ("edit", "message"),
-    [
-        ({"plays": EXPERIMENT.format(2)}, "plays.py"),
-        ({"conftest": "# later"}, "conftest.py"),
-        ({"test_scenarios": "# later"}, "test_scenarios.py"),
-    ],
-    ids=["a-play", "the-conftest", "the-tests"],
-)
-def test_results_of_changed_code_are_not_reused(
-    session: Session, pytester: pytest.Pytester, edit: dict[str, str], message: str
-) -> None:
-    pytester.makepyfile(plays=EXPERIMENT.format(1))
-    session(USES, "--rmq-seed=1")
-    for name, text in edit.items():
-        file = pytester.path / f"{name}.py"
-        file.write_text(text if name == "plays" else f"{file.read_text()}{text}\n")
+@pytest.mark.parametrize("changed_file", ["own_experiments.py", "conftest.py", "test_scenarios.py"])
+def test_results_of_changed_code_are_not_reused(session: Session, pytester: pytest.Pytester, changed_file: str) -> None:
+    pytester.makepyfile(own_experiments="def restart(stage): pass")
+    session(WITH_IMPORTED_EXPERIMENT, "--rmq-seed=1")
+    with (pytester.path / changed_file).open("a") as file:
+        file.write("\nCHANGED = True\n")
 
-    result = in_session(f"--rmq-resume={read_newest_manifest(pytester)['run']}")
+    result = in_session(resume_newest(pytester))
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines([f"ERROR: --rmq-resume: got *the code differs: *{message}*"])
+    result.stderr.fnmatch_lines([f"ERROR: --rmq-resume: got *the code differs: *{changed_file}*"])
     assert len(list_manifests(pytester)) == 1
 
 
 def test_run_with_other_settings_is_not_resumed(session: Session, pytester: pytest.Pytester) -> None:
     session(LETTERED_SCENARIOS, "--rmq-seed=1")
-    result = session(
-        LETTERED_SCENARIOS, "--rmq-seed=2", "--rmq-version=4.3", f"--rmq-resume={read_newest_manifest(pytester)['run']}"
-    )
+    result = session(LETTERED_SCENARIOS, "--rmq-seed=2", "--rmq-version=4.3", resume_newest(pytester))
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-resume: got *version was 3.10, here 4.3; seed was 1, here 2*"])
     assert len(list_manifests(pytester)) == 1
 
 
-PLAIN = "\n\ndef test_plain(): pass\n"
-
-
 @pytest.mark.parametrize("behaviour", ["broken", "holds"])
-def test_a_run_is_not_resumed_without_a_scenario(ending: Ending, pytester: pytest.Pytester, behaviour: str) -> None:
+def test_a_run_is_not_resumed_without_a_scenario(
+    run_scenarios: Session, pytester: pytest.Pytester, behaviour: str
+) -> None:
     """Otherwise passing plain tests would make the session succeed, although the run has a failure."""
-    ending("--rmq-seed=1", test_b=behaviour)
-    (plain := pytester.path / "test_plain.py").write_text(PLAIN)
+    run_scenarios("--rmq-seed=1", test_b=behaviour)
+    plain = pytester.makepyfile(test_plain="def test_plain(): pass")
     for selection in (["-k", "plain"], [str(plain)]):
-        result = ending(f"--rmq-resume={read_newest_manifest(pytester)['run']}", *selection)
+        result = run_scenarios(resume_newest(pytester), *selection)
         assert result.ret == pytest.ExitCode.USAGE_ERROR
         result.stderr.fnmatch_lines(
             ["ERROR: --rmq-resume: got *, and no scenario is selected; expected a session that selects *"]
         )
     assert len(list_manifests(pytester)) == 1
-    assert ending("-k", "plain").ret == pytest.ExitCode.OK
+    assert run_scenarios("-k", "plain").ret == pytest.ExitCode.OK
 
 
-def test_collection_error_is_shown_with_the_refusal(ending: Ending, pytester: pytest.Pytester) -> None:
-    ending("--rmq-seed=1")
-    (broken := pytester.path / "test_plain.py").write_text("import not_there_at_all\n")
-    result = ending(f"--rmq-resume={read_newest_manifest(pytester)['run']}", str(broken))
+def test_collection_error_is_shown_with_the_refusal(run_scenarios: Session, pytester: pytest.Pytester) -> None:
+    run_scenarios("--rmq-seed=1")
+    broken = pytester.makepyfile(test_plain="import not_there_at_all")
+    result = run_scenarios(resume_newest(pytester), str(broken))
     assert result.ret != pytest.ExitCode.OK
     assert "not_there_at_all" in result.stdout.str() + result.stderr.str()
 
 
-A_STACK = """
-import os
-from types import SimpleNamespace
-from pytest_rmqha.session import stack_fixture as session_stack
-from pytest_rmqha.backends.containers import backend as readiness
-from pytest_rmqha.base.timeline import Timeline
-
-readiness.validate_machine = lambda settings, topology: None
-session_stack.lifecycle.leave_or_keep = lambda *_, **__: None
-describe_stack = lambda *_: {
-    "image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}, \
-"stack": {"haproxy": os.environ["HAPROXY"]}
-}
-cluster = SimpleNamespace(nodes=[SimpleNamespace(without_disk="")])
-readiness.make_stack = lambda *_: SimpleNamespace(
-    timeline=Timeline(),
-    cluster=cluster,
-    follow_load=lambda _: None,
-    describe_files=dict,
-    run_preflight=lambda _: [],
-    start=lambda _: None,
-    describe_stack=describe_stack,
-    vip=None,
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({"image_id": "sha256:b"}, "the image id of lb1 was sha256:a, here sha256:b"),
+        ({"haproxy": "2.6.13"}, "haproxy was 2.6.12, here 2.6.13"),
+    ],
 )
-"""
-ON_A_STACK = SCENARIOS_WITH_ENDINGS.replace("test_a()", "test_a(rmq_stack)").replace("test_b()", "test_b(rmq_stack)")
-
-
 def test_changed_stack_with_the_same_names_is_not_resumed(
-    session: Session, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+    run_scenarios: Session, pytester: pytest.Pytester, change: dict[str, str], message: str
 ) -> None:
-    pytester.makeconftest(CONFTEST + A_STACK)
-
-    def run(image: str, haproxy: str, *arguments: str) -> pytest.RunResult:
-        monkeypatch.setenv("IMAGE_ID", image)
-        monkeypatch.setenv("HAPROXY", haproxy)
-        return session(ON_A_STACK, "-v", *arguments)
-
-    monkeypatch.setenv("ENDS", "test_b=ctrl_c")
-    run("sha256:a", "2.6.12", "--rmq-seed=1")
+    on_stack = ("-v", "-p", fake_backend.__name__)
+    original = {"image_id": "sha256:a", "haproxy": "2.6.12"}
+    fake_backend.set_balancer(**original)
+    run_scenarios(*on_stack, test_b="ctrl_c")
     stopped = read_newest_manifest(pytester)
-    monkeypatch.setenv("ENDS", "")
-    resume = f"--rmq-resume={stopped['run']}"
 
-    for image, haproxy, message in (
-        ("sha256:b", "2.6.12", "the image id of lb1 was sha256:a, here sha256:b"),
-        ("sha256:a", "2.6.13", "haproxy was 2.6.12, here 2.6.13"),
-    ):
-        result = run(image, haproxy, resume)
-        assert (result.ret, list_passed_letters(result)) == (pytest.ExitCode.USAGE_ERROR, set())
-        result.stdout.fnmatch_lines([f"*--rmq-resume: got {stopped['run']}; *{message}*"])
-        refused = read_newest_manifest(pytester)
-        assert (refused["exit_status"], len(refused["not_reached"])) == (pytest.ExitCode.USAGE_ERROR, 3)
+    fake_backend.set_balancer(**(original | change))
+    refused = run_scenarios(*on_stack, resume_newest(pytester))
 
-    assert run("sha256:b", "2.6.12", f"--rmq-resume={refused['run']}").ret == pytest.ExitCode.USAGE_ERROR
-    result = run("sha256:a", "2.6.12", f"--rmq-resume={refused['run']}")
-    assert (result.ret, list_passed_letters(result)) == (pytest.ExitCode.OK, {"b", "c", "d"})
+    assert refused.ret == pytest.ExitCode.USAGE_ERROR
+    refused.stdout.fnmatch_lines([f"*--rmq-resume: got {stopped['run']}; *{message}*"])
+    stored = read_newest_manifest(pytester)
+    assert stored["exit_status"] == pytest.ExitCode.USAGE_ERROR
+    assert len(stored["not_reached"]) == 3
+
+    # The refused run can be resumed in turn, but only on the original stack.
+    assert run_scenarios(*on_stack, resume_newest(pytester)).ret == pytest.ExitCode.USAGE_ERROR
+    fake_backend.set_balancer(**original)
+    resumed = run_scenarios(*on_stack, resume_newest(pytester))
+    assert resumed.ret == pytest.ExitCode.OK
+    assert list_passed_letters(resumed) == {"b", "c", "d"}
 
 
 def test_resuming_an_unknown_run_is_refused(session: Session) -> None:

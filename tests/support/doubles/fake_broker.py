@@ -101,7 +101,7 @@ class FakeApi:
         if kind == "vhosts" and unquote(name) not in self.objects.vhosts:
             raise KeyError(path)
         if path == "overview":
-            return {"rabbitmq_version": self.version, "erlang_version": self.erlang}
+            return {"rabbitmq_version": self.version, "erlang_version": self.erlang, "listeners": []}
         if path == "connections":
             return self.connected
         return {"name": unquote(name) or self.cluster_name}

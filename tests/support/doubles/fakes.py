@@ -164,6 +164,8 @@ class FakePage:
     def __init__(self) -> None:
         self.servers: dict[str, str] | None = {"amqp/rmq1": "UP", "amqp/rmq2": "UP"}
         self.check = "L7OK"
+        self.results: dict[str, str] = {}
+        """The results of the checks that do not follow from a server's state."""
 
     def states(self) -> Mapping[str, str]:
         if self.servers is None:
@@ -171,7 +173,8 @@ class FakePage:
         return dict(self.servers)
 
     def checks(self) -> Mapping[str, str]:
-        return {server: self.check if state == "UP" else "L4CON" for server, state in self.states().items()}
+        usual = {server: self.check if state == "UP" else "L4CON" for server, state in self.states().items()}
+        return usual | self.results
 
     def addresses(self) -> Mapping[str, str]:
         return dict.fromkeys(self.states(), "")

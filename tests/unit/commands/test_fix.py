@@ -198,7 +198,7 @@ def test_write_does_not_apply_a_patch_with_a_new_failure_that_no_edit_explains(s
 
     assert read_folder(stack) == before
     assert "DO NOT APPLY" in Path("fix.patch").read_text()
-    assert "git apply" not in capsys.readouterr().out
+    assert "To apply the patch" not in capsys.readouterr().out
 
 
 def test_hunks_describe_predictions_side_effects_and_decisions(tmp_path, monkeypatch, script_runs, capsys):

@@ -191,6 +191,7 @@ def test_dry_run_begins_with_a_summary_and_then_lists_the_commands(site):
     )
     assert "LEFT OUT" not in proposal.summary and "reach nothing outside the stack" in proposal.summary
     assert proposal.commands.count("systemctl kill --signal=STOP rabbitmq-server.service") == 3
+    assert "stop keepalived.service" in proposal.commands
     assert proposal.commands.count("systemctl reboot") == 5
     assert proposal.commands.count("ip protocol 112 @th,8,8 51 counter drop") == 2
     assert str(proposal).startswith("Dry run") and str(proposal).endswith("Add --confirm orders to go ahead.")

@@ -1,19 +1,61 @@
 """The probes and checks of a broker that returns with an empty disk pass only on evidence."""
 
 import importlib
+import json
 import subprocess
-from unittest.mock import MagicMock, Mock
+from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.base import dialling
 from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.errors import NoVerdict, ToolFailed
-from pytest_rmqha.testing import seconds
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.scenarios.stage import Stage
 from tests.mutation.scenarios import SUITES
+from tests.support.doubles.fakes import Answer, FakeClock, FakeStack, World
 
-SERVER = "amqp/rmq1"
-QUEUE = {"vhost": "/", "name": "orders", "type": "quorum", "leader": "b", "members": ["a", "b", "c"]}
+CONFIRMS_NOTHING = "second_cluster_confirms_nothing"
+OUT_OF_SERVICE = "second_cluster_is_out_of_service"
+
+# The results of a health check, as HAProxy reports them.
+CHECK_PASSED = "L7OK"
+WRONG_ANSWER = "L7RSP"
+NO_ANSWER = "L7TOUT"
+NO_CONNECTION = "L4CON"
+
+
+class EmptiedBroker:
+    """The first broker of a fake stack. ``answers`` has the result of each rabbitmqctl command that contains a key."""
+
+    def __init__(self):
+        self.world = World()
+        self.node = self.world.nodes[0]
+        self.keeper = self.world.nodes[1]
+        self.stage = Stage("test", FakeStack(self.world), self.world.cluster, chaos=None, started=0.0)
+        self.answers = {}
+        self.world.containers.says = self._answer
+
+    def _answer(self, _service, command):
+        for word, answer in self.answers.items():
+            if command[0] == "rabbitmqctl" and word in " ".join(command):
+                return answer
+        return Answer()
+
+    def run_alone(self, *, state, check_result):
+        """Make it a cluster of one, for which every HAProxy reports this state and result of its check."""
+        self.answers["cluster_status"] = Answer(out=json.dumps({"running_nodes": [self.node.name]}))
+        for page in self.world.pages.values():
+            page.servers = {"amqp/rmq1": state}
+            page.results = {"amqp/rmq1": check_result}
+
+    def make_workload(self, *, stray_messages=0):
+        """Return a workload of which this many messages end up on the broker."""
+
+        def publish_some(queue, _count, stream):
+            self.node.api.queue("/", queue)["messages"] = stray_messages
+
+        return Mock(queue="load", publish_some=publish_some)
 
 
 @pytest.fixture
@@ -23,93 +65,112 @@ def suite(monkeypatch):
 
 
 @pytest.fixture
-def experiment(suite, monkeypatch):
-    module = importlib.import_module("experiments.membership.empty_disk")
-    for name in ("BOOTED_WITHIN", "REPLICAS_WITHIN", "WATCH_HEALTH_CHECKS"):
-        monkeypatch.setattr(module, name, seconds(0.01))
-    monkeypatch.setattr(module, "copy_login_and_queue", Mock())
-    monkeypatch.setattr(module, "running_by_itself", lambda node: {node.name})
-    return module
+def experiment(suite):
+    return importlib.import_module("experiments.membership.empty_disk")
 
 
-def probe(experiment, *, state, check_result, messages=0):
-    """Probe a broker that is alone behind one HAProxy, which reports this state and result of its check."""
-    balancer = MagicMock()
-    balancer.in_service.return_value = {SERVER: state}
-    balancer.page.checks.return_value = {SERVER: check_result}
-    balancer.servers_of.side_effect = lambda _node, port=None: {SERVER} if port in (None, 5672) else set()
-    stage = MagicMock(balancers=(balancer,), entry_proxies=(balancer,))
-    stage.cluster.depth.return_value = messages
-    node = MagicMock(**{"services.amqp.port": 5672, "api.get.return_value": {"listeners": []}})
-    return experiment.probe_second_cluster(stage, Mock(), node, keeper=node)
+@pytest.fixture
+def broker(monkeypatch):
+    """Provide the broker, with a fake clock and a network that refuses every connection."""
+    FakeClock(stride=10).install(monkeypatch)
+    dialling.use_tunnel(Mock(side_effect=ConnectionRefusedError))
+    yield EmptiedBroker()
+    dialling.use_tunnel(None)
+
+
+@pytest.fixture
+def check_broker(suite, experiment, broker):
+    """Return a function that probes the broker with a workload, and returns the outcome of each check."""
+
+    def check(workload):
+        second_cluster = experiment.probe_second_cluster(broker.stage, workload, broker.node, broker.keeper)
+        verdicts = suite.check_second_cluster(broker.node, second_cluster, lambda _: Diagnosis())
+        return {verdict.checker: verdict.outcome for verdict in verdicts}
+
+    return check
+
+
+@pytest.fixture
+def list_missing(experiment, broker):
+    """Let the broker rejoin with everything that it had. Return a function that lists what it lacks."""
+    members = broker.world.names
+    broker.world.has_queue("orders", type="quorum", leader=broker.keeper.name, members=members, online=list(members))
+    broker.answers["query_messages_total"] = Answer(out=str(experiment.BACKLOG_SIZE))
+    before = experiment.count_replicas(broker.keeper)
+    return lambda: experiment.await_replicas(broker.stage, broker.node, broker.keeper, before)
 
 
 @pytest.mark.parametrize(
-    ("state", "check_result", "messages", "outcomes"),
+    ("state", "check_result", "stray_messages", "failed"),
     [
-        ("DOWN", "L7RSP", 0, [Outcome.HELD, Outcome.HELD]),
-        ("UP", "L7OK", 20, [Outcome.BROKEN, Outcome.BROKEN]),
-        ("UP", "L7OK", 0, [Outcome.HELD, Outcome.BROKEN]),  # as with "balance source"
-        ("DOWN", "L7OK", 0, [Outcome.HELD, Outcome.BROKEN]),  # it is rising
-        ("no", "", 0, [Outcome.HELD, Outcome.BROKEN]),  # "no check"
-        ("DOWN", "L7RSP", 5, [Outcome.BROKEN, Outcome.HELD]),
+        pytest.param("DOWN", WRONG_ANSWER, 0, [], id="rejected"),
+        pytest.param("UP", CHECK_PASSED, 20, [CONFIRMS_NOTHING, OUT_OF_SERVICE], id="serving"),
+        pytest.param("UP", CHECK_PASSED, 0, [OUT_OF_SERVICE], id="up-without-clients"),
+        pytest.param("DOWN", CHECK_PASSED, 0, [OUT_OF_SERVICE], id="rising"),
+        pytest.param("no check", "", 0, [OUT_OF_SERVICE], id="unchecked"),
+        pytest.param("DOWN", WRONG_ANSWER, 5, [CONFIRMS_NOTHING], id="rejected-but-reached"),
     ],
 )
 def test_broker_that_is_alone_must_be_down_and_take_no_message(
-    suite, experiment, state, check_result, messages, outcomes
+    broker, check_broker, state, check_result, stray_messages, failed
 ):
-    second_cluster = probe(experiment, state=state, check_result=check_result, messages=messages)
+    broker.run_alone(state=state, check_result=check_result)
 
-    verdicts = suite.check_second_cluster("rmq1", second_cluster, lambda _: Diagnosis())
+    outcomes = check_broker(broker.make_workload(stray_messages=stray_messages))
 
-    assert [verdict.outcome for verdict in verdicts] == outcomes
-
-
-def test_broker_that_accepts_no_user_is_judged_by_its_health_check_alone(suite, experiment):
-    experiment.copy_login_and_queue.side_effect = ToolFailed("timeout")
-
-    second_cluster = probe(experiment, state="UP", check_result="L7OK")
-
-    (verdict,) = suite.check_second_cluster("rmq1", second_cluster, lambda _: Diagnosis())
-    assert verdict.outcome is Outcome.BROKEN
+    for name in (CONFIRMS_NOTHING, OUT_OF_SERVICE):
+        assert outcomes[name] is (Outcome.BROKEN if name in failed else Outcome.HELD)
 
 
-@pytest.mark.parametrize("check_result", ["L4CON", "L7TOUT"])
-def test_broker_that_no_check_has_rejected_may_still_come_up(experiment, check_result):
+def test_broker_that_accepts_no_user_is_judged_by_its_health_check_alone(broker, check_broker):
+    broker.run_alone(state="UP", check_result=CHECK_PASSED)
+    broker.answers["import_definitions"] = Answer(code=1, err="timeout")
+
+    assert check_broker(broker.make_workload()) == {OUT_OF_SERVICE: Outcome.BROKEN}
+
+
+@pytest.mark.parametrize("check_result", [NO_CONNECTION, NO_ANSWER])
+def test_broker_that_no_check_has_rejected_may_still_come_up(broker, check_broker, check_result):
+    broker.run_alone(state="DOWN", check_result=check_result)
+
     with pytest.raises(NoVerdict, match="no health check"):
-        probe(experiment, state="DOWN", check_result=check_result)
+        check_broker(broker.make_workload())
 
 
-@pytest.mark.parametrize(
-    ("online", "depth", "missing"),
-    [(["a", "b", "c"], "500", 0), (["b", "c"], "500", 1), (["a", "b", "c"], "0", 1), (["b", "c"], ToolFailed(""), 2)],
-)
-def test_replica_must_be_online_and_hold_the_backlog(experiment, online, depth, missing):
-    node = Mock()
-    node.evaluate.side_effect = depth if isinstance(depth, Exception) else lambda _: depth
-    keeper = Mock(**{"api.queues.return_value": [QUEUE | {"online": online}]})
-
-    assert len(experiment.await_replicas(MagicMock(), node, keeper, {("/", "orders"): 3})) == missing
+def test_broker_that_rejoins_with_everything_lacks_nothing(list_missing):
+    assert list_missing() == []
 
 
-def test_broker_that_rejoins_must_have_the_definitions_of_its_peers(experiment):
-    stage = MagicMock(**{"cluster.definitions_digest.side_effect": id})
-    node = Mock(**{"evaluate.return_value": "500"})
+def test_replica_must_be_online(broker, list_missing):
+    broker.keeper.api.queue("/", "orders")["online"].remove(broker.node.name)
 
-    (missing,) = experiment.await_replicas(stage, node, Mock(**{"api.queues.return_value": []}), {})
-
-    assert "does not have the definitions" in missing
+    assert list_missing() == ["orders in / has fewer than its 3 replicas"]
 
 
-def test_broker_that_is_still_booting_is_undecided(experiment, monkeypatch):
-    monkeypatch.setattr(experiment.dialling, "probe", lambda *_: "refused")
-    node = MagicMock(**{"state.return_value": "running", "read_log.return_value": ()})
+@pytest.mark.parametrize("answer", [Answer(out="0"), Answer(code=1, err="noproc")], ids=["empty", "absent"])
+def test_replica_must_hold_the_backlog(broker, list_missing, answer):
+    broker.answers["query_messages_total"] = answer
 
-    node.evaluate.return_value = "booting\n"
+    assert list_missing() == [f"{broker.node} has 0 of the 500 messages of quorum.backlog"]
+
+
+def test_broker_that_rejoins_must_have_the_definitions_of_its_peers(broker, list_missing):
+    broker.keeper.api.exported["users"] = [{"name": "shop"}]
+
+    assert list_missing() == [f"{broker.node} does not have the definitions of {broker.keeper}"]
+
+
+def test_broker_that_is_still_booting_is_undecided(experiment, broker):
+    broker.answers["rabbit_boot_state"] = Answer(out="booting\n")
+
     with pytest.raises(NoVerdict, match="still booting"):
-        experiment.await_arrival(MagicMock(), node)
-    node.evaluate.return_value = "stopped\n"
-    assert experiment.await_arrival(MagicMock(), node) is experiment.Arrival.STAYED_DOWN
+        experiment.await_arrival(broker.stage, broker.node)
+
+
+def test_broker_that_has_stopped_booting_stays_down(experiment, broker):
+    broker.answers["rabbit_boot_state"] = Answer(out="stopped\n")
+
+    assert experiment.await_arrival(broker.stage, broker.node) is experiment.Arrival.STAYED_DOWN
 
 
 def test_disk_is_emptied_but_its_mount_point_and_the_cookie_stay(experiment, tmp_path):

@@ -6,15 +6,42 @@ from pytest_rmqha.procedures.upgrade.script.hazards import explain_hazards
 from tests.support.upgrade_scripts import ScriptedCluster, make_plan
 from tests.support.upgrades import define_policy, define_queue, load_files, read_line, write_cluster
 
-RECORDED = "- surplus 1000\n0 old 50 0 queue a b\n0 backlog 0 0 its backlog\n1 old 5 0 queue c"
-ACCOUNT = """
-count_messages() { cat now; }
-main() { mkdir -p "$WORK_DIR/progress"; MAY_HAVE_CHANGED=true; cp recorded "$WORK_DIR/progress/counts"; %s; }
-"""
+EXPLAINED_SURPLUS = 1000
+"""How many further messages dead letters and repeated deliveries can explain."""
+RECORD = "record_counts_before_pause"
+COMPARE = "account_for_messages after_move"
+
+
+def format_counts(*, orders=50, backlog=0, mail=5, clients_of_orders=0):
+    """Return the brokers' answer to ``count_messages``, for two queues that are replaced. None is a deleted queue.
+
+    A line has the number of the replacement, the place, the messages, the clients and the description.
+    """
+    lines = [
+        f"- surplus {EXPLAINED_SURPLUS}",
+        f"0 old {orders} {clients_of_orders} queue open orders",
+        f"0 backlog {backlog} 0 the backlog of open orders",
+    ]
+    if mail is not None:
+        lines.append(f"1 old {mail} 0 queue mail")
+    return "\n".join(lines)
+
+
+def format_hazard(*, side, key, advice, problem):
+    """Return a line of ``list_hazards`` about the first replacement."""
+    return f"0\t{side}\t{key}\t{advice}\t{problem}\n"
+
+
+def run_step(cluster, step, *, answers="", **counts):
+    """Run one step of an upgrade that has begun, while the brokers report these counts."""
+    cluster.write("on_queues.answer", format_counts(**counts))
+    only_this_step = f'main() {{ mkdir -p "$WORK_DIR/progress"; MAY_HAVE_CHANGED=true; {step}; }}'
+    return cluster.upgrade(only_this_step, answers=answers)
 
 
 @pytest.fixture(scope="module")
 def plan(tmp_path_factory):
+    """Plan to replace a queue that expires with one that has a length limit. Only the last policy applies to it."""
     folder = tmp_path_factory.mktemp("plan")
     policies = [
         define_policy({"expires": 1}, "other-type") | {"apply-to": "quorum_queues", "priority": 9},
@@ -28,72 +55,67 @@ def plan(tmp_path_factory):
 
 
 @pytest.fixture
-def account(tmp_path, plan):
-    cluster = ScriptedCluster(tmp_path, plan)
-    cluster.write("recorded", RECORDED)
-
-    def run(*lines, answers="", commands="account_for_messages after_move"):
-        cluster.write("now", "\n".join(["- surplus 1000", *lines]))
-        return cluster.upgrade(ACCOUNT % commands, answers=answers)
-
-    return run
+def cluster(tmp_path, plan):
+    return ScriptedCluster(tmp_path, plan)
 
 
-@pytest.mark.parametrize("moved", [50, 1050])
-def test_moved_messages_and_an_explained_surplus_need_no_question(account, moved):
-    result = account("0 old 0 0 queue a b", f"0 backlog {moved} 0 its backlog", "1 old 5 0 queue c")
+@pytest.mark.parametrize("surplus", [0, EXPLAINED_SURPLUS])
+def test_moved_messages_and_an_explained_surplus_need_no_question(cluster, surplus):
+    assert run_step(cluster, RECORD, orders=50).returncode == 0
+
+    result = run_step(cluster, COMPARE, orders=0, backlog=50 + surplus)
 
     assert (result.returncode, result.stdout) == (0, "")
 
 
-def test_surplus_of_one_queue_does_not_hide_the_shortfall_of_another(account):
-    lines = ("0 old 0 0 queue a b", "0 backlog 49 0 its backlog", "1 old 500 0 queue c")
+def test_surplus_of_one_queue_does_not_hide_the_shortfall_of_another(cluster):
+    run_step(cluster, RECORD, orders=50, mail=5)
 
-    refused = account(*lines)
+    refused = run_step(cluster, COMPARE, orders=0, backlog=49, mail=500)
+    accepted = run_step(cluster, COMPARE, orders=0, backlog=49, mail=500, answers="yes\n")
 
-    assert refused.returncode == 1
-    assert "queue a b had 50 messages, and there are now 49" in refused.stdout
-    assert account(*lines, answers="yes\n").returncode == 0
+    assert "queue open orders had 50 messages, and there are now 49" in refused.stdout
+    assert (refused.returncode, accepted.returncode) == (1, 0)
 
 
-def test_runaway_surplus_stops_the_script_without_a_question(account):
-    result = account("0 old 0 0 queue a b", "0 backlog 1051 0 its backlog", "1 old 5 0 queue c", answers="yes\n")
+def test_runaway_surplus_stops_the_script_without_a_question(cluster):
+    run_step(cluster, RECORD, orders=50)
+
+    result = run_step(cluster, COMPARE, orders=0, backlog=51 + EXPLAINED_SURPLUS, answers="yes\n")
 
     assert result.returncode == 1
-    assert "queue a b had 50 messages, and there are now 1051" in result.stderr
+    assert "queue open orders had 50 messages, and there are now 1051" in result.stderr
 
 
-def test_vanished_queue_stops_the_script_and_the_next_run_asks(account):
-    lines = ("0 old 50 0 queue a b", "0 backlog 0 0 its backlog")
+def test_vanished_queue_stops_the_script_and_the_next_run_asks(cluster):
+    run_step(cluster, RECORD, mail=5)
 
-    first = account(*lines, answers="yes\nyes\n")
+    first = run_step(cluster, COMPARE, mail=None, answers="yes\nyes\n")
 
     assert first.returncode == 1
-    assert "queue c has vanished; 5 messages were recorded in it" in first.stderr
-    assert account(*lines, answers="no\n").returncode == 1
-    assert account(*lines, answers="yes\nyes\n").returncode == 0
+    assert "queue mail has vanished; 5 messages were recorded in it" in first.stderr
+    assert run_step(cluster, COMPARE, mail=None, answers="no\n").returncode == 1
+    assert run_step(cluster, COMPARE, mail=None, answers="yes\nyes\n").returncode == 0
 
 
-def test_queue_with_clients_may_run_empty_before_the_pause(account):
-    commands = "forget counts; record_counts_before_pause; recall counts"
+@pytest.mark.parametrize(("clients", "exit_code"), [(2, 0), (0, 1)])
+def test_only_a_queue_with_clients_may_run_empty_before_the_pause(cluster, clients, exit_code):
+    run_step(cluster, RECORD, orders=50, clients_of_orders=clients)
 
-    result = account("0 old 50 2 queue a b", "1 old 5 0 queue c", commands=commands)
-
-    assert result.stdout.splitlines()[1:] == ["0 old 0 2 queue a b", "1 old 5 0 queue c"]
+    assert run_step(cluster, COMPARE, orders=0).returncode == exit_code
 
 
-def test_failure_during_a_move_removes_the_shovels(account, tmp_path):
-    result = account(commands="remember shovels; fail broken")
+def test_failure_during_a_move_removes_the_shovels(cluster):
+    result = run_step(cluster, "remember shovels; fail broken")
 
     assert result.returncode == 1
-    assert "mq1 on_queues rabbitmqctl eval" in (tmp_path / "contacts").read_text()
-    assert not (tmp_path / "work/progress/shovels").exists()
+    assert "mq1 on_queues rabbitmqctl eval" in cluster.read("contacts")
+    assert not (cluster.folder / "work/progress/shovels").exists()
 
 
 def test_hazard_is_a_finding_at_the_line_of_its_key(plan):
-    lines = (
-        "0\told\texpires\tRemove it.\tqueue 'orders' expires\n0\tnew\tmax-length\tRaise it.\tqueue\t'orders' is short"
-    )
+    lines = format_hazard(side="old", key="expires", advice="Remove it.", problem="queue 'orders' expires")
+    lines += format_hazard(side="new", key="max-length", advice="Raise it.", problem="queue 'with\ta tab' is short")
 
     expiring, short = explain_hazards(lines, plan)
 

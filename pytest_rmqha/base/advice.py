@@ -213,7 +213,8 @@ def _format_value(value: object) -> str:
         entries = ", ".join(f"{_format_value(key)}: {_format_value(entry)}" for key, entry in value.items())
         return f"{{{entries}}}"
     if isinstance(value, list | tuple):
-        return f"[{', '.join(_format_value(item) for item in value)}]"
+        items = ", ".join(_format_value(item) for item in value)
+        return f"[{items}]"
     text = str(value)
     needs_quotes = has_control_character(text) or any(character in text for character in ",:#[]{}&*!|>%@'")
     return f'"{text}"' if needs_quotes else text

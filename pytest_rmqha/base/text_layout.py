@@ -69,12 +69,12 @@ def wrap_items(items: Sequence[str], width: int, first: str, rest: str) -> list[
 def measure_columns(rows: Sequence[Sequence[str]]) -> list[int]:
     """Return the width of the longest cell in each column."""
     columns = zip(*rows, strict=True)
-    return [max(len(cell) for cell in column) for column in columns]
+    return [max(map(len, column)) for column in columns]
 
 
 def format_table(rows: Sequence[Sequence[str]], right: Container[int] = ()) -> list[str]:
     """Align the columns to the left, except those whose index is in ``right``."""
-    escaped_rows = [[escape(cell) for cell in row] for row in rows]
+    escaped_rows = [list(map(escape, row)) for row in rows]
     widths = measure_columns(escaped_rows)
     lines = []
     for row in escaped_rows:

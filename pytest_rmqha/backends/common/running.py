@@ -155,8 +155,8 @@ class RunningStack:
             self.topology,
             self.cluster,
             folder,
-            self._build_mask(),
-            error,
+            mask=self._build_mask(),
+            error=error,
             logs_only=logs_only,
             earlier=earlier,
         )

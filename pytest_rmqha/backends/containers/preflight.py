@@ -107,7 +107,7 @@ def preflight(
     the cluster has formed.
     """
     members = _select_distinct_members(topology, files)
-    findings = _check_members(members, topology, images, files, labels, client)
+    findings = _check_members(members, topology, images, files, labels, client=client)
     return [*findings, *check_stack(topology, files, series, imported)]
 
 

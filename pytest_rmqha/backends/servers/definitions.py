@@ -8,23 +8,13 @@ from typing import Any, NamedTuple
 
 from pytest_rmqha.backends.servers.safety.own_objects import is_own_user
 from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.config.diagnosis.rejections import ENTRY_NOUNS
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 Entry = Mapping[str, Any]
 Definitions = Mapping[str, Any]
-NOUNS = {
-    "users": "user",
-    "vhosts": "virtual host",
-    "permissions": "permissions of",
-    "topic_permissions": "topic permissions of",
-    "policies": "policy",
-    "parameters": "parameter",
-    "global_parameters": "global parameter",
-    "queues": "queue",
-    "exchanges": "exchange",
-    "bindings": "binding",
-}
+NOUNS = ENTRY_NOUNS | {"vhosts": "virtual host"}
 """The sections that are compared, and what a message calls an object of each."""
 
 

@@ -53,7 +53,8 @@ def deliver(request: Request, workspace: Workspace, outcome: SearchResult, runne
     for text in conclusion:
         lines += wrap(text, width)
     report = outcome.gate.folder / "verdict.html"
-    lines.append(f"Report of the {'patched copy' if outcome.revision else 'gate'}: {report}")
+    subject = "patched copy" if outcome.revision else "gate"
+    lines.append(f"Report of the {subject}: {report}")
 
     (runner.reports / SUMMARY_FILE).write_text("\n".join(lines).lstrip() + "\n", encoding="utf-8")
     print("\n".join(lines))

@@ -119,7 +119,8 @@ def list_options(arguments: argparse.Namespace, names: Sequence[str], *, short: 
     words = []
     for option in OPTIONS:
         if option.name in names and not option.is_flag and getattr(arguments, option.name) is not None:
-            words.append(f"{option.short if short else option.option}={getattr(arguments, option.name)}")
+            spelling = option.short if short else option.option
+            words.append(f"{spelling}={getattr(arguments, option.name)}")
     return words
 
 

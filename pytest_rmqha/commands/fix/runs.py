@@ -93,7 +93,8 @@ def _summarise(trial: Trial) -> str:
         labels = list(dict.fromkeys(failure.label for failure in trial.failures))
         parts.append(f"failed: {format_list(labels, MAX_IDS)}")
     if trial.undecided:
-        parts.append(f"undecided: {format_list([', '.join(test.ids) for test in trial.undecided], MAX_IDS)}")
+        undecided = [", ".join(test.ids) for test in trial.undecided]
+        parts.append(f"undecided: {format_list(undecided, MAX_IDS)}")
     return "; ".join(parts)
 
 

@@ -37,7 +37,7 @@ class _SettingsSource:
         json_object = json.dumps({key: self.settings[key]}, ensure_ascii=False)
         text = json_object.removeprefix("{").removesuffix("}")
         rule = DROPS_MESSAGES if key.removeprefix("x-") in DROPPING_LIMITS else ""
-        return locate(self.file, line, text, why, fix, rule)
+        return locate(self.file, line, text, why, fix=fix, rule=rule)
 
 
 def locate_settings(

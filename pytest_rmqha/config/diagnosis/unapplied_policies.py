@@ -72,7 +72,7 @@ class _Policy:
         value = self.entry.get(key, self.definition.get(key))
         line = find_entry_line(self.file, "policies", self.entry, key)
         text = f'"{key}": {json.dumps(value, ensure_ascii=False)}'
-        return locate(self.file, line, text, why, fix, rule)
+        return locate(self.file, line, text, why, fix=fix, rule=rule)
 
 
 def locate_unapplied(files: Sequence[ConfigFile], queue: Queue, key: str, values: Iterable[str] = ()) -> list[Location]:

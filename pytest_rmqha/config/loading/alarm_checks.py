@@ -13,6 +13,8 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.haproxy.parser import (
+    DEFAULT_FALL,
+    DEFAULT_INTER,
     BackendServer,
     Section,
     find_amqp_sections,
@@ -31,9 +33,6 @@ from pytest_rmqha.model.topology import HAPROXY, Topology
 WHY = "if this check fails during an alarm on any broker, consumers lose the service too, and cannot clear the alarm"
 FIX = "Use a check that does not depend on the cluster's alarms, such as the AMQP handshake."
 
-# HAProxy's defaults for a server. The interval is in seconds.
-DEFAULT_INTER = 2.0
-DEFAULT_FALL = 3
 ASSUMED_REACTION = 10.0
 """The seconds after which a check whose timing is not read is expected to have reacted."""
 

@@ -26,7 +26,7 @@ from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
 from pytest_rmqha.deployment.compose.overlay import Overlay
-from pytest_rmqha.deployment.compose.peers import is_called, list_peers
+from pytest_rmqha.deployment.compose.peers import is_any_called, is_called, list_peers
 from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.discovery import reject_external_discovery
 from pytest_rmqha.deployment.notes import Notes
@@ -91,7 +91,7 @@ def _reject_several_seeds(brokers: Sequence[Candidate]) -> None:
         if other_hosts:
             joined_hosts += other_hosts
             joining_brokers.append(broker)
-    joined_brokers = [broker for broker in brokers if any(is_called(host, broker.names) for host in joined_hosts)]
+    joined_brokers = [broker for broker in brokers if is_any_called(joined_hosts, broker.names)]
     seeds = [broker for broker in joined_brokers if broker not in joining_brokers]
     if len(seeds) > 1:
         remedy = "give the brokers of all clusters but one the role ignore in rmqha.yaml"

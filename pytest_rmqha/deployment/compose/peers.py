@@ -136,6 +136,10 @@ def is_called(host: str, names: Iterable[str]) -> bool:
     return strip_domain(host.lower()) in short_names
 
 
+def is_any_called(hosts: Iterable[str], names: Collection[str]) -> bool:
+    return any(is_called(host, names) for host in hosts)
+
+
 def find_unknown_hosts(
     references: Iterable[HostReference], members: Sequence[Candidate], known_addresses: Iterable[str] = ()
 ) -> dict[str, str]:
@@ -179,6 +183,6 @@ def find_unserved_brokers(
     unserved = []
     for broker in brokers:
         names = [*broker.names, addresses[broker.name]]
-        if not any(is_called(host, names) for host in hosts):
+        if not is_any_called(hosts, names):
             unserved.append(broker.name)
     return unserved

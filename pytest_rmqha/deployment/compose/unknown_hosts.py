@@ -10,7 +10,7 @@ from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.members import ImportedProxies
 from pytest_rmqha.deployment.compose.overlay import Overlay
-from pytest_rmqha.deployment.compose.peers import is_called, list_peers
+from pytest_rmqha.deployment.compose.peers import is_any_called, is_called, list_peers
 from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
 from pytest_rmqha.errors import UserInputError
 
@@ -123,7 +123,7 @@ def _draft_names(
 
 
 def _select_unnamed(brokers: Sequence[Candidate], hosts: Sequence[str]) -> list[Candidate]:
-    return [broker for broker in brokers if not any(is_called(host, broker.names) for host in hosts)]
+    return [broker for broker in brokers if not is_any_called(hosts, broker.names)]
 
 
 def _count_peers(broker: Candidate) -> int:

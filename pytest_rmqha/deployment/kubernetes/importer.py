@@ -273,7 +273,8 @@ def _note_omissions(workload: BrokerWorkload, resources: Sequence[Resource], ref
     notes.substitute("The copy has no probes, lifecycle hooks or resource limits.")
     if any(resource.kind in topology.ACCOUNT_KINDS for resource in resources):
         notes.substitute("The topology operator's users and permissions are left out.")
-    files = [_name(path, references) for path in dict.fromkeys(resource.path for resource in resources)]
+    paths = dict.fromkeys(resource.path for resource in resources)
+    files = [_name(path, references) for path in paths]
     if len(files) > 1:
         notes.assume(f"The topology resources in {format_list(files, MAX_FILES_SHOWN)} are applied together.")
     for chart in rendering.find_broker_charts(references.manifests):
@@ -322,7 +323,8 @@ def _may_set_definitions(command: str, files: Sequence[ConfigFile]) -> bool:
     scripts = [file for file in files if file.target in command]
     if ".sh" in command and not scripts:
         return True
-    return any(_SETS_DEFINITIONS.search(text) for text in (command, *(script.text for script in scripts)))
+    texts = [command, *(script.text for script in scripts)]
+    return any(_SETS_DEFINITIONS.search(text) for text in texts)
 
 
 def _list_ignored(workload: BrokerWorkload, references: References) -> Iterator[str]:

@@ -88,7 +88,8 @@ class References:
             create = ["create", "configmap"] if kind == CONFIG_MAP else ["create", "secret", "generic"]
             from_files = " ".join(f"--from-file={quote_path(path)}" for path in sources)
             command = join_words(["kubectl", *create, name.text, "--dry-run=client", *options])
-            when = f"if it is made from {format_list([path.name for path in sources])}"
+            source_names = format_list([path.name for path in sources])
+            when = f"if it is made from {source_names}"
             advice.append(advise(Command(f"{command} {from_files} > {file}"), when=when))
         command = join_words(["kubectl", "get", kind.lower(), *options, "--", name.text])
         advice.append(advise(Command(f"{command} > {file}"), when="to save it from your cluster"))

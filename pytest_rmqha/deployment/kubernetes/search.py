@@ -98,7 +98,8 @@ def explain_other_cluster(folder: Path) -> UserInputError | None:
         rendering.reject_kustomized(manifests, [cluster.path for cluster in clusters])
     except UserInputError as error:
         return error
-    got = f"Kubernetes resources ({format_list([cluster.path.relative_to(folder) for cluster in clusters])})"
+    relative_paths = [cluster.path.relative_to(folder) for cluster in clusters]
+    got = f"Kubernetes resources ({format_list(relative_paths)})"
     return UserInputError(f"deployment {folder}", got, "one deployment", advise_on_clusters(clusters, folder))
 
 

@@ -58,7 +58,8 @@ def format_diff(before: Revision, after: Revision, width: int, originals: Revisi
     for path, old in sorted(before.items()):
         new = after[path]
         if old.is_executable != new.is_executable:
-            lines.append(_clean(f"{path}: {'made' if new.is_executable else 'no longer'} executable"))
+            mode_change = "made" if new.is_executable else "no longer"
+            lines.append(_clean(f"{path}: {mode_change} executable"))
         if old.content != new.content:
             old_lines = read_masked_lines(path, old.content)
             if originals and originals[path] != old:

@@ -240,7 +240,9 @@ class Episodes:
         self._keep_worst_passes(episode)
         if episode.problems:
             error = InvariantNotUpheld("\n".join(map(str, episode.problems)))
-            bugs = save_for_experiment(self.stack, self._folder, episode.name, error, observed.began, observed.ended)
+            bugs = save_for_experiment(
+                self.stack, self._folder, episode.name, error, since=observed.began, until=observed.ended
+            )
             self._report_unsuccessful(episode, bugs)
             present(observed, self._folder)
         self._measurements.add(episode, observed)

@@ -314,7 +314,9 @@ def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: 
     deselected_tests = config.stash[DESELECTED]
     deselected = {test.nodeid for test in deselected_tests}
     selected = [nodeid for nodeid in selected if nodeid not in deselected]
-    return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, deselected_tests, selected, exit_status)
+    return manifest.build(
+        config.stash[RUN], config.stash[SETTINGS], records, deselected_tests, selected, exit_status=exit_status
+    )
 
 
 def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: int | None = None) -> None:

@@ -144,7 +144,9 @@ def _explain_failure(config: pytest.Config, observed: Observed, error: BaseExcep
     """Save the experiment's evidence. If known RabbitMQ bugs explain the failure, raise one that says so."""
     stack = config.stash[STACK]
     folder = config.stash[RUN].folder
-    bugs = failure_evidence.save_for_experiment(stack, folder, observed.name, error, observed.began, observed.ended)
+    bugs = failure_evidence.save_for_experiment(
+        stack, folder, observed.name, error, since=observed.began, until=observed.ended
+    )
     if bugs and isinstance(error, InvariantNotUpheld):
         explained = explain_by_known_bugs(stack, error, bugs)
         if explained is not error:

@@ -124,7 +124,7 @@ def locate_shortfalls(limit: Limit, connections: int) -> tuple[Location, ...]:
     why = f"it is too low for {_format_connections(connections)}"
     for line, value in plan_raises(limit, connections).items():
         rule = HAPROXY_RULE if line.file.name == "haproxy.cfg" else ""
-        locations.append(locate(line.file, line.line, line.text, why, f"Raise the limit to {value}.", rule))
+        locations.append(locate(line.file, line.line, line.text, why, fix=f"Raise the limit to {value}.", rule=rule))
     return tuple(dict.fromkeys(locations))
 
 

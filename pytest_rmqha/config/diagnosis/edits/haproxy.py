@@ -444,7 +444,8 @@ def provide_monitor_page(context: Context) -> tuple[str, list[Change]]:
     config = _get_config(context)
     all_words = [line.words for section in context.sections for line in section.lines]
     port = next(port for port in itertools.count(FIRST_MONITOR_PORT) if not mentions_port(all_words, [port]))
-    statements = [line for section in context.sections for line in section.lines[1:] if line.words]
+    body_lines = [line for section in context.sections for line in section.lines[1:]]
+    statements = [line for line in body_lines if line.words]
     indent = read_indent(config, statements[-1].number) if statements else DEFAULT_INDENT
     body = [f"bind 127.0.0.1:{port}", "mode http", "monitor-uri /alive"]
     lines = ["", "# keepalived's check asks here.", "frontend keepalived_check", *(indent + line for line in body)]

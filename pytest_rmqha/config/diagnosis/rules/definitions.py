@@ -252,11 +252,12 @@ def find_queues_declared_alone(context: Context) -> Iterator[Place]:
             f"{_advise_waiting(context)}"
         )
         for index, queue in enumerate(replicated):
+            affected = queue.get("name") if index > 0 else names
             yield Place(
                 file=file,
                 number=find_entry_line(file, "queues", queue, "x-queue-type"),
                 text=quote_member("x-queue-type", get_queue_type(queue)),
-                detail=f"{queue.get('name') if index > 0 else names}: {effect}",
+                detail=f"{affected}: {effect}",
                 is_duplicate=index > 0,
                 subject=name_entry("queue", queue),
             )

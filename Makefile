@@ -122,9 +122,9 @@ lines: engine environment  ## for each release series, form a cluster, send load
 	@.venv/bin/rmqha images build --all-lines
 	$(PY) scripts/lines.py
 
-mutants: images  ## run the mutants that have no current result (see tests/mutation/README.md)
+mutants: images  ## run the mutants that were not measured on this commit (see tests/mutation/README.md)
 	@.venv/bin/rmqha images build --version=4.3
-	$(PY) -m tests.mutation.run_mutants --missing
+	$(PY) -m tests.mutation.run_mutants --since HEAD
 
 # The released name of `make mutants`.
 gate: mutants

@@ -10,6 +10,7 @@ from pytest_rmqha.backends.servers.named_files import find_script_files
 from pytest_rmqha.config.diagnosis.mirroring import declares_mirroring
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
+from pytest_rmqha.deployment.compose.files import FOLDER
 from pytest_rmqha.deployment.kubernetes.commands import list_command_lines
 from pytest_rmqha.deployment.kubernetes.values import Value
 from tests.support.inputs.configurations import make_configuration
@@ -47,9 +48,9 @@ def test_script_of_a_compose_service_loses_its_trailing_comments():
     assert join_text([script]).strip() == "echo '#1'"
 
 
-def test_command_of_a_compose_service_loses_its_comments():
+def test_command_of_a_compose_service_loses_its_comments(tmp_path):
     body = {"image": "rabbitmq:4.1", "command": ["sh", "-c", "# join_cluster\nrabbitmq-server # no force_boot"]}
-    service = Candidate("mq1", body, project={"services": {"mq1": body}})
+    service = Candidate("mq1", body, project={FOLDER: str(tmp_path), "services": {"mq1": body}})
 
     assert service.start_script.split() == ["sh", "-c", "rabbitmq-server"]
 

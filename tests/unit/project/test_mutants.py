@@ -62,7 +62,7 @@ def find_original_lines(
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.id)
 def test_a_change_differs_from_the_reference_in_its_own_lines_only(change: Mutant | Harmless, tmp_path: Path) -> None:
-    folder, all_edits = change.write(tmp_path / "mutant"), (*getattr(change, "around", ()), *change.edits)
+    folder, all_edits = change.write(tmp_path / "mutant"), (*getattr(change, "base_edits", ()), *change.edits)
 
     reference, mutant = contents(write_reference(change.series, tmp_path / "reference")), contents(folder)
     differing = {name for name in reference.keys() | mutant.keys() if reference.get(name) != mutant.get(name)}

@@ -12,7 +12,7 @@ from tests.mutation.judging import Result
 from tests.mutation.mutants import BY_ID
 from tests.mutation.provenance import digest_files, find_commit, is_measured, measure
 
-MUTANT = BY_ID["R08"]
+MUTANT = BY_ID["R01"]
 
 
 @pytest.fixture

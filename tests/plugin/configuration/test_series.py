@@ -18,7 +18,7 @@ from pytest_rmqha.settings.settings import resolve
 
 SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
 REFUSAL = "*RabbitMQ version (*): got 5.0; expected *name an image of RabbitMQ 5.0 with --rmq-image*"
-EXPECTATIONS = "RabbitMQ 5.0 is not a known series, so it is judged by the expectations for 4.3: *Khepri*"
+EXPECTATIONS = f"RabbitMQ 5.0 is not a known series, so it is judged by the expectations for {SERIES[-1]}: *Khepri*"
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ import json
 import os
 import re
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -37,6 +37,14 @@ CREDENTIALS = re.compile(r"^(\w+://)?.*@")
 """Matches ``tcp://user:password@``, and captures the scheme."""
 QUERY = re.compile(r"\?.*")
 """Matches ``?token=abc``."""
+
+
+class _EngineTLS(TLSConfig):
+    """Passes the engine's CA with each request. Otherwise requests would replace it with REQUESTS_CA_BUNDLE."""
+
+    def configure_client(self, client: Any) -> None:
+        super().configure_client(client)
+        client.request = partial(client.request, verify=client.verify)
 
 
 @dataclass(frozen=True)
@@ -86,6 +94,8 @@ class Endpoint:
         """Return the keyword arguments that connect an SDK client to this engine."""
         self.validate()
         tls = self.tls if self.is_custom_context else kwargs_from_env().get("tls")
+        if tls:
+            tls = _EngineTLS(client_cert=tls.cert, ca_cert=tls.ca_cert, verify=tls.verify)
         return {"base_url": self.host, "tls": tls}
 
 

@@ -6,7 +6,9 @@ import json
 import sys
 import uuid
 from types import SimpleNamespace
+from unittest.mock import Mock
 
+import docker
 import pytest
 from docker.auth import encode_header
 
@@ -126,3 +128,19 @@ def test_a_kept_stack_is_identified_by_the_content_of_its_built_images():
 
     assert identify("first") == identify("attested again")
     assert len({identify("first"), identify("first", layer="b"), identify("first", command="stop")}) == 3
+
+
+@pytest.mark.parametrize("variable", ["REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"])
+def test_engine_is_verified_with_its_own_ca_despite_a_bundle_in_the_environment(tmp_path, monkeypatch, variable):
+    for name in ("ca.pem", "cert.pem", "key.pem"):
+        (tmp_path / name).touch()
+    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:2376")
+    monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
+    monkeypatch.setenv("DOCKER_CERT_PATH", str(tmp_path))
+    monkeypatch.setenv(variable, str(tmp_path / "company.pem"))
+
+    with docker.APIClient(version="1.41", **endpoint.resolve().sdk_arguments()) as api:
+        api.send = Mock()
+        api.ping()
+
+    assert api.send.call_args.kwargs["verify"] == str(tmp_path / "ca.pem")

@@ -17,9 +17,8 @@ PROGRESS_EVERY = 1.0
 
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
-    session = Session()
-    sessions = {"": session}  # a request may name a further session, whose workload runs beside the first
-    threading.Thread(target=_report_progress, args=(session,), name="progress", daemon=True).start()
+    sessions = {"": Session()}  # a request may name a further session, whose workload runs beside the first
+    threading.Thread(target=_report_progress, args=(sessions,), name="progress", daemon=True).start()
 
     for request in requests():
         if request["do"] == "bye":
@@ -33,12 +32,15 @@ def main() -> None:
     os._exit(0)
 
 
-def _report_progress(session: Session) -> None:
-    """Report the totals of a workload that has streams. They feed the status line and never a verdict."""
+def _report_progress(sessions: dict[str, Session]) -> None:
+    """Report the totals of all workloads that have streams. They feed the status line and never a verdict."""
     while True:
         time.sleep(PROGRESS_EVERY)
-        if session.ledger.streams:
-            confirmed, delivered = session.ledger.count_totals()
+        ledgers = [session.ledger for session in list(sessions.values())]  # a copy, because a request may add one
+        totals = [ledger.count_totals() for ledger in ledgers if ledger.streams]
+        if totals:
+            confirmed = sum(count for count, _ in totals)
+            delivered = sum(count for _, count in totals)
             event("load", "load", confirmed=confirmed, delivered=delivered)
 
 

@@ -105,13 +105,11 @@ class LoadRates:
             return
         else:
             span = at - previous.at
-            rates = MessageRates((confirmed - previous.confirmed) / span, (delivered - previous.delivered) / span)
-            # The totals also stand still after their workload has ended, while that of a shared fault may be running.
-            self._rates = rates if any(rates) else None
+            self._rates = MessageRates((confirmed - previous.confirmed) / span, (delivered - previous.delivered) / span)
         self._latest = _LoadTotals(at, confirmed, delivered)
 
     def __call__(self) -> MessageRates | None:
-        """Return the current rates, or None if no message was counted recently."""
+        """Return the current rates, or None without recent samples."""
         is_recent = self._latest is not None and self._clock() - self._latest.at <= STALE_AFTER
         return self._rates if is_recent else None
 

@@ -214,11 +214,9 @@ def test_remaining_time_is_omitted_once_the_estimate_is_used_up(elapsed):
     assert WorkersStatus(lambda: [("gw0", "healing", shown.left())]).line() == "gw0 healing"
 
 
-@pytest.mark.parametrize(("delivered", "expected"), [(400, None), (500, MessageRates(confirmed=0, delivered=50))])
-def test_totals_that_stand_still_give_no_rates(delivered, expected):
+def test_outage_shows_as_rates_of_zero():
     rates = LoadRates(ManualClock())
-    rates.record(996, 100, 100)
     rates.record(998, 500, 400)
-    rates.record(1000, 500, delivered)
+    rates.record(1000, 500, 400)
 
-    assert rates() == expected
+    assert rates() == MessageRates(confirmed=0, delivered=0)

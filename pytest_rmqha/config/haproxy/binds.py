@@ -415,6 +415,12 @@ class ListeningPorts:
     """The ports to probe: at most ``MAX_PORTS_PER_RANGE`` of each range."""
     unparsed: tuple[str, ...]
     """``FILE:LINE: TEXT`` for each line whose port is unknown, for example because of a variable."""
+    ranges: tuple[PortRange, ...] = ()
+
+    def lacks(self, port: int) -> bool:
+        """Return whether the port is certainly unused. Any unparsed line might bind it."""
+        is_bound = port in self.ports or any(port_range.includes(port) for port_range in self.ranges)
+        return not is_bound and not self.unparsed
 
 
 def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None = None) -> ListeningPorts:
@@ -423,7 +429,7 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
     Address lists, port ranges and the legacy ``listen NAME ADDRESS:PORT`` are supported. ``environment`` holds the
     balancers' variables.
     """
-    ports: set[int] = set()
+    ranges: list[PortRange] = []
     unparsed: list[str] = []
     for file in join_haproxy_configs(list(files)):
         for section in read_sections(file, environment):
@@ -431,11 +437,15 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
                 continue
             for bind in _list_tcp_addresses(section):
                 if port_range := parse_port_range(bind.address):
-                    ports.update(range(port_range.first, port_range.last + 1)[:MAX_PORTS_PER_RANGE])
+                    ranges.append(port_range)
                 else:
                     source, line = file.place(bind.line)
                     unparsed.append(f"{source.short_origin}:{line}: {bind.text.strip()}")
-    return ListeningPorts(frozenset(ports), tuple(dict.fromkeys(unparsed)))
+
+    ports: set[int] = set()
+    for first, last in ranges:
+        ports.update(range(first, last + 1)[:MAX_PORTS_PER_RANGE])
+    return ListeningPorts(frozenset(ports), tuple(dict.fromkeys(unparsed)), tuple(dict.fromkeys(ranges)))
 
 
 def is_open(section: Section) -> bool:

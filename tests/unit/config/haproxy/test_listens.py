@@ -51,10 +51,10 @@ def test_a_line_whose_port_is_a_variable_is_named() -> None:
     assert read_ports('frontend f\n    bind ":${PORT}"\n') == (set(), ('lb1/haproxy.cfg:2: bind ":${PORT}"',))
 
 
-def test_wide_port_range_is_probed_at_a_hundred_ports() -> None:
+def test_wide_port_range_is_read_whole_and_probed_at_a_hundred_ports() -> None:
     listeners = listens([ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "", b"frontend f\n bind :5000-6000\n", 0o644)])
 
-    assert listeners.ports == set(range(5000, 5100))
+    assert (len(listeners.ports), listeners.lacks(5672), listeners.lacks(6001)) == (100, False, True)
 
 
 def test_disabled_proxy_has_no_listeners() -> None:

@@ -40,7 +40,7 @@ def is_measured(case: Case, result: Result | None, since: str | None = None) -> 
         return False
     if since is None:
         return True
-    if result.commit_note == FROM_HISTORY:
+    if result.commit_note:  # the code that ran is not exactly that of the commit
         return False
     return _run_git("merge-base", "--is-ancestor", since, result.commit).returncode == 0
 

@@ -176,6 +176,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parse_arguments(arguments)
     cases = select_cases(options)
     shapes = select_shapes(options)
+    selected: list[Change | Shape] = [*cases, *shapes]  # the exit code also covers those that are skipped
     results = read_results()
     if options.missing or options.since:
         cases = [change for change in cases if not is_measured(change, results.get(change.id), options.since)]
@@ -199,7 +200,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         report("bench: the unchanged reference did not pass, so no other case was run")
         return 1
 
-    selected: list[Change | Shape] = [*cases, *shapes]
     finished = [change for change in selected if change.id in results]
     unexpected = [change.id for change in finished if not _is_expected(change, results[change.id])]
     unexpected_ids = ", ".join(unexpected) or "none"

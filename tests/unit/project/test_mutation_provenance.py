@@ -67,7 +67,15 @@ def test_result_counts_since_its_own_commit_and_earlier_ones(commit):
     assert [is_measured(MUTANT, result, since) for since in (earlier, own, later)] == [True, True, False]
 
 
-@pytest.mark.parametrize("doubt", [{"commit": ""}, {"commit": "0" * 12}, {"commit_note": provenance.FROM_HISTORY}])
+@pytest.mark.parametrize(
+    "doubt",
+    [
+        {"commit": ""},
+        {"commit": "0" * 12},
+        {"commit_note": provenance.FROM_HISTORY},
+        {"commit_note": provenance.UNCOMMITTED_CHANGES},
+    ],
+)
 def test_result_of_an_uncertain_commit_is_measured_again(commit, doubt):
     since = commit()
     result = replace(measure(MUTANT, run_as_expected), **doubt)
@@ -119,3 +127,10 @@ def test_all_selects_every_group(capsys):
 
     listed = [line.split()[0] for line in capsys.readouterr().out.splitlines()]
     assert listed == [*run_mutants.CASES, *run_mutants.SHAPES_BY_ID]
+
+
+def test_unexpected_result_still_fails_a_benchmark_that_skips_it(commit):
+    start = commit()
+    run_mutants.save_result(MUTANT.id, measure(MUTANT, lambda case: Result(case.id, judging.MISSED)))
+
+    assert run_mutants.main(["--since", start, MUTANT.id]) == 1

@@ -16,6 +16,7 @@ from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.keepalived import parser as keepalived
 from pytest_rmqha.config.loading.haproxy_paths import expand_crt_list, find_haproxy_paths
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
+from pytest_rmqha.config.rabbitmq.shell_syntax import strip_script_comments
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.references import (
     CUTTLEFISH_INCLUDE,
@@ -221,7 +222,7 @@ def find_keepalived_files(main: ConfigFile, included: Sequence[ConfigFile], host
 
 def find_script_files(script: ConfigFile, neighbours: Sequence[str]) -> Named:
     """Return what a script names. It may build the path of one of its ``neighbours``, so their names are enough."""
-    text = script.bare_text
+    text = strip_script_comments(script.text)
     named = Named(scripts=set(INTERPRETED.findall(text)), mentioned=find_paths(text))
     for path in neighbours:
         name = re.escape(PurePosixPath(path).name)

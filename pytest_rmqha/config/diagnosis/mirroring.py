@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, iter_policies
+from pytest_rmqha.config.rabbitmq.shell_syntax import strip_script_comments
 
 _POLICY_COMMAND = re.compile(
     r"ha-mode|set_(?:operator_)?policy|import_definitions|rabbitmqadmin|/api/(?:policies|definitions)"
@@ -32,6 +33,6 @@ def _iter_commands(files: Configuration) -> Iterator[str]:
     for broker_files in files.brokers.values():
         for file in broker_files:
             if file.is_script:
-                yield file.bare_text
+                yield strip_script_comments(file.text)
     for service in files.deployment.services.values():
         yield str(service.settings)

@@ -72,6 +72,12 @@ def join_logical_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
         yield first_number, "".join(parts)
 
 
+def strip_script_comments(script: str) -> str:
+    """Return the logical lines. Whole comment lines go first, as a here-document can seem to leave a quote open."""
+    lines = [line for line in script.splitlines() if not line.lstrip().startswith("#")]
+    return "\n".join(text for _, text in join_logical_lines(lines))
+
+
 class _ScannedLine(NamedTuple):
     text: str
     open_quote: str

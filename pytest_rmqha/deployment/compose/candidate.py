@@ -11,7 +11,7 @@ from functools import cached_property
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
-from pytest_rmqha.config.source.comments import strip_shell_comment
+from pytest_rmqha.config.rabbitmq.shell_syntax import strip_script_comments
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.deployment.compose.dockerfile import BuildStage
 from pytest_rmqha.deployment.compose.files import INACTIVE, MISSING
@@ -178,7 +178,7 @@ class Candidate:
     def start_script(self) -> str:
         """Return the start command and the scripts that it names, transitively, without comments."""
         words = self.command_words
-        text = " ".join(_strip_comments(word) for word in words)  # the word after "sh -c" is a script
+        text = " ".join(strip_script_comments(word) for word in words)  # the word after "sh -c" is a script
         replaces_entrypoint_file = any(target.endswith("/docker-entrypoint.sh") for target in self.targets)
         if replaces_entrypoint_file and "entrypoint" not in self.body:
             text += " docker-entrypoint.sh"  # the base image runs it, although the project does not say so
@@ -327,8 +327,4 @@ def mentions(text: str, words: Iterable[object]) -> bool:
 
 def join_text(files: Iterable[ConfigFile]) -> str:
     """Return the text of the files, without comments."""
-    return "\n".join(_strip_comments(file.text) for file in files)
-
-
-def _strip_comments(text: str) -> str:
-    return "\n".join(strip_shell_comment(line) for line in text.splitlines())
+    return "\n".join(strip_script_comments(file.text) for file in files)

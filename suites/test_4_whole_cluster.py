@@ -77,7 +77,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     last, rest = split_last_stopped(rmq_stage.cluster, others)  # of three brokers: the third, and the second
     load = RestartLoad(rmq_stage)
 
-    with load.running(), stop_brokers_in_turn(rmq_stage, describe_wrong_order(rmq_stage.cluster)):
+    with load.running(), stop_brokers_in_turn(rmq_stage, title=describe_wrong_order(rmq_stage.cluster)):
         started_at = start_timed(first)
         wait = watch_waiting(first, started_at, rmq_stage.series)
 

@@ -148,6 +148,8 @@ class Chaos:
 
         If the block raises, the fault stays active, so ``inject`` still heals it.
         """
+        if fault not in self._active:
+            raise HarnessError(f"“{fault}” is not active, so it cannot be healed. Use healing() within inject()")
         began = self._clock()
         try:
             with self._on_step("heal", fault.title):

@@ -10,7 +10,14 @@ import pytest
 
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed, ToolFailed, UserInputError
+from pytest_rmqha.errors import (
+    FaultNotInjected,
+    HarnessError,
+    InvariantNotUpheld,
+    NotHealed,
+    ToolFailed,
+    UserInputError,
+)
 from pytest_rmqha.faults import Fault, in_turn, together
 from pytest_rmqha.faults.chaos import Chaos
 
@@ -367,3 +374,10 @@ def test_block_that_undoes_a_fault_is_recorded_as_its_heal(world: World) -> None
     assert (heal.at, heal.ended) == (0, 7)
     assert world.done == ["inject cut"]
     assert world.chaos.active == ()
+
+
+def test_no_heal_is_recorded_for_a_fault_that_is_not_active(world: World) -> None:
+    with pytest.raises(HarnessError, match="is not active"), world.chaos.healing(world.fault("cut")):
+        pass
+
+    assert not world.timeline.events

@@ -90,7 +90,7 @@ ENABLED = ("rmq1", "rabbitmqctl", "enable_feature_flag", "--experimental", "khep
 def test_cluster_is_migrated_to_khepri_if_that_is_not_its_default(
     monkeypatch: pytest.MonkeyPatch, series: Series, state: str, expected: list[tuple[str, ...]]
 ) -> None:
-    FakeClock().hold(monkeypatch, "backends.containers.bring_up")
+    FakeClock().hold(monkeypatch, "backends.containers.startup.bring_up")
     brokers: Any = Brokers(series, state)
 
     select_metadata_store(brokers)
@@ -119,7 +119,7 @@ def test_cluster_is_migrated_to_khepri_if_that_is_not_its_default(
 def test_store_chosen_by_the_files_or_image_must_match_the_requested_one(
     monkeypatch: pytest.MonkeyPatch, series: Series, state: str, message: str
 ) -> None:
-    FakeClock().hold(monkeypatch, "backends.containers.bring_up")
+    FakeClock().hold(monkeypatch, "backends.containers.startup.bring_up")
     brokers: Any = Brokers(series, state)
 
     with pytest.raises(UserInputError, match=message):

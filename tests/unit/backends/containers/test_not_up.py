@@ -209,7 +209,7 @@ def test_problem_is_traced_to_the_faulty_line(
 
 
 def test_unclustered_brokers_point_at_their_peer_lists(monkeypatch: pytest.MonkeyPatch) -> None:
-    FakeClock(stride=30).hold(monkeypatch, "backends.containers.bring_up")
+    FakeClock(stride=30).hold(monkeypatch, "backends.containers.startup.bring_up")
     views = [SimpleNamespace(name=name, service=name, running_peers=lambda name=name: {name}) for name in ("a", "b")]
     stack: Any = SimpleNamespace(nodes=views)
 
@@ -228,7 +228,7 @@ def test_unclustered_brokers_point_at_their_peer_lists(monkeypatch: pytest.Monke
     ],
 )
 def test_a_broker_that_alone_rejects_the_administrator_is_in_another_cluster(rejecting, message, hosts, monkeypatch):
-    FakeClock(stride=30).hold(monkeypatch, "backends.containers.bring_up")
+    FakeClock(stride=30).hold(monkeypatch, "backends.containers.startup.bring_up")
     nodes = [Mock(service=name, answers=lambda name=name: name not in rejecting) for name in "abc"]
     for node in nodes:
         node.api.get.side_effect = None if node.answers() else Unauthorised("401")

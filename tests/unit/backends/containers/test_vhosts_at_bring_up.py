@@ -30,7 +30,7 @@ class Api:
 @pytest.mark.parametrize("obeys", [True, False])
 def test_stopped_vhost_is_restarted_during_bring_up(monkeypatch: pytest.MonkeyPatch, obeys: bool) -> None:
     fake_clock, api = FakeClock(), Api(obeys)
-    fake_clock.hold(monkeypatch, "backends.containers.bring_up")
+    fake_clock.hold(monkeypatch, "backends.containers.startup.bring_up")
     stack: Any = SimpleNamespace(nodes=[SimpleNamespace(api=api)], timeline=Timeline())
 
     if obeys:

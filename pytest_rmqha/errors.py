@@ -197,7 +197,7 @@ def add_further_error(error: BaseException, label: str, other: BaseException) ->
     """Attach a second error to the one that is raised: as a note for the traceback, and for the run's problems."""
     text = f"{label}: {type(other).__name__}: {other}"
     error.add_note(text)
-    vars(error).setdefault("further_errors", {})[text] = other
+    vars(error).setdefault("further_errors", {}).update({text: other, **get_further_errors(other)})
 
 
 def get_further_errors(error: BaseException) -> dict[str, BaseException]:

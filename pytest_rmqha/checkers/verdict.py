@@ -26,6 +26,7 @@ TRACEBACK_ENTRIES = 3
 
 # The names of the checks that an exception stands for.
 FINISHES = "the_test_finishes"
+CLEANS_UP = "the_test_cleans_up"
 RECOVERS = "the_stack_recovers"
 LOGS = "the_logs_are_clean"
 

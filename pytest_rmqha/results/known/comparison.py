@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from pytest_rmqha.checkers.verdict import FINISHES, LOGS, RECOVERS
+from pytest_rmqha.checkers.verdict import CLEANS_UP, FINISHES, LOGS, RECOVERS
 from pytest_rmqha.model.known_failures import WAITS, Baseline, FailureKey, FileDefect, KnownFailure
 from pytest_rmqha.results.known.observations import (
     Chances,
@@ -26,7 +26,7 @@ from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, De
 from pytest_rmqha.results.overall import OPEN_BY_REASON
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
-IMPLICIT_CHECKS = frozenset({"", FINISHES, RECOVERS, LOGS})
+IMPLICIT_CHECKS = frozenset({"", FINISHES, CLEANS_UP, RECOVERS, LOGS})
 """These are recorded only if they fail, so the evidence for them is a test that has passed."""
 
 
@@ -158,11 +158,9 @@ class _Tests:
         self._blockers += [test.ids[0] for test in self._left_out if test.code == "shard"]
 
     def compare(self) -> Iterator[ComparedFailure]:
-        judged_tests = self._find_judged_tests()
         for record, observations in self._observations:
             for observation in observations:
-                is_superseded = observation.seen is Seen.UNUSABLE and record.nodeid in judged_tests
-                if observation.seen is Seen.HELD or is_superseded:
+                if observation.seen is Seen.HELD or self._is_superseded(record, observation):
                     continue
                 item = self._compare_observation(record, observation)
                 is_only_test = len(self._nodeids[item.key.scenario]) == 1
@@ -174,14 +172,18 @@ class _Tests:
                 key = FailureKey(scenario=test.ids[0])
                 yield ComparedFailure(standing=Standing.UNDECIDED, key=key, message=message, can_be_listed=False)
 
-    def _find_judged_tests(self) -> set[str]:
-        """Return the tests that have a usable attempt. One that every shard runs needs that on each stack."""
-        nodeids = set()
-        for record, observations in self._observations:
-            is_usable = all(observation.seen is not Seen.UNUSABLE for observation in observations)
-            if is_usable and record.ids[0] not in find_ids(Trait.EVERY_SHARD):
-                nodeids.add(record.nodeid)
-        return nodeids
+    def _is_superseded(self, record: ScenarioRecord, observation: Observation) -> bool:
+        """Return whether it is an unusable check, and a usable attempt at the test has made all the same checks."""
+        if observation.seen is not Seen.UNUSABLE or not observation.key.check:
+            return False
+        if record.ids[0] in find_ids(Trait.EVERY_SHARD):  # its other results may be from other stacks
+            return False
+        names = {check.name for check in record.checks}
+        for other, observations in self._observations:
+            is_usable = all(result.seen is not Seen.UNUSABLE for result in observations)
+            if other.nodeid == record.nodeid and is_usable and names <= {check.name for check in other.checks}:
+                return True
+        return False
 
     def _compare_observation(self, record: ScenarioRecord, observation: Observation) -> ComparedFailure:
         item = self._entries.compare(observation.key, observation.message)

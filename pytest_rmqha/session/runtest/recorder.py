@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, defer_failures
-from pytest_rmqha.checkers.verdict import FINISHES, Outcome, Verdict, recording
+from pytest_rmqha.checkers.verdict import CLEANS_UP, Outcome, Verdict, recording
 from pytest_rmqha.errors import (
     DiagnosedError,
     HarnessError,
@@ -141,10 +141,10 @@ def to_error(error: BaseException) -> Error:
 
 
 def _name_further_check(error: BaseException) -> str:
-    """Return "" for an error of the harness, and for one that says more than a single name could."""
-    if not isinstance(error, InvariantNotUpheld) or error.verdicts or get_further_errors(error):
+    """Return "" for an error of the harness, and for failed checks, whose subjects a name cannot hold."""
+    if not isinstance(error, InvariantNotUpheld) or error.verdicts:
         return ""
-    return error.check or FINISHES
+    return error.check or CLEANS_UP
 
 
 def _first_line(message: object) -> str:

@@ -268,6 +268,7 @@ def ended_with(further_error):
     [
         (failed_audit("the_stack_recovers"), SAFE),
         (failed_audit("the_logs_are_clean"), UNSAFE),
+        (InvariantNotUpheld("the killed broker did not rejoin"), UNSAFE),
         (NotHealed("the engine does not answer"), NO_VERDICT),
     ],
 )
@@ -275,6 +276,16 @@ def test_entry_for_a_further_error_covers_only_its_own_audit(adopt, further_erro
     entries = adopt(run(ended_with(failed_audit("the_stack_recovers"))))
 
     assert get_exit_code(run(ended_with(further_error), entries=entries)) == code
+
+
+def test_second_attempt_does_not_cancel_a_failed_audit_within_another(adopt):
+    known = ended_with(failed_audit("the_stack_recovers"))
+    entries = adopt(run(known))
+    both_audits = failed_audit("the_stack_recovers")
+    add_further_error(both_audits, "Also", failed_audit("the_logs_are_clean"))
+    attempts = [run(ended_with(both_audits), entries=entries), run(known, entries=entries, run="two")]
+
+    assert get_exit_code(merge(attempts, "merged")) == UNSAFE
 
 
 def test_further_error_of_the_harness_is_not_drafted(adopt):
@@ -296,3 +307,12 @@ def test_second_attempt_replaces_a_starved_check_beside_a_known_failure(scenario
     second = run(record(scenario, check("old"), second_wait), entries=entries, run="two")
 
     assert get_exit_code(merge([first, second], "merged")) == code
+
+
+def test_attempt_that_ends_before_a_starved_check_does_not_replace_it():
+    entries = [entry(scenario="G7", check="old"), entry(scenario="G7", check="the_test_finishes")]
+    starved = record("G7", check("old"), STARVED_WAIT)
+    ended_early = record("G7", outcome="failed", exception=Error("InvariantNotUpheld", "no broker answers"))
+    attempts = [run(starved, entries=entries), run(ended_early, entries=entries, run="two")]
+
+    assert get_exit_code(merge(attempts, "merged")) == NO_VERDICT

@@ -19,6 +19,12 @@ sys.path.append(str(shipped.suites_folder()))  # for the shipped experiments
 TriggerCheck = Callable[[], bool]
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Step the clock last, because a test that followed would have to wait for the stack to be rebuilt."""
+    session.items.sort(key=lambda item: item.name == "test_a_clock_that_steps")
+
+
 @pytest.fixture(autouse=True)
 def _never_starved(monkeypatch: pytest.MonkeyPatch) -> None:
     """Disable overload detection, which would turn a planted delay into an undecided result on a busy machine."""

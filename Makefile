@@ -10,18 +10,18 @@ DEADLINE ?= $(or $(RMQ_DEADLINE),120)
 RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
-SETUP := engine environment sshd shellcheck
-# Many tests in these folders start processes, wait on sockets, render reports or import whole deployments.
-SLOW_FOLDERS := backends commands deployment procedures/upgrade/script project report suites
-SLOW_TESTS := $(addprefix tests/unit/,$(SLOW_FOLDERS))
-CONVENTION_TESTS := $(addprefix tests/unit/project/,test_imports.py manual/test_markdown_links.py manual/test_options_doc.py manual/test_rules_doc.py)
-FAST_TESTS = $(filter-out $(addsuffix /%,$(SLOW_TESTS)),$(sort $(shell find tests/unit -name 'test_*.py'))) $(CONVENTION_TESTS)
+SETUP := engine environment
+# Both venv and programs may run apt-get, so they take turns. pip can work beside it.
+SETUP_STEPS := venv "environment programs"
+# The expression of markers that selects the tests of each step. An empty one selects all.
+TEST_MARKERS ?=
+SELECTED_TESTS = -m "$(TEST_MARKERS)"
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options rules scenarios public claims report images apps engine environment sshd shellcheck clean
-.PHONY: check docs fast browser test-browser test-images test-contract test-servers test-sabotage
+.PHONY: check docs fast browser venv programs test-all test-slow test-browser test-images test-contract test-servers test-sabotage
 
 help:  ## list the targets
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
 
 engine:  ## install Docker Engine and Compose if they are missing (as root on Debian)
 	@scripts/engine.sh
@@ -61,25 +61,38 @@ matrix: engine environment  ## verify several release series in turn and compare
 check:  ## run ruff, mypy and the fast tests (needs no engine)
 	@scripts/steps.sh environment "lint fast"
 
-# The set-up steps take turns because each may run apt-get. The sabotage tests run alone, because brokers that compete
-# for the cores miss their time limits.
-test:  ## build the manual, and run ruff, mypy, the unit, plugin, browser, contract, server and sabotage tests, the installed wheel, and a sample of the audit
-	@scripts/steps.sh $(SETUP) "unit lint docs test-images test-browser" "test-contract test-servers" test-sabotage
+# The sabotage tests run alone, because brokers that compete for the cores miss their time limits.
+test:  ## run the linters, build the manual, and run the tests that are not marked as slow, with one real scenario
+	@TEST_MARKERS="not slow" scripts/steps.sh $(SETUP_STEPS) "unit lint images docs test-browser test-contract" test-sabotage
+
+test-slow:  ## run only what `make test` leaves out
+	@TEST_MARKERS="slow" scripts/steps.sh $(SETUP_STEPS) "unit test-images test-browser" "test-contract test-servers" test-sabotage
+
+test-all:  ## run everything in `make test` and `make test-slow`
+	@TEST_MARKERS="" scripts/steps.sh $(SETUP_STEPS) "unit lint docs test-images test-browser" "test-contract test-servers" test-sabotage
+
+venv:
+	@scripts/bootstrap.sh --no-packages
+
+programs:
+	@scripts/engine.sh
+	@scripts/sshd.sh
+	@scripts/shellcheck.sh
 
 test-images: images
 	$(PY) -m tests.servers.build_image
 
 test-browser:
-	$(PYTEST) tests/browser -q
+	$(PYTEST) tests/browser -q $(SELECTED_TESTS)
 
 test-contract:
-	$(PYTEST) tests/contract -q
+	$(PYTEST) tests/contract -q $(SELECTED_TESTS)
 
 test-servers:
 	$(PYTEST) tests/servers/test_servers.py -q
 
 test-sabotage:
-	$(PYTEST) tests/sabotage -q
+	$(PYTEST) tests/sabotage -q $(SELECTED_TESTS)
 
 # One step of scripts/steps.sh. --old-file keeps it from repeating the set-up.
 timed-%:
@@ -98,10 +111,10 @@ docs: environment  ## build the manual as a site with search, in build/site
 	.venv/bin/zensical build --strict --clean
 
 unit: environment  ## run the tests that need no engine
-	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
+	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup $(SELECTED_TESTS)
 
-fast: environment  ## run the unit tests outside the slow folders
-	$(PYTEST) $(FAST_TESTS) -q -n auto --dist loadgroup
+fast: environment  ## run the unit tests that are not marked as slow
+	$(PYTEST) tests/unit -q -n auto --dist loadgroup -m "not slow"
 
 sabotage: images  ## check that planted defects are detected
 	$(PYTEST) tests/sabotage -v
@@ -111,10 +124,10 @@ audit: images  ## prove that every promise notices a lost message and a skipped 
 	@$(PY) -m scripts.apps pika
 	@$(PY) -m scripts.audit $(STAGES)
 
-live: images sshd  ## measure each fault at the affected peer (not part of `make test`)
+live: images sshd  ## measure each fault at the affected peer (not part of `make test-all`)
 	$(PYTEST) tests/live -v
 
-servers: images  ## prove `rmqha accept` on containers that imitate servers (takes hours; not part of `make test`)
+servers: images  ## prove `rmqha accept` on containers that imitate servers (takes hours; not part of `make test-all`)
 	@.venv/bin/rmqha images build --version=4.0
 	$(PYTEST) tests/servers -v
 

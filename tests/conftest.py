@@ -6,6 +6,7 @@ import gc
 import os
 import signal
 import sys
+from collections.abc import Generator
 from typing import Any
 
 import pytest
@@ -25,6 +26,13 @@ gc.set_threshold(50_000)
 def pytest_collection_finish() -> None:
     """Keep the modules and the collected tests out of all later garbage collections."""
     gc.freeze()
+
+
+@pytest.hookimpl(optionalhook=True, wrapper=True)
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
+    """Add a worker if slow tests may run, because those that wait for timers would leave a core idle."""
+    cores = yield
+    return cores if config.getoption("markexpr") == "not slow" else cores + 1
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -54,6 +54,11 @@ def test_other():
     holds()
 """
 LOST_MESSAGES = {"SAFE": "0", "NOT SAFE": "7", "INCOMPLETE": "0"}
+VERDICTS = (
+    pytest.param("SAFE", marks=pytest.mark.slow),
+    pytest.param("NOT SAFE", marks=pytest.mark.slow),
+    "INCOMPLETE",
+)
 APPLICATION_SCRIPT = re.compile(r'<script[^>]* src="data:text/javascript[^>]*></script>')
 """Matches ``<script src="data:text/javascript;base64,..."></script>``, which comes before the report's data."""
 
@@ -96,7 +101,7 @@ def find_value(page: Page, name: str) -> Locator:
     return page.get_by_text(name, exact=True).locator("xpath=following-sibling::*")
 
 
-@pytest.mark.parametrize("verdict", LOST_MESSAGES)
+@pytest.mark.parametrize("verdict", VERDICTS)
 def test_allure_shows_the_verdict(page: Page, build_reports: BuildReports, verdict: str) -> None:
     page.goto(build_reports(verdict).allure.as_uri())
 
@@ -122,6 +127,7 @@ def test_allure_shows_the_verdict(page: Page, build_reports: BuildReports, verdi
     expect(page.frame_locator("iframe").locator(".banner .state")).to_have_text(verdict)
 
 
+@pytest.mark.slow
 def test_allure_shows_the_plot_of_a_failure(page: Page, build_reports: BuildReports) -> None:
     page.goto(build_reports("NOT SAFE").allure.as_uri())
 
@@ -134,6 +140,7 @@ def test_allure_shows_the_plot_of_a_failure(page: Page, build_reports: BuildRepo
     expect(plot).not_to_have_js_property("naturalWidth", 0)
 
 
+@pytest.mark.slow
 def test_allure_waits_for_its_data(page: Page, build_reports: BuildReports, tmp_path: Path) -> None:
     """A busy browser pauses between Allure's script and its data. Many small scripts force such pauses."""
     pause = '<script src="data:text/javascript,for(let end=Date.now()+20;Date.now()<end;);//{}"></script>'
@@ -149,7 +156,7 @@ def test_allure_waits_for_its_data(page: Page, build_reports: BuildReports, tmp_
     expect(page.get_by_text("tested_stack")).to_be_visible()
 
 
-@pytest.mark.parametrize("verdict", LOST_MESSAGES)
+@pytest.mark.parametrize("verdict", VERDICTS)
 def test_document_shows_the_verdict(page: Page, build_reports: BuildReports, verdict: str) -> None:
     page.goto(build_reports(verdict).document.as_uri())
 
@@ -157,6 +164,7 @@ def test_document_shows_the_verdict(page: Page, build_reports: BuildReports, ver
     expect(page.locator(".cover").get_by_text(RISK)).to_be_visible()
 
 
+@pytest.mark.slow
 def test_document_links_to_the_plot_of_a_failure(page: Page, build_reports: BuildReports) -> None:
     page.goto(build_reports("NOT SAFE").document.as_uri())
 

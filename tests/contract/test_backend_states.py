@@ -92,7 +92,7 @@ def balancer(small_run: SmallRun) -> Iterator[Implementation]:
     small_run.remove(SERVICE)
 
 
-@pytest.fixture(params=["fake", "real"])
+@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.slow)])
 def implementation(request: pytest.FixtureRequest) -> Implementation:
     """Provide each implementation, once its health checks have found the dead server."""
     if request.param == "fake":

@@ -83,7 +83,7 @@ def broker(started_broker: Implementation, relay: Tunnel) -> Iterator[Implementa
         yield started_broker
 
 
-@pytest.fixture(params=["fake", "real"])
+@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.slow)])
 def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
     """Provide each implementation, with the empty vhost ``v``."""
     if request.param == "fake":
@@ -261,6 +261,7 @@ def test_silent_broker_returns_no_counts(implementation: Implementation) -> None
         implementation.api.counts("v", "q")
 
 
+@pytest.mark.slow
 def test_messages_are_counted_when_they_were_just_published(broker: Implementation) -> None:
     api = broker.api
     api.put_vhost("v")
@@ -274,6 +275,7 @@ def test_messages_are_counted_when_they_were_just_published(broker: Implementati
     api.delete_vhost("v")
 
 
+@pytest.mark.slow
 def test_client_has_no_name_during_its_handshake(broker: Implementation, small_run: SmallRun) -> None:
     def evaluate(expression: str) -> str:
         return small_run.engine.must(SERVICE, "rabbitmqctl", "eval", expression)

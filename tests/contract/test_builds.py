@@ -57,6 +57,7 @@ def make_project(engine, folder, image):
     return ComposeProject(f"rmqha-{engine.run}", folder, lambda: {"services": services})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("buildkit", ["0", ""], ids=["classic", "default"])
 def test_the_given_dockerfile_is_built_and_a_cached_build_is_the_same_image(
     engine, build, tmp_path, monkeypatch, buildkit
@@ -71,6 +72,7 @@ def test_the_given_dockerfile_is_built_and_a_cached_build_is_the_same_image(
     assert sorted(file.name for file in tmp_path.iterdir()) == ["Dockerfile", "payload"]
 
 
+@pytest.mark.slow
 def test_containers_keep_their_files_when_another_run_moves_the_tag(engine, build, tmp_path):
     project = make_project(engine, tmp_path, build())
     project.create()
@@ -91,6 +93,7 @@ def test_containers_keep_their_files_when_another_run_moves_the_tag(engine, buil
     assert engine.holds("first", "/copied")
 
 
+@pytest.mark.slow
 def test_default_platform_of_the_environment_is_ignored(engine, build, tmp_path, monkeypatch):
     monkeypatch.setenv("DOCKER_DEFAULT_PLATFORM", "linux/s390x")
     (tmp_path / ".env").write_text("DOCKER_DEFAULT_PLATFORM=linux/s390x\n")

@@ -83,7 +83,7 @@ def client(small_run: SmallRun) -> Iterator[Client]:
     small_run.remove(SERVICE)
 
 
-@pytest.fixture(params=["fake", "real"])
+@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.slow)])
 def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
     selected = build_fake() if request.param == "fake" else request.getfixturevalue("client").side()
     yield selected

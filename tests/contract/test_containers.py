@@ -30,7 +30,7 @@ def member(small_run: SmallRun) -> Iterator[Containers]:
     small_run.remove(SERVICE)
 
 
-@pytest.fixture(params=["fake", "real"])
+@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.slow)])
 def containers(request: pytest.FixtureRequest) -> Containers:
     """Provide each implementation, with one running container."""
     if request.param == "fake":
@@ -204,6 +204,7 @@ def test_unknown_service_is_a_tool_failure(containers: Containers, question: str
         QUESTIONS[question](containers)
 
 
+@pytest.mark.slow
 def test_hanging_command_is_named_and_killed_with_its_children(small_run: SmallRun, member: Containers) -> None:
     engine = small_run.engine
     engine.unpause(SERVICE)
@@ -219,6 +220,7 @@ def test_hanging_command_is_named_and_killed_with_its_children(small_run: SmallR
     )
 
 
+@pytest.mark.slow
 def test_pausing_a_container_during_a_command_does_not_block_the_caller(
     small_run: SmallRun, member: Containers
 ) -> None:

@@ -47,6 +47,7 @@ def cut_power(engine, disks):
     engine.container("writer").wait()
 
 
+@pytest.mark.slow
 def test_cut_keeps_only_what_was_synced_and_a_kill_keeps_everything(disk):
     engine, disks = disk
     script = "echo kept >/data/synced; sync /data/synced; echo cached >/data/{}"
@@ -63,6 +64,7 @@ def test_cut_keeps_only_what_was_synced_and_a_kill_keeps_everything(disk):
     assert engine.exec("writer", "cat", "/data/synced", "/data/killed", "/data/cut").out == "kept\ncached\n"
 
 
+@pytest.mark.slow
 def test_cut_loses_a_write_that_is_older_than_a_round_of_writeback_and_a_commit(disk):
     engine, disks = disk
 
@@ -74,6 +76,7 @@ def test_cut_loses_a_write_that_is_older_than_a_round_of_writeback_and_a_commit(
     assert engine.read("writer", "/data/cut") == b""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_sync_command", [True, False])
 def test_cut_keeps_what_was_cached_before_the_disks_were_synced(disk, monkeypatch, has_sync_command):
     engine, disks = disk
@@ -93,6 +96,7 @@ def test_cut_keeps_what_was_cached_before_the_disks_were_synced(disk, monkeypatc
     assert engine.exec("writer", "cat", "/data/before", "/data/after").out == "kept\n"
 
 
+@pytest.mark.slow
 def test_cut_after_the_load_was_written_back_is_not_confirmed(disk):
     engine, disks = disk
 
@@ -102,6 +106,7 @@ def test_cut_after_the_load_was_written_back_is_not_confirmed(disk):
     assert not disks.has_lost_unsynced("writer")
 
 
+@pytest.mark.slow
 def test_full_disk_refuses_writes_until_it_is_freed(disk):
     engine, disks = disk
     write = ("dd", "if=/dev/zero", "of=/data/file", "bs=1M", "count=2", "conv=fsync")
@@ -113,6 +118,7 @@ def test_full_disk_refuses_writes_until_it_is_freed(disk):
     assert engine.exec("writer", *write).code == 0
 
 
+@pytest.mark.slow
 def test_stall_blocks_a_write_and_ends_by_itself(disk):
     engine, disks = disk
 
@@ -128,6 +134,7 @@ def test_stall_blocks_a_write_and_ends_by_itself(disk):
     )
 
 
+@pytest.mark.slow
 def test_helper_leaves_an_ordinary_volume_alone(disk):
     engine, disks = disk
     engine.client.volumes.create(disks.name("other"), labels=dict(engine.helper_labels))
@@ -136,6 +143,7 @@ def test_helper_leaves_an_ordinary_volume_alone(disk):
         disks.measure_free("other")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("disk")
 def test_clean_releases_the_stalled_disk_of_a_killed_run():
     run = f"contract-{secrets.token_hex(3)}"

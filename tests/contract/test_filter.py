@@ -63,7 +63,7 @@ def member(small_run: SmallRun) -> Iterator[Implementation]:
     small_run.remove(SERVICE)
 
 
-@pytest.fixture(params=["fake", "real"])
+@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.slow)])
 def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
     selected = build_fake() if request.param == "fake" else request.getfixturevalue("member")
     yield selected

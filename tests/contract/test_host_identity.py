@@ -11,6 +11,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.settings.image_spec import image_specs
 
 
+@pytest.mark.slow
 def test_probe_names_only_files_that_are_not_inherited_and_cleans_up(monkeypatch):
     monkeypatch.setitem(podman.SHARED_FILES, "/etc/passwd", "users")
     run = f"contract-{secrets.token_hex(3)}"

@@ -184,7 +184,7 @@ def uplinked(small_run: SmallRun, decoy: tuple[SmallRun, str, str]) -> Iterator[
         yield run
 
 
-@pytest.fixture(params=["fake", "real"])
+@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.slow)])
 def broker(request: pytest.FixtureRequest) -> Node:
     if request.param == "fake":
         containers = FakeContainers("rmq1")
@@ -205,6 +205,7 @@ def test_a_dead_service_is_refused_and_a_dead_host_is_silent_until_they_return(b
     assert answers == ["refused", "refused", "silent"]
 
 
+@pytest.mark.slow
 def test_real_address_monitor_reports_changes_and_leaves_no_process(sealed: Run) -> None:
     changed = threading.Event()
 
@@ -224,6 +225,7 @@ def test_real_address_monitor_reports_changes_and_leaves_no_process(sealed: Run)
     await_match(is_monitoring, lambda is_alive: not is_alive, what="the monitor to end", within=seconds(15))
 
 
+@pytest.mark.slow
 def test_real_host_stops_and_restarts_all_of_its_services(sealed: Run) -> None:
     sealed.hosts.power_off("rmq1")
     states = [sealed.engine.state(service) for service in PORTS]
@@ -234,6 +236,7 @@ def test_real_host_stops_and_restarts_all_of_its_services(sealed: Run) -> None:
     assert [sealed.await_greeting(service) for service in PORTS] == [sealed.greeting(service) for service in PORTS]
 
 
+@pytest.mark.slow
 def test_real_services_are_in_the_namespaces_of_their_hosts(sealed: Run) -> None:
     assert sealed.hosts.list_misplaced(list(PORTS)) == []
     assert sealed.hosts.list_misplaced([SWITCH]) == [SWITCH]
@@ -241,12 +244,14 @@ def test_real_services_are_in_the_namespaces_of_their_hosts(sealed: Run) -> None
     assert sealed.execute("rmq1", ASK_RESOLVER) == [sealed.second]
 
 
+@pytest.mark.slow
 def test_real_multicast_passes_between_hosts(sealed: Run) -> None:
     sealed.start("receiver", MULTICAST, "answer", on="rmq2")
 
     assert sealed.execute("rmq1", MULTICAST, "ask") == [sealed.second]
 
 
+@pytest.mark.slow
 def test_the_real_switch_keeps_its_mac_address_when_a_port_is_added(sealed: Run) -> None:
     """A bridge adopts the lowest MAC address of its ports, and hosts use the old one until their ARP entry expires."""
     script = (
@@ -259,6 +264,7 @@ def test_the_real_switch_keeps_its_mac_address_when_a_port_is_added(sealed: Run)
     assert before == after
 
 
+@pytest.mark.slow
 def test_real_rules_are_set_on_the_host_of_a_service(sealed: Run) -> None:
     target = f"{sealed.second}:{PORTS['rmq2']}"
     redirect = NetworkRedirect(sealed.engine, "rmq1", target, f"{sealed.first}:{PORTS['beside']}")
@@ -277,6 +283,7 @@ def test_real_rules_are_set_on_the_host_of_a_service(sealed: Run) -> None:
     assert sealed.execute("rmq1", READ, target) == [sealed.greeting("rmq2")]
 
 
+@pytest.mark.slow
 def test_two_real_runs_with_identical_addresses_each_reach_their_own_hosts(sealed: Run) -> None:
     with Run(sealed.image, SEALED).running("rmq2") as twin:
         assert [run.await_greeting("rmq2") for run in (sealed, twin)] == [
@@ -290,6 +297,7 @@ def has_route(subnet: ipaddress.IPv4Network) -> bool:
     return any(ipaddress.IPv4Address(int(row.split()[1], 16).to_bytes(4, sys.byteorder)) in subnet for row in rows)
 
 
+@pytest.mark.slow
 def test_the_real_machine_has_a_route_only_to_a_run_with_an_uplink(sealed: Run, uplinked: Run) -> None:
     assert [(run.hosts.has_uplink(), has_route(run.subnet)) for run in (sealed, uplinked)] == [
         (False,) * 2,
@@ -300,6 +308,7 @@ def test_the_real_machine_has_a_route_only_to_a_run_with_an_uplink(sealed: Run, 
         assert connection.recv(99).decode() == uplinked.greeting("rmq2")
 
 
+@pytest.mark.slow
 def test_a_second_real_run_on_a_used_subnet_gets_no_uplink(uplinked: Run) -> None:
     second = Run(uplinked.image, uplinked.subnet)
     try:
@@ -308,6 +317,7 @@ def test_a_second_real_run_on_a_used_subnet_gets_no_uplink(uplinked: Run) -> Non
         leftovers.take_down(second.engine.run)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["sealed", "uplinked"])
 def test_no_real_connection_or_dns_query_reaches_the_decoy(
     request: pytest.FixtureRequest, decoy: tuple[SmallRun, str, str], name: str
@@ -335,6 +345,7 @@ def test_no_real_connection_or_dns_query_reaches_the_decoy(
     assert sorted(list_arrivals()[earlier:]) == [("tcp", control)] * 2 + [("udp", control)] * 2
 
 
+@pytest.mark.slow
 def test_real_hosts_with_a_planted_interface_or_route_are_refused(small_run: SmallRun) -> None:
     plants = {
         "host1": "ip link add extra0 type veth peer name extra1; ip link set extra0 up",

@@ -78,7 +78,7 @@ def server(started_server: Proxies, relay: Tunnel) -> Iterator[Proxies]:
         yield started_server
 
 
-@pytest.fixture(params=["fake", "real"])
+@pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.slow)])
 def proxies(request: pytest.FixtureRequest) -> LinkProxies:
     if request.param == "fake":
         return FakeProxies()
@@ -143,6 +143,7 @@ def test_proxies_closed_together_lose_their_toxics_and_reopen_unchanged(proxies:
         proxies.delete(name)
 
 
+@pytest.mark.slow
 def test_proxy_closed_by_one_client_can_be_opened_by_another(server: Proxies) -> None:
     server.close([PROXY["name"]])  # type: ignore[list-item]
     another = Proxies(server.host)

@@ -86,6 +86,7 @@ def clean(run: str) -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [leftovers.take_down, clean])
 def test_cleanup_removes_only_the_volumes_of_the_run(
     small_run: SmallRun, project: tuple[str, ComposeProject], user_volume: str, end: Any
@@ -133,6 +134,7 @@ def take_checksums(folder: Path) -> dict[Path, object]:
     return {path: describe(path) for path in (folder, *folder.rglob("*"))}
 
 
+@pytest.mark.slow
 def test_real_copy_leaves_the_users_folder_volume_and_container_untouched(
     small_run: SmallRun, user_volume: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

@@ -1,6 +1,6 @@
 """On every release series, a cluster forms, serves through the VIP and survives the loss of a quorum leader.
 
-``make lines`` runs this once for each series. It is not part of ``make test``.
+``make lines`` runs this once for each series. It is not part of ``make test-all``.
 """
 
 from __future__ import annotations

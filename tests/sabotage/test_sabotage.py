@@ -46,6 +46,7 @@ TWINS = tuple(f"test_the_ordinary_{name}" for name in ("load", "kill", "cut", "v
 REPEATED = "test_a_request_that_times_out_before_the_fault"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PLANTED)
 def test_planted_defect_fails_for_the_right_reason(inner: InnerRun, name: str) -> None:
     error, message = PLANTED[name]
@@ -56,6 +57,7 @@ def test_planted_defect_fails_for_the_right_reason(inner: InnerRun, name: str) -
     assert re.search(message, details, re.DOTALL), details[:1500]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", TWINS)
 def test_same_scenario_passes_without_the_defect(inner: InnerRun, name: str) -> None:
     outcome, details = inner.outcomes.get(name, ("not run", inner.output[-2000:]))
@@ -63,6 +65,7 @@ def test_same_scenario_passes_without_the_defect(inner: InnerRun, name: str) -> 
     assert outcome == "passed", details[:3000]
 
 
+@pytest.mark.slow
 def test_time_out_before_the_first_fault_ends_in_a_verdict(inner: InnerRun) -> None:
     outcome, details = inner.outcomes[REPEATED]
 
@@ -70,11 +73,13 @@ def test_time_out_before_the_first_fault_ends_in_a_verdict(inner: InnerRun) -> N
     assert re.search(rf"repeated: {REPEATED}: run a second time.*NoAnswer", inner.output, re.DOTALL)
 
 
+@pytest.mark.slow
 def test_run_with_planted_defects_fails(inner: InnerRun) -> None:
     assert inner.code == 1, inner.output[-3000:]
     assert set(inner.outcomes) == {*PLANTED, *TWINS, REPEATED}
 
 
+@pytest.mark.slow
 def test_the_summary_names_every_error_and_the_test_it_is_from(inner: InnerRun) -> None:
     summary = inner.output.partition("RabbitMQ HA verdict")[2]
     for name, (error, _) in PLANTED.items():

@@ -1,4 +1,4 @@
-"""Builds the image of the standard site ahead of its tests, so that ``make test`` can do other work meanwhile."""
+"""Builds the image of the standard site ahead of its tests, so that ``make test-all`` can work meanwhile."""
 
 from pytest_rmqha.backends.containers.adapters.engine import Engine
 from tests.servers.imitation import SITES, build_image

@@ -1,4 +1,4 @@
-"""Collecting, and one fault with its undo timer, on containers that imitate servers. ``make test`` runs this file."""
+"""Collecting, and one fault with its undo timer, on containers that imitate servers. ``make test-all`` runs this."""
 
 import signal
 import stat

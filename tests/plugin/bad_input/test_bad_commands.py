@@ -58,6 +58,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("arguments", "message"), CASES.values(), ids=CASES.keys())
 def test_invalid_value_is_refused(world: World, arguments: tuple[str, ...], message: str) -> None:
     world.refuses(world.rmqha(*arguments), message, code=2)

@@ -59,6 +59,7 @@ REJECTED_BY_COMPOSE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", REJECTED_BY_COMPOSE.values(), ids=REJECTED_BY_COMPOSE.keys())
 def test_refusal_quotes_the_error_of_compose(world: World, text: str | bytes) -> None:
     """The wording differs between versions, so the installed Compose is asked for it."""
@@ -237,6 +238,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "message"), CASES.values(), ids=CASES.keys())
 def test_invalid_compose_file_is_refused(world: World, text: str | bytes, message: str) -> None:
     world.write("own.yaml", text)
@@ -266,6 +268,7 @@ IN_A_PLAN = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "message"), IN_A_PLAN.values(), ids=IN_A_PLAN.keys())
 def test_plan_refuses_an_invalid_compose_file_without_docker(world: World, text: str, message: str) -> None:
     world.write("own.yaml", textwrap.dedent(text))
@@ -274,6 +277,7 @@ def test_plan_refuses_an_invalid_compose_file_without_docker(world: World, text:
     world.refuses(world.pytest("--rmq-topology=./own.yaml", "--rmq-plan"), f"ERROR: {message}")
 
 
+@pytest.mark.slow
 def test_image_of_the_compose_file_is_used(world: World) -> None:
     world.write("own.yaml", GOOD.replace("rmqha/broker:3.10", "rabbitmq:3.13"))
     world.engine.images = {spec.tag: [] for spec in image_specs("3.10", {})}

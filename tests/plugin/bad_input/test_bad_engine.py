@@ -106,6 +106,7 @@ def test_socket_without_permission_is_reported(world: World) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("api", ["1.40", "1.24", "1.12"], ids=["just too old", "from 2016", "too old for the SDK"])
 def test_engine_with_an_old_api_is_refused(world: World, api: str) -> None:
     world.engine.api = api
@@ -117,6 +118,7 @@ def test_engine_with_an_old_api_is_refused(world: World, api: str) -> None:
     assert not [request for request in world.engine.asked if "/images/" in request]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("answer", "description"),
     [
@@ -167,6 +169,7 @@ def test_client_that_the_engine_rejects_is_reported(world: World) -> None:
     )
 
 
+@pytest.mark.slow
 def test_silent_engine_is_reported(monkeypatch: pytest.MonkeyPatch, place: Path) -> None:
     with socket.socket(socket.AF_UNIX) as silent:
         silent.bind(str(place / "silent.sock"))
@@ -176,6 +179,7 @@ def test_silent_engine_is_reported(monkeypatch: pytest.MonkeyPatch, place: Path)
             engine_check.client(1)
 
 
+@pytest.mark.slow
 def test_missing_images_are_named(world: World) -> None:
     specs = image_specs("4.0", {})
     world.engine.images = {spec.tag: [] for spec in specs[2:]}
@@ -187,6 +191,7 @@ def test_missing_images_are_named(world: World) -> None:
     )
 
 
+@pytest.mark.slow
 def test_missing_user_image_is_named(world: World) -> None:
     world.engine.images = {spec.tag: [] for spec in image_specs("3.10", {})}
     world.refuses(
@@ -207,6 +212,7 @@ def test_image_of_another_series_is_refused(world: World) -> None:
     )
 
 
+@pytest.mark.slow
 def test_missing_balancer_image_of_the_detected_series_is_named(world: World) -> None:
     specs = image_specs("3.10", {"broker": "team/rabbit:1"})
     world.engine.images = {spec.tag: [] for spec in specs} | {"team/rabbit:1": ["RABBITMQ_VERSION=4.2.1"]}
@@ -226,6 +232,7 @@ def test_store_that_the_series_lacks_is_refused(world: World) -> None:
     )
 
 
+@pytest.mark.slow
 def test_reusing_an_unknown_run_is_refused(world: World) -> None:
     world.refuses(
         world.pytest("--rmq-reuse=20260101-120000-abcd"),
@@ -234,6 +241,7 @@ def test_reusing_an_unknown_run_is_refused(world: World) -> None:
     )
 
 
+@pytest.mark.slow
 def test_reusing_an_active_run_is_refused_and_leaves_it_running(world: World) -> None:
     """The run is alive and was not kept, so the refusal must not remove its stack."""
     labels = {"rmqha.run": "theirs", "com.docker.compose.project": "rmqha-theirs", "com.docker.compose.service": "rmq1"}

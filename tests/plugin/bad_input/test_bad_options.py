@@ -49,6 +49,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("argument", "message"), CASES.values(), ids=CASES.keys())
 def test_invalid_value_is_refused(world: World, argument: str, message: str) -> None:
     world.refuses(world.pytest(argument), f"ERROR: {message}")

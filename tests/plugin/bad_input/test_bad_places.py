@@ -115,6 +115,7 @@ FOLDERS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("names", "message"), FOLDERS.values(), ids=FOLDERS.keys())
 def test_invalid_configuration_folder_is_refused(world: World, names: tuple[str, ...], message: str) -> None:
     (world.place / "theirs").mkdir()
@@ -178,6 +179,7 @@ def test_unreadable_compose_file_is_refused(world: World) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("subnet", "brokers", "free", "needed"),
     [("198.18.7.0/28", 4, 9, 16), ("198.18.7.0/24", 16, 237, 244)],

@@ -66,6 +66,7 @@ def test_invalid_pytest_option_is_refused_before_the_machine_is_checked(world: W
     assert "pytest.main" not in result.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("option", "code"),
     [("--site=a", NO_VERDICT), ("--scenario=MINE1", NO_VERDICT), ("--", NO_VERDICT), ("--stie=a", WRONG_USE)],
@@ -80,6 +81,7 @@ def test_an_option_for_the_users_own_tests_is_not_taken_for_a_typo(world: World,
     assert world.rmqha("verify", option, "mine").code == code
 
 
+@pytest.mark.slow
 def test_value_of_an_option_of_a_conftest_is_not_taken_for_a_deployment(world: World) -> None:
     world.environment |= {"PATH": "", "DOCKER_HOST": f"unix://{world.place}/none.sock"}
     (world.place / "mine").mkdir()
@@ -103,6 +105,7 @@ def test_unknown_option_of_a_plan_is_refused_without_the_usage_of_pytest(checkou
     assert "pytest.main" not in result.text
 
 
+@pytest.mark.slow
 def test_engine_that_creates_nothing_gives_no_verdict(checkout: World) -> None:
     """The fake engine only answers queries, so the run begins and writes reports, but its stack never starts."""
     result = checkout.rmqha("verify", "-k", "a_client_that_falls_silent_is_noticed")

@@ -67,6 +67,7 @@ def test_variables_take_precedence_as_in_the_cli(
     assert other.asked == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["pytest", "images list", "clean", "down x", "doctor"])
 def test_the_engine_is_printed(world: World, other: FakeEngine, command: str) -> None:
     result = world.pytest() if command == "pytest" else world.rmqha(*command.split())
@@ -103,6 +104,7 @@ def test_ssh_without_paramiko_names_the_package(world: World, command: str) -> N
     assert "To do: run pip install 'docker[ssh]'" in world.rmqha(*command.split(), changes=(hide_paramiko,)).err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "host",
     [

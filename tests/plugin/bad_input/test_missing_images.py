@@ -72,6 +72,7 @@ def list_tags(series, **overrides):
     return sorted(spec.tag for spec in image_specs(series, overrides))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", ["0", "2"])
 @pytest.mark.parametrize("test", ["test_scenario.py", "test_project.py::test_ordinary"])
 def test_each_image_is_fetched_once(run, test, workers):
@@ -82,6 +83,7 @@ def test_each_image_is_fetched_once(run, test, workers):
     assert output.count("rmqha: images: pulling or building") == 1
 
 
+@pytest.mark.slow
 def test_stack_that_a_running_test_requests_gets_its_images(run):
     output, fetched = run("test_project.py::test_late")
 
@@ -89,6 +91,7 @@ def test_stack_that_a_running_test_requests_gets_its_images(run):
     assert fetched == list_tags("3.10")
 
 
+@pytest.mark.slow
 def test_pulled_image_decides_the_series_and_the_other_images(run):
     output, fetched = run("test_scenario.py", "--rmq-image=team/rabbit:1")
 
@@ -96,6 +99,7 @@ def test_pulled_image_decides_the_series_and_the_other_images(run):
     assert fetched == list_tags("4.2", broker="team/rabbit:1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("option", "expected"),
     [

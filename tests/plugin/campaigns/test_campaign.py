@@ -89,6 +89,7 @@ def test_a_clean_campaign_succeeds_but_does_not_sign_off_the_stack(run, pytester
     assert 'class="covered"' in next(pytester.path.glob("reports/*/verdict.html")).read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("behaviour", "options", "outcome", "episodes", "check"),
     [
@@ -109,6 +110,7 @@ def test_one_bad_episode_decides_the_campaign_and_is_saved(run, behaviour, optio
     assert check in saved["episode-2.yaml"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "behaviour",
     [
@@ -143,6 +145,7 @@ def test_a_loss_in_a_trial_is_reported_while_another_failure_is_shrunk(run):
     assert "check: nothing_confirmed_is_lost" in saved["trial-1.yaml"]
 
 
+@pytest.mark.slow
 def test_each_worker_runs_a_separate_campaign(run):
     result, _, saved = run("episode.verdicts.append(LOSS)", "--rmq-campaign=1", "-n", "2")
 
@@ -152,6 +155,7 @@ def test_each_worker_runs_a_separate_campaign(run):
     result.stdout.fnmatch_lines(["Episodes: 2. *"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("worker", ["popen", "popen//chdir=."], ids=["local", "remote"])
 def test_a_loss_counts_although_the_worker_is_killed_in_a_later_episode(run, worker):
     behaviour = "episode.verdicts.append(LOSS)\n    if len(minutes) == 2: import os; os.kill(os.getpid(), 9)"
@@ -162,6 +166,7 @@ def test_a_loss_counts_although_the_worker_is_killed_in_a_later_episode(run, wor
     result.stdout.fnmatch_lines(["*3 confirmed messages were lost*", "NOT SAFE: *"])
 
 
+@pytest.mark.slow
 def test_shrinking_keeps_the_check_that_failed_and_reports_the_rate(run):
     behaviour = "episode.verdicts.append(LOSS if 'isolate' in faults and len(minutes) != 5 else LATE)"
 
@@ -179,6 +184,7 @@ def test_a_failure_that_does_not_reproduce_is_not_a_pass(run):
     result.stdout.fnmatch_lines(["*there is nothing to shrink: * 3 replays*"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "message"),
     [

@@ -42,6 +42,7 @@ def change(pytester: pytest.Pytester) -> Change:
     return write
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "order"),
     [

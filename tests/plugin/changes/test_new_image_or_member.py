@@ -19,6 +19,7 @@ def write(folder, project):
     write_files(folder, {"compose.yaml": project, "mq.conf": PEERS + peers})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("project", "changed"),
     [(PROJECT.replace("3.13.6", "3.13.7"), "the images"), (f"{PROJECT}  mq4: *broker\n", "the members")],

@@ -20,6 +20,7 @@ def folders(pytester):
     write_files(pytester.path / "theirs", {**DEPLOYED, "haproxy.cfg": "defaults\n  timeout client 2h\n"})
 
 
+@pytest.mark.slow
 def test_rollout_runs_last_and_only_on_request(session):
     assert list_planned_ids(session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-plan", "-v", "--rmq-rollout")) == ["G11", "R7"]
     assert list_planned_ids(session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-plan", "-v")) == ["G11"]
@@ -49,6 +50,7 @@ def test_the_steps_are_in_the_summary_the_manifest_and_the_document(session, pyt
     assert "<pre>systemctl reload haproxy</pre>" in page
 
 
+@pytest.mark.slow
 def test_a_run_is_not_resumed_from_other_deployed_files(session, pytester):
     session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-rollout")
     (run,) = pytester.path.glob("reports/2*")

@@ -28,6 +28,7 @@ def assert_refused(result, message):
     assert "RabbitMQ HA plan" not in result.text
 
 
+@pytest.mark.slow
 def test_plan_has_every_step_and_then_the_gate_of_the_target(plan):
     result = plan("shop --to 4.3 -v", changes=())
 
@@ -43,6 +44,7 @@ def test_plan_has_every_step_and_then_the_gate_of_the_target(plan):
     output.fnmatch_lines(["deselected *: requires mirrored queues (*not 4.3)"])
 
 
+@pytest.mark.slow
 def test_via_adds_series_and_images_and_each_step_is_a_test(plan):
     result = plan("shop --via 4.0 --via rabbitmq:4.1-management --to 4.2 --scenario R9")
 
@@ -57,6 +59,7 @@ def test_via_adds_series_and_images_and_each_step_is_a_test(plan):
     assert "6 tests, about" in result.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -84,6 +87,7 @@ def test_two_brokers_are_refused(plan, tmp_path):
     assert_refused(plan("pair --to 4.3"), "three or more disc nodes")
 
 
+@pytest.mark.slow
 def test_new_config_may_change_settings(plan, tmp_path):
     write_cluster(tmp_path / "new", "heartbeat = 17\ndefault_pass = example-only-41\n")
 
@@ -100,6 +104,7 @@ def test_new_config_with_a_preflight_error_is_refused(plan, tmp_path):
     assert_refused(plan("shop --to 4.3 --new-config new"), "bindings: expected a list of objects")
 
 
+@pytest.mark.slow
 def test_plan_says_that_a_patch_release_selects_only_its_series(plan, tmp_path):
     overrides = tmp_path / "shop/rmqha.yaml"
     overrides.write_text(overrides.read_text().replace('"3.13"', "v3.13.2"))
@@ -110,6 +115,7 @@ def test_plan_says_that_a_patch_release_selects_only_its_series(plan, tmp_path):
     assert re.findall(r"ASSUMED: RabbitMQ (\S+) was asked for", result.out) == ["3.13.2", "4.3.6"]
 
 
+@pytest.mark.slow
 def test_unknown_feature_flag_is_refused_unless_an_image_may_add_it(plan, tmp_path):
     with (tmp_path / "shop/rmqha.yaml").open("a") as overrides:
         overrides.write("feature_flags: {mqtt_v5: true, rabbitmq_4.0.0: true, from_own_plugin: true}\n")
@@ -131,6 +137,7 @@ def test_new_config_without_definitions_is_refused(plan, tmp_path):
     assert_refused(plan("shop --to 4.3 --new-config new"), "the definitions, of which it has none")
 
 
+@pytest.mark.slow
 def test_plan_names_a_blocker_without_changing_its_exit_code(plan, tmp_path):
     write_cluster(tmp_path / "old", "classic_queue.default_version = 1\n")
 

@@ -85,6 +85,7 @@ def plan(*options: str) -> str:
     return result.stdout.str()
 
 
+@pytest.mark.slow
 def test_the_keyword_selects_the_chapter_and_the_plan_describes_the_application(app: Path) -> None:
     text = plan(f"--rmq-app={app}", "-k", "application", "--rmq-profile=weekly", "--rmq-version=4.3")
 
@@ -93,10 +94,12 @@ def test_the_keyword_selects_the_chapter_and_the_plan_describes_the_application(
     assert "db (postgres:16): runs, but is not judged" in text and re.search(r"mq.*not started", text)
 
 
+@pytest.mark.slow
 def test_without_the_option_the_chapter_is_deselected_with_a_reason(app: Path) -> None:
     assert f"deselected {' '.join(CHAPTER)} (7 tests): requires --rmq-app\n" in plan()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
@@ -154,6 +157,7 @@ def test_the_manual_quotes_the_example_test_which_is_short() -> None:
     assert len(example.splitlines()) <= 15
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lang", "label"), [("en", "Application"), ("zh", "应用程序")])
 def test_the_document_names_the_application(session: Session, app: Path, lang: str, label: str) -> None:
     _, folder = run(session, f"--rmq-app={app}", f"--rmq-lang={lang}")
@@ -161,6 +165,7 @@ def test_the_document_names_the_application(session: Session, app: Path, lang: s
     assert re.search(rf">{label}</\w+>\s*<\w+>{re.escape(str(app))}<", (folder / "verdict.html").read_text())
 
 
+@pytest.mark.slow
 def test_checkouts_of_one_application_merge_and_resume_until_it_changes(session: Session, app: Path) -> None:
     copy = shutil.copytree(app.parent, app.parent.with_name("copy")) / app.name
     first, second, without_application = (

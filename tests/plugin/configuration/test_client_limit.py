@@ -20,6 +20,7 @@ def run(tmp_path, maxconn, *options):
     return result, f"haproxy.cfg:{line}"
 
 
+@pytest.mark.slow
 def test_every_report_states_the_limit_without_an_agreement(tmp_path):
     result, position = run(tmp_path, 500)
 
@@ -34,6 +35,7 @@ def test_every_report_states_the_limit_without_an_agreement(tmp_path):
     assert f"client limit: {statement}" in format_markdown(build_document(manifest, folder, "en")).replace("\\", "")
 
 
+@pytest.mark.slow
 def test_too_many_connections_are_not_safe(tmp_path):
     result, position = run(tmp_path, 500, write_agreement(tmp_path, 501))
 
@@ -42,6 +44,7 @@ def test_too_many_connections_are_not_safe(tmp_path):
     assert f"Raise the limit at {position} (maxconn 500) to 1002." in result.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("connections", "is_tight"), [(500, True), (400, False)])
 def test_enough_connections_pass(tmp_path, connections, is_tight):
     result, _ = run(tmp_path, 500, write_agreement(tmp_path, connections))

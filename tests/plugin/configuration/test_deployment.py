@@ -62,6 +62,7 @@ def run(session: Session, folder: Path, *options: str) -> tuple[Manifest, Path]:
     return read_manifest(run_folder, asked_by="test"), run_folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lang", "heading"), [("en", "<h3>Substituted</h3>"), ("zh", "<h3>替换</h3>")])
 def test_document_describes_the_imported_deployment(session: Session, shop: Path, lang: str, heading: str) -> None:
     manifest, folder = run(session, shop, f"--rmq-lang={lang}")
@@ -91,6 +92,7 @@ def test_untested_parts_are_in_the_header_manifest_and_first_page(session: Sessi
     assert first_page.count("old/rabbitmq.conf") == 1
 
 
+@pytest.mark.slow
 def test_checkouts_of_one_deployment_merge_and_resume_until_it_changes(session: Session, shop: Path) -> None:
     copy = shutil.copytree(shop, shop.with_name("copy"))
     first, second = run(session, shop)[0], run(session, copy)[0]

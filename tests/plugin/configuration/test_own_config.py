@@ -41,6 +41,7 @@ def test_unused_file_ends_the_session(
     result.stderr.fnmatch_lines([f"ERROR: --rmq-config: got theirs; *{message}"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("port", "runs"), [(15672, True), (15673, False)])
 def test_management_scenarios_need_management_on_the_vip(
     session: Session, pytester: pytest.Pytester, port: int, runs: bool

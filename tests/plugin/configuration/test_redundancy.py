@@ -105,6 +105,7 @@ def test_brokers_on_one_host_are_lost_together(tmp_path, brokers, sharing, reaso
     assert (verdict.outcome is Outcome.HELD) == (brokers == 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-k", "killed")])
 def test_the_plan_predicts_the_failure_whatever_is_selected(tmp_path, options):
     result = run_in_checkout(
@@ -115,6 +116,7 @@ def test_the_plan_predicts_the_failure_whatever_is_selected(tmp_path, options):
     assert "This stack is NOT SAFE (G14): the deployment has only one broker" in result.out
 
 
+@pytest.mark.slow
 def test_the_plan_of_a_sound_deployment_predicts_no_failure(tmp_path):
     folder = write_deployment(tmp_path, 3, MINORITY, queue_type="quorum")
 
@@ -124,6 +126,7 @@ def test_the_plan_of_a_sound_deployment_predicts_no_failure(tmp_path):
     assert "NOT SAFE" not in result.out
 
 
+@pytest.mark.slow
 def test_servers_without_exported_definitions_get_advice_to_export_them(tmp_path):
     folder = write_deployment(tmp_path, 2, AUTOHEAL)
     (folder / "export.json").unlink()
@@ -135,6 +138,7 @@ def test_servers_without_exported_definitions_get_advice_to_export_them(tmp_path
     assert check(folder, "4.0").outcome is Outcome.BROKEN  # no export would help
 
 
+@pytest.mark.slow
 def test_the_shipped_single_broker_is_not_failed(tmp_path):
     result = run_in_checkout(tmp_path, "suites/", "--rmq-topology=1node", "--rmq-plan", "-v")
 
@@ -142,6 +146,7 @@ def test_the_shipped_single_broker_is_not_failed(tmp_path):
     assert "NOT SAFE" not in result.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.commands.verification"), ("-n", "2")])
 def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
     deployment, junit = write_deployment(tmp_path, 1), tmp_path / "junit.xml"
@@ -164,6 +169,7 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
     assert reason in (folder / "verdict.html").read_text()
 
 
+@pytest.mark.slow
 def test_two_brokers_that_mirror_nothing_fail(tmp_path):
     result = run_in_checkout(
         tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={write_deployment(tmp_path, 2, AUTOHEAL)}"

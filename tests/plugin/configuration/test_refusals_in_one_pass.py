@@ -13,6 +13,7 @@ SETTINGS = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hosts", [[""], ["a/", "b/", "c/"]])
 @pytest.mark.parametrize("options", [(), ("--rmq-version=4.1",)])
 def test_following_the_first_message_leads_to_a_plan(pytester, session, hosts, options):

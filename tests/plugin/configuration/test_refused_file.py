@@ -27,6 +27,7 @@ from_settings.make_stack = lambda settings, *_: SimpleNamespace(
 """
 
 
+@pytest.mark.slow
 def test_the_refused_line_is_annotated(
     session: Session, pytester: pytest.Pytester, capsys: pytest.CaptureFixture[str]
 ) -> None:

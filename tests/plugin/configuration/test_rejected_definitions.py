@@ -48,6 +48,7 @@ def run_session(folder: Path, behaviour: str, answer: str) -> str:
     return machine.run("session", arguments, folder, environment).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("answer", "result", "exit_code", "line", "reason", "fix"),
     [
@@ -72,6 +73,7 @@ def test_all_reports_name_the_rejected_line(tmp_path, answer, result, exit_code,
     assert get_exit_code(read_manifest(run, asked_by="the test")) == exit_code
 
 
+@pytest.mark.slow
 def test_refusal_by_the_preflight_is_named_in_the_final_line(tmp_path):
     output = run_session(tmp_path, "refused", "balanse")
 

@@ -51,6 +51,7 @@ def test_known_series_in_place_of_an_unknown_one_is_a_substitution(deploy):
     result.stdout.fnmatch_lines(["*RabbitMQ 4.3 replaces the deployment's version, 5.0."])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("image", "version", "options"),
     [
@@ -110,6 +111,7 @@ def test_summary_lists_the_ended_support(deploy):
     result.stdout.fnmatch_lines(["known risk: support for RabbitMQ 3.9, * ended on 2023-07-31 (https://*)"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "is_assumed"),
     [

@@ -29,6 +29,7 @@ def test_c(control): holds()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-n", "2", "--rmq-topology=3node")])
 def test_the_final_line_names_the_setting(session, options):
     result = session(STOPS, "-p", "pytest_rmqha.commands.verification", *options)

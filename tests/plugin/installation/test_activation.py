@@ -53,6 +53,7 @@ def read_outcomes(pytester):
     return {record["ids"][0]: record["outcome"] for record in json.loads(file.read_text())["scenarios"]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [(), ("-n", "auto")])
 def test_unrelated_project_is_not_affected(pytester, monkeypatch, workers):
     monkeypatch.setenv("RMQ_VERSION", "banana")
@@ -66,6 +67,7 @@ def test_unrelated_project_is_not_affected(pytester, monkeypatch, workers):
     result.stdout.no_fnmatch_line("rmqha:*")
 
 
+@pytest.mark.slow
 def test_activation_rewrites_only_tests_and_leaves_garbage_collection_on(pytester):
     pytester.makepyfile("""
         import gc, sys
@@ -81,6 +83,7 @@ def test_activation_rewrites_only_tests_and_leaves_garbage_collection_on(pyteste
     result.assert_outcomes(passed=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])
 def test_marker_alone_brings_all_checks(pytester, deployment, workers):
     pytester.makepyfile(HEAD + SCENARIOS)
@@ -103,6 +106,7 @@ def test_marker_that_a_hook_adds_brings_all_checks(pytester, deployment):
     assert read_outcomes(pytester) == {"N1": "undecided"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])
 def test_invalid_variable_ends_a_session_with_scenarios(pytester, monkeypatch, workers):
     monkeypatch.setenv("RMQ_VERSION", "banana")
@@ -114,6 +118,7 @@ def test_invalid_variable_ends_a_session_with_scenarios(pytester, monkeypatch, w
     result.stderr.fnmatch_lines(["*RMQ_VERSION: got banana*"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])
 def test_plan_from_the_environment_runs_nothing(pytester, monkeypatch, workers):
     monkeypatch.setenv("RMQ_PLAN", "1")
@@ -125,6 +130,7 @@ def test_plan_from_the_environment_runs_nothing(pytester, monkeypatch, workers):
     result.stdout.fnmatch_lines(["*RabbitMQ HA plan*"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])
 @pytest.mark.parametrize(
     "test",

@@ -93,6 +93,7 @@ def assert_failure_is_published(runner: Runner, published: Path) -> None:
     assert given_to_allure == ["rmqha-verdict", "run-1-1", "run-2-1", "run-3-1"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "schema"), [("github-actions.yml", "vendor.github-workflows"), ("gitlab-ci.yml", "vendor.gitlab-ci")]
 )
@@ -108,6 +109,7 @@ def test_github_workflow_passes_actionlint() -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+@pytest.mark.slow
 def test_github_publishes_a_failure_that_a_rerun_does_not_hide(runner: Runner) -> None:
     prepare_change(runner, make_record("failed"))
     pipeline = GitHubRun(runner)
@@ -124,6 +126,7 @@ def test_github_publishes_a_failure_that_a_rerun_does_not_hide(runner: Runner) -
     assert runner.exit_codes["verdict"] == 1, runner.format_logs()
 
 
+@pytest.mark.slow
 def test_github_rerun_decides_an_undecided_shard(runner: Runner) -> None:
     prepare_change(runner, make_record(UNDECIDED))
     pipeline = GitHubRun(runner)
@@ -135,6 +138,7 @@ def test_github_rerun_decides_an_undecided_shard(runner: Runner) -> None:
     assert pipeline.run(only=["verify-2", "verdict"]), runner.format_logs()
 
 
+@pytest.mark.slow
 def test_github_check_fails_at_the_line_of_a_new_defect(runner: Runner) -> None:
     line = add_unreplicated_queue(runner.repository)
 
@@ -144,6 +148,7 @@ def test_github_check_fails_at_the_line_of_a_new_defect(runner: Runner) -> None:
     assert f"::error file=config/definitions.json,line={line},title=new defect" in runner.jobs["plan"].log
 
 
+@pytest.mark.slow
 def test_github_check_fails_at_a_line_that_prevents_the_start(runner: Runner) -> None:
     definitions = runner.repository / "config" / "definitions.json"
     before, _, after = definitions.read_text().partition('"user": "')
@@ -175,6 +180,7 @@ def test_github_check_fails_for_a_misspelt_path(runner: Runner, variable: str) -
     assert runner.exit_codes == {"changes": 1, "verdict": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("service", [GitHubRun, GitLabRun])
 def test_change_to_the_agreement_alone_is_checked(runner: Runner, service: type) -> None:
     append_line(runner.repository, "agreement.yaml", "misspelt: 1")
@@ -194,6 +200,7 @@ def test_github_restores_the_cache_of_the_default_branch() -> None:
     assert {"push", "schedule"} <= workflow["on"].keys()
 
 
+@pytest.mark.slow
 def test_gitlab_publishes_a_failure(runner: Runner) -> None:
     prepare_change(runner, make_record("failed"))
     pipeline = GitLabRun(runner)
@@ -207,6 +214,7 @@ def test_gitlab_publishes_a_failure(runner: Runner) -> None:
     assert issue["location"] == {"path": "config/rabbitmq.conf", "lines": {"begin": 2}}
 
 
+@pytest.mark.slow
 def test_gitlab_check_fails_at_the_line_of_a_new_defect(runner: Runner) -> None:
     line = add_unreplicated_queue(runner.repository)
 
@@ -217,6 +225,7 @@ def test_gitlab_check_fails_at_the_line_of_a_new_defect(runner: Runner) -> None:
     assert issues[0]["location"] == {"path": "config/definitions.json", "lines": {"begin": line}}
 
 
+@pytest.mark.slow
 def test_hook_of_the_plan_fails_at_the_line_of_a_new_defect(runner: Runner) -> None:
     hooks = yaml.safe_load((ROOT / ".pre-commit-hooks.yaml").read_text())
     hook = next(hook for hook in hooks if hook["id"] == "rmqha-plan")

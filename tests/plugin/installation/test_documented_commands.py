@@ -66,6 +66,7 @@ USUAL_PLAN = ["rmqha", "verify", "examples/five-hosts", "--plan"]
 """Many commands come down to this one. A plan takes seconds, so it is only run where a page quotes its output."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", list_pages())
 def test_commands_of_the_page_do_what_it_says(page, installed_command, tmp_path):
     prepare_folder(page, tmp_path)

@@ -7,6 +7,7 @@ import pytest
 from tests.plugin.conftest import Session
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("marker", "message"),
     [

@@ -39,6 +39,7 @@ def test_path_in_the_ini_file_is_relative_to_that_file(session: Session, pyteste
     result.stdout.fnmatch_lines([f"rmqha: *reports {pytester.path / 'evidence'} (ini)"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("argument", "message"),
     [
@@ -82,6 +83,7 @@ def test_every_marker_is_registered(session: Session) -> None:
         result.stdout.fnmatch_lines([f"@pytest.mark.rmq_{name}(*"])
 
 
+@pytest.mark.slow
 def test_unrelated_tests_are_not_affected(session: Session, pytester: pytest.Pytester) -> None:
     result = session("def test_it(): pass", "-n2", "--reruns=1")
     assert result.ret == pytest.ExitCode.OK

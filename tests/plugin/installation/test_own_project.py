@@ -26,6 +26,7 @@ def project(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.slow
 def test_plan_counts_ordinary_tests(installed_command: WarmCommand, project: Path) -> None:
     commands = (["rmqha", "verify", "--plan"], PLAN, [*PLAN, "-k", "test_orders_survive"])
 
@@ -36,6 +37,7 @@ def test_plan_counts_ordinary_tests(installed_command: WarmCommand, project: Pat
     assert "your tests orders survive" in " ".join(both.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("importer", ["test_orders.py", "conftest.py", "deeper/conftest.py"])
 def test_advised_command_imports_from_the_pythonpath(
     installed_command: WarmCommand, fresh: Path, project: Path, importer: str
@@ -58,6 +60,7 @@ def test_advised_command_imports_from_the_pythonpath(
     assert "orders survive" in advised.stdout
 
 
+@pytest.mark.slow
 def test_plan_with_another_collection_error_advises_no_run(installed_command: WarmCommand, project: Path) -> None:
     (project / "tests/test_orders.py").write_text("import not_installed\n")
 

@@ -61,12 +61,14 @@ def pytest_runtest_setup():
 """
 
 
+@pytest.mark.slow
 def test_environment_lacks_the_tools_of_development(fresh: Path, tmp_path: Path) -> None:
     script = "from importlib.util import find_spec; print(bool(find_spec('pika')), bool(find_spec('jsonschema')))"
 
     assert run_installed(fresh / "python", "-c", script, cwd=tmp_path).split() == ["True", "False"]
 
 
+@pytest.mark.slow
 def test_mypy_of_a_user_sees_the_types(fresh: Path, tmp_path: Path) -> None:
     """With --strict, mypy also fails if it does not find the error that the project ignores."""
     (tmp_path / "test_orders.py").write_text(TYPED_PROJECT)
@@ -75,6 +77,7 @@ def test_mypy_of_a_user_sees_the_types(fresh: Path, tmp_path: Path) -> None:
     run_installed(*mypy, "test_orders.py", cwd=tmp_path)
 
 
+@pytest.mark.slow
 def test_workers_print_no_warning_if_the_package_was_imported_before_pytest(fresh: Path, tmp_path: Path) -> None:
     (tmp_path / "test_theirs.py").write_text("def test_sum():\n    assert 1 + 1 == 2\n")
     script = "import pytest_rmqha, pytest; raise SystemExit(pytest.main(['-n', '1']))"
@@ -82,6 +85,7 @@ def test_workers_print_no_warning_if_the_package_was_imported_before_pytest(fres
     assert "1 passed in" in run_installed(fresh / "python", "-c", script, cwd=tmp_path)
 
 
+@pytest.mark.slow
 def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: Path) -> None:
     places = run_installed(
         fresh / "python",
@@ -100,6 +104,7 @@ def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: 
     assert [name for name in SCENARIOS if name not in plan] == []
 
 
+@pytest.mark.slow
 def test_project_with_former_import_paths_passes(fresh: Path, tmp_path: Path) -> None:
     shutil.copy(ROOT / "tests/unit/project/public_signatures.txt", tmp_path)
     (tmp_path / "test_earlier.py").write_text(EARLIER_PROJECT)
@@ -107,17 +112,20 @@ def test_project_with_former_import_paths_passes(fresh: Path, tmp_path: Path) ->
     assert "2 passed" in run_installed(fresh / "python", "-m", "pytest", cwd=tmp_path)
 
 
+@pytest.mark.slow
 def test_the_installed_command_plans_from_an_empty_folder(fresh: Path, tmp_path: Path) -> None:
     plan = run_installed(fresh / "rmqha", "verify", "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path)
     assert [name for name in SCENARIOS if name not in plan] == []
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_installed_command_prints_no_warning_when_pytest_rewrites_assertions(fresh: Path, tmp_path: Path) -> None:
     """A plan turns the rewriting off. A list of tests starts pytest as a run does."""
     assert "test_0_promises.py::" in run_installed(fresh / "rmqha", "verify", "--collect-only", "-q", cwd=tmp_path)
 
 
+@pytest.mark.slow
 def test_plan_loads_nothing_that_only_a_run_needs(fresh: Path, tmp_path: Path) -> None:
     """Imports take most of a plan's time. A second interpreter would repeat them, and would not print the modules."""
     script = "import sys; from pytest_rmqha import cli; assert cli.main() == 0; print(*sys.modules)"
@@ -130,6 +138,7 @@ def test_plan_loads_nothing_that_only_a_run_needs(fresh: Path, tmp_path: Path) -
     assert modules.isdisjoint({"cryptography", "jinja2", "pika", "testcontainers"})
 
 
+@pytest.mark.slow
 def test_plan_of_the_module_imports_no_plugin_from_the_current_folder(fresh: Path, tmp_path: Path) -> None:
     (tmp_path / "xdist.py").write_text("raise SystemExit('this file is not ours')\n")
 
@@ -138,6 +147,7 @@ def test_plan_of_the_module_imports_no_plugin_from_the_current_folder(fresh: Pat
     assert "Nothing was started." in plan
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-k", "not test_theirs")], ids=["in one process", "in a new interpreter"])
 def test_user_project_in_the_current_folder_is_ignored(fresh: Path, tmp_path: Path, options: tuple[str, ...]) -> None:
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --of-another-plugin\nrmq_profile = none\ntestpaths = x\n")
@@ -147,6 +157,7 @@ def test_user_project_in_the_current_folder_is_ignored(fresh: Path, tmp_path: Pa
     assert [name for name in SCENARIOS if name not in plan] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-v",), ("-vv",)])
 def test_no_path_leads_from_the_current_folder_into_the_installation(
     fresh: Path, tmp_path: Path, options: tuple[str, ...]
@@ -169,6 +180,7 @@ def test_no_path_leads_from_the_current_folder_into_the_installation(
     assert '"nodeid": "suites/test_0_promises.py::' in manifest.read_text()
 
 
+@pytest.mark.slow
 def test_copied_scenarios_are_collected_in_an_empty_project(fresh, tmp_path):
     copy_scenarios(tmp_path)
     pytest_command = (fresh / "python", "-m", "pytest", "--rmq-profile=weekly", "--rmq-plan", "-v")

@@ -68,6 +68,7 @@ def merge(*arguments: str | Path) -> machine.ProcessResult:
     return machine.run("rmqha", ["report", "merge", "--into=merged", *map(str, arguments)], Path.cwd(), os.environ)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ending", "word", "status"),
     [
@@ -95,6 +96,7 @@ def test_stack_that_does_not_start_is_undecided(session):
     assert read_environment(RESULTS)["messages_lost"] == "not measured"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("endings", "word", "status"),
     [("test_a=dies", "INCOMPLETE", "broken"), ("test_a=broken test_c=dies", "NOT SAFE", "failed")],
@@ -112,6 +114,7 @@ def test_killed_run_leaves_nothing_of_the_previous_verdict(session, monkeypatch,
     assert "rabbitmq" not in read_environment(RESULTS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--rmq-plan", "--collect-only", "-ktest_plain", "--rmq-shard=1/9"])
 def test_session_without_a_verdict_writes_none(session, option):
     session(SCENARIOS_WITH_ENDINGS + "\ndef test_plain(): pass", ALLUREDIR, option)
@@ -127,6 +130,7 @@ def test_note_is_masked_and_stays_text(session):
     assert not any("hunter-2f9c41d7" in file.read_text() for file in RESULTS.iterdir())
 
 
+@pytest.mark.slow
 def test_shards_in_one_folder_get_the_merged_verdict(session, pytester):
     for index in (1, 2):
         session(SCENARIOS_WITH_ENDINGS, f"--alluredir=shard{index}", f"--rmq-shard={index}/2", "--rmq-seed=1")
@@ -139,6 +143,7 @@ def test_shards_in_one_folder_get_the_merged_verdict(session, pytester):
     assert "another shard" not in str(read_environment(Path("all")))
 
 
+@pytest.mark.slow
 def test_resumed_run_keeps_the_results_and_its_merge_updates_them(pytester):
     suites = pytester.mkdir("suites")
     (suites / "test_all.py").write_text(HEAD + SCENARIOS_WITH_ENDINGS)
@@ -161,6 +166,7 @@ def test_resumed_run_keeps_the_results_and_its_merge_updates_them(pytester):
     assert len(read_test_results(RESULTS)) == 4
 
 
+@pytest.mark.slow
 def test_merge_leaves_the_results_of_another_run(session, pytester):
     session(SCENARIOS_WITH_ENDINGS, ALLUREDIR)
     [safe_run] = list_manifests(pytester)

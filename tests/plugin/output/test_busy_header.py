@@ -24,6 +24,7 @@ def test_scenario(rmq_stack):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("refusal", "warnings"), [("None", 1), ("ToolFailed('no images')", 0)])
 def test_busy_warning_is_shown_only_if_the_run_is_not_refused(session, refusal, warnings):
     result = session(BODY.format(refusal=refusal))

@@ -38,6 +38,7 @@ def test_second():
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-q",), ("-n", "2", "--rmq-topology=3node")])
 def test_each_cause_is_printed_once_and_masked(session, options):
     output = session(FAILS, *options).stdout.str()
@@ -93,6 +94,7 @@ def advise(session, pytester):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("statement", [STALLED, KEPT])
 def test_without_evidence_the_cause_is_unknown_although_the_balancers_differ(advise, statement):
     changes = advise(
@@ -102,6 +104,7 @@ def test_without_evidence_the_cause_is_unknown_although_the_balancers_differ(adv
     assert changes == {READ_EVIDENCE: ()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement",
     [

@@ -51,6 +51,7 @@ def fast(session: Session, pytester: pytest.Pytester) -> Session:
     return session
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("capture", ["fd", "no"])
 def test_pipe_gets_plain_status_lines(fast: Session, capture: str) -> None:
     result = fast(SLOW, f"--capture={capture}")
@@ -74,6 +75,7 @@ def test_output_of_a_test_is_still_captured(fast: Session) -> None:
     assert "awaiting" not in captured
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [["-p", "no:terminal"], ["-qq"], ["--rmq-plan"]])
 def test_status_is_omitted_in_quiet_sessions_and_plans(fast: Session, options: list[str]) -> None:
     result = fast(SLOW, *options)
@@ -82,6 +84,7 @@ def test_status_is_omitted_in_quiet_sessions_and_plans(fast: Session, options: l
     assert "awaiting" not in result.stdout.str()
 
 
+@pytest.mark.slow
 def test_the_controller_shows_the_status_of_its_workers(fast: Session, pytester: pytest.Pytester) -> None:
     conftest = pytester.path / "conftest.py"
     conftest.write_text(conftest.read_text() + 'live.Display._write = lambda _, text: open("shown", "a").write(text)\n')
@@ -119,6 +122,7 @@ def run_on_terminal(pytester: pytest.Pytester, *options: str) -> str:
     return text.decode()
 
 
+@pytest.mark.slow
 def test_terminal_gets_one_status_line_below_the_progress(session: Session, pytester: pytest.Pytester) -> None:
     session(SLOW, "--collect-only")
     text = run_on_terminal(pytester)
@@ -128,6 +132,7 @@ def test_terminal_gets_one_status_line_below_the_progress(session: Session, pyte
     assert "said by the test" not in text
 
 
+@pytest.mark.slow
 def test_a_terminal_that_tests_write_to_gets_plain_lines(fast: Session, pytester: pytest.Pytester) -> None:
     fast(SLOW, "--collect-only")
     text = run_on_terminal(pytester, "-s")

@@ -29,6 +29,7 @@ def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pyteste
     validate(json.loads((folder / "manifest.json").read_text()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("version", "is_listed"), [("3.10", True), ("4.3", False)])
 def test_races_of_mirrored_queues_are_listed_and_excuse_no_loss(session, pytester, version, is_listed):
     result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it():\n    broken()', f"--rmq-version={version}")

@@ -131,6 +131,7 @@ def place(tmp_path: Path) -> Place:
     return Place(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ends", "up", "code", "files"),
     [
@@ -151,6 +152,7 @@ def test_files_of_a_run_contain_no_secret(place: Place, ends: str, up: str, code
     assert place.leaks() == []
 
 
+@pytest.mark.slow
 def test_files_of_a_parallel_run_contain_no_secret(place: Place) -> None:
     place.options.append("-n2")
 
@@ -164,6 +166,7 @@ def test_files_of_a_parallel_run_contain_no_secret(place: Place) -> None:
     assert place.leaks() == []
 
 
+@pytest.mark.slow
 def test_reports_derived_from_runs_contain_no_secret(place: Place) -> None:
     place.run("holds(everything)")
     first = {path.name for path in (place.folder / "reports").iterdir()}
@@ -188,6 +191,7 @@ def test_a_check_of_the_files_shows_no_secret(place: Place) -> None:
     assert place.leaks() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "options", "shown"),
     [

@@ -20,6 +20,7 @@ def test_two(): {two}
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("second", "arguments", "word"),
     [

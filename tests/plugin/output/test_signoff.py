@@ -31,6 +31,7 @@ def folder(pytester: pytest.Pytester) -> Path:
     return file.parent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "arguments", "state"),
     [
@@ -82,6 +83,7 @@ def test_user_scenario_is_shown_with_its_title(session: Session, pytester: pytes
     assert "<b>X1</b> our orders arrive" in (folder(pytester) / "verdict.html").read_text()
 
 
+@pytest.mark.slow
 def test_allure_has_the_catalogues_titles_and_counts_what_pytest_counts(
     session: Session, pytester: pytest.Pytester
 ) -> None:

@@ -24,6 +24,7 @@ BY_VERDICT = "    judge(Verdict(Outcome.BROKEN, 'slow', {!r}, measured=21.5, bud
 BY_ERROR = "    error = InvariantNotUpheld('slow')\n    error.locations = LINES\n    raise error"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [BY_VERDICT.format("slow"), BY_ERROR], ids=["verdict", "error"])
 def test_two_lines_in_a_folder_with_a_space_are_kept_apart(session, pytester, body):
     config = pytester.mkdir("my stack")
@@ -43,6 +44,7 @@ def test_two_lines_in_a_folder_with_a_space_are_kept_apart(session, pytester, bo
     assert ">my stack/rabbitmq.conf:2" in document and ">my stack/haproxy.cfg:7" in document
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("message", ["took too long", "budget 3 ms; see a.cfg:1: b (measured 1, budget 2)"])
 def test_the_value_does_not_depend_on_the_message(session, pytester, message):
     session(SCENARIO + BY_VERDICT.format(message))

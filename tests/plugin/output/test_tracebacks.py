@@ -21,6 +21,7 @@ def test_a_failed_promise_has_no_traceback_except_in_junit(session: Session, pyt
     assert MESSAGE in junit and "verdict.py" in junit
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["-v", "--tb=auto", "--full-trace"])
 def test_option_restores_the_traceback(session: Session, option: str) -> None:
     session(FAILS, option).stdout.fnmatch_lines(["*= FAILURES =*", "*verdict.py:*", "NOT SAFE: *"])
@@ -54,6 +55,7 @@ def test_other_errors_keep_their_traceback(session: Session) -> None:
     result.stdout.no_fnmatch_line("*_ test_twice _*")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement", ['error = Failure("its log ends with:\\nmore")', 'error = Failure("x"); error.add_note("more")']
 )

@@ -29,6 +29,7 @@ def test_step(number, request):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-n2",)], ids=["serial", "parallel"])
 def test_each_step_has_its_own_result(session, pytester, options):
     pytester.makeconftest(CONFTEST + WITHOUT_ENGINE)

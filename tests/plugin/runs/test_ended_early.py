@@ -27,6 +27,7 @@ def manifest(pytester: pytest.Pytester) -> dict[str, Any]:
     return stored
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "status"),
     [
@@ -44,6 +45,7 @@ def test_a_run_that_ends_in_its_first_scenario_has_a_manifest(
     assert [name.partition("::")[2] for name in stored["not_reached"]] == ["test_one", "test_two"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ends", ["raise KeyboardInterrupt", "import os; os.kill(os.getpid(), 9)"])
 def test_failure_is_kept_when_the_session_ends_during_teardown(
     session: Session, pytester: pytest.Pytester, ends: str
@@ -102,6 +104,7 @@ def test_two(): holds()
 """
 
 
+@pytest.mark.slow
 def test_a_deadline_ends_the_session_and_is_named(session: Session, pytester: pytest.Pytester) -> None:
     result = session(DEADLINE_PASSES, "--rmq-deadline=30")
 
@@ -135,6 +138,7 @@ def list_draws(session: Session, *arguments: str) -> list[str]:
     return [line for line in session(DRAWS, "-s", *arguments).outlines if "drawn" in line]
 
 
+@pytest.mark.slow
 def test_random_numbers_depend_on_the_seed_and_the_test(session: Session) -> None:
     both = list_draws(session, "--rmq-seed=7")
     assert len(set(both)) == len(both) == 2

@@ -46,6 +46,7 @@ def run_shard(session: Session, body: str, shard: str) -> list[str]:
     return [line.split("::test_")[1].split()[0] for line in result.outlines if "::test_" in line and " PASSED" in line]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "parts"),
     [
@@ -66,6 +67,7 @@ def test_every_shard_runs_the_final_check_if_none_has_a_fault(session: Session) 
     assert run_shard(session, WITHOUT_FAULT, "1/1") == ["start", "peace", "end"]
 
 
+@pytest.mark.slow
 def test_stack_checks_alone_are_distributed_like_other_tests(session: Session) -> None:
     assert sorted(run_shard(session, "", f"{n}/2") for n in (1, 2)) == [["end"], ["start"]]
 

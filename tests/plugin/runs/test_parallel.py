@@ -99,6 +99,7 @@ def check_complete_run() -> None:
     assert read_verdict(Path("allure"))["name"] == "Verdict: SAFE"
 
 
+@pytest.mark.slow
 def test_results_of_workers_are_merged_and_a_spare_worker_stays_idle(session: Session) -> None:
     plain = "\n\ndef test_plain():\n    Path('plain').touch(exist_ok=False)\n"
     result = session(write(more=plain), "-n3", "--alluredir=allure", "--clean-alluredir", "--junitxml=junit.xml")
@@ -110,6 +111,7 @@ def test_results_of_workers_are_merged_and_a_spare_worker_stays_idle(session: Se
     check_complete_run()
 
 
+@pytest.mark.slow
 def test_one_worker_boots_brokers_while_its_neighbour_tests_balancers(session: Session) -> None:
     body = "from pytest_rmqha.faults.node import killed\n" + "".join(
         f"@pytest.mark.rmq_scenario('{name}')\ndef test_{name}(): killed; holds()\n"
@@ -126,6 +128,7 @@ def test_one_worker_boots_brokers_while_its_neighbour_tests_balancers(session: S
     ]
 
 
+@pytest.mark.slow
 def test_a_session_without_scenarios_is_left_to_xdist(session: Session) -> None:
     result = session("def test_one(): pass\ndef test_two(): pass", "-n2", "-v")
 
@@ -134,6 +137,7 @@ def test_a_session_without_scenarios_is_left_to_xdist(session: Session) -> None:
     assert not Path("reports").exists()
 
 
+@pytest.mark.slow
 def test_a_dead_worker_makes_the_run_incomplete_and_loses_its_stack(session: Session) -> None:
     result = session(write(second=KILL, more=WITH_STACK), "-n2", "--rmq-seed=1", *VERIFY)
 
@@ -147,6 +151,7 @@ def test_a_dead_worker_makes_the_run_incomplete_and_loses_its_stack(session: Ses
     ]
 
 
+@pytest.mark.slow
 def test_a_failure_counts_although_its_worker_dies(session: Session) -> None:
     dies = f"\n\n@pytest.fixture\ndef dies():\n    yield\n    {KILL}\n"
     body = write(second="broken()", more=dies).replace("test_second(pytestconfig", "test_second(dies, pytestconfig")
@@ -156,6 +161,7 @@ def test_a_failure_counts_although_its_worker_dies(session: Session) -> None:
     result.stdout.fnmatch_lines(["ENDED: worker gw1 died", "NOT SAFE: 1 promise failed (N2)*"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("action", "option", "code", "line"),
     [
@@ -185,6 +191,7 @@ class LateStop:
 """
 
 
+@pytest.mark.slow
 def test_worker_survives_a_stop_that_arrives_after_its_last_test(session: Session) -> None:
     first = "pytestconfig.pluginmanager.register(LateStop()); holds()"
     result = session(write(first, more=STOP_AFTER_LAST_TEST), "-n2", *VERIFY)
@@ -201,6 +208,7 @@ def test_options_of_serial_runs_are_refused(session: Session, option: str) -> No
     result.stderr.fnmatch_lines([f"ERROR: -n: got {option.partition('=')[0]} as well; expected only one of them*"])
 
 
+@pytest.mark.slow
 def test_a_usage_error_is_shown_once(session: Session) -> None:
     Path("agreement.yaml").write_text("nonsense: 1\n")
     result = session(write(), "-n2", "--rmq-agreement=agreement.yaml")
@@ -212,6 +220,7 @@ def test_a_usage_error_is_shown_once(session: Session) -> None:
     assert not Path("reports").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [("-n2", "--rmq-plan"), ("-p", "no:xdist")])
 def test_no_worker_is_started_for_a_plan_or_without_xdist(session: Session, options: tuple[str, ...]) -> None:
     result = session(write(), *options)
@@ -236,6 +245,7 @@ def run_with_remote(ssh: str, local: str, remote: str, *options: str) -> pytest.
     return in_session("own", f"--rootdir={Path.cwd()}", "--rmq-profile=gate", "--tx=popen", f"--tx={ssh}", *options)
 
 
+@pytest.mark.slow
 def test_evidence_of_a_remote_worker_is_copied_back(ssh: str, tmp_path: Path) -> None:
     result = run_with_remote(ssh, write(), write(), "--alluredir=allure")
 
@@ -245,6 +255,7 @@ def test_evidence_of_a_remote_worker_is_copied_back(ssh: str, tmp_path: Path) ->
     assert {path.name for path in (tmp_path / "there").iterdir()} <= {"own", "conftest.py", "__pycache__"}
 
 
+@pytest.mark.slow
 def test_leftovers_of_a_dead_remote_worker_are_removed(ssh: str, tmp_path: Path) -> None:
     result = run_with_remote(ssh, write(second=KILL), write(second=KILL), *VERIFY)
 
@@ -254,6 +265,7 @@ def test_leftovers_of_a_dead_remote_worker_are_removed(ssh: str, tmp_path: Path)
     assert not list((tmp_path / "there").glob(".rmqha-*"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("remote", "options", "message"),
     [

@@ -10,6 +10,7 @@ from tests.support.session_scenarios import SCENARIOS_WITH_ENDINGS
 VERIFY = ("-p", "pytest_rmqha.commands.verification")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("narrowed", [("-k", "test_d"), ("test_scenarios.py::test_d",)])
 def test_resumed_run_keeps_the_failure_of_a_test_that_it_omits(session, pytester, monkeypatch, narrowed):
     monkeypatch.setenv("ENDS", "test_b=broken test_d=harness_fails")
@@ -27,6 +28,7 @@ def test_resumed_run_keeps_the_failure_of_a_test_that_it_omits(session, pytester
         result.stdout.fnmatch_lines([f"NOT SAFE: N2 already failed in {first}, and a failure is never retried.*"])
 
 
+@pytest.mark.slow
 def test_a_resumed_run_names_a_loss_that_has_no_verdict(session, pytester):
     body = """
 @pytest.mark.rmq_scenario("N13", kind="promise")

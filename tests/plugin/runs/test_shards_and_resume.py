@@ -15,6 +15,7 @@ from tests.support.session_results import list_manifests, list_passed_letters, r
 from tests.support.session_scenarios import LETTERED_SCENARIOS, SCENARIOS_WITH_ENDINGS
 
 
+@pytest.mark.slow
 def test_shards_partition_the_tests_and_keep_an_experiment_together(
     session: Session, pytester: pytest.Pytester
 ) -> None:
@@ -90,6 +91,7 @@ def run_scenarios(session: Session, monkeypatch: pytest.MonkeyPatch) -> Session:
     return run
 
 
+@pytest.mark.slow
 def test_resumed_run_continues_where_the_first_stopped(run_scenarios: Session, pytester: pytest.Pytester) -> None:
     assert run_scenarios(test_b="harness_fails", test_c="ctrl_c").ret == pytest.ExitCode.INTERRUPTED
     stopped = read_newest_manifest(pytester)
@@ -108,6 +110,7 @@ def test_resumed_run_continues_where_the_first_stopped(run_scenarios: Session, p
     assert read_newest_manifest(pytester)["seed"] == stopped["seed"]
 
 
+@pytest.mark.slow
 def test_a_run_that_was_killed_can_be_resumed(run_scenarios: Session, pytester: pytest.Pytester) -> None:
     run_scenarios(test_c="dies")
     killed = read_newest_manifest(pytester)
@@ -116,6 +119,7 @@ def test_a_run_that_was_killed_can_be_resumed(run_scenarios: Session, pytester: 
     assert "unfinished" not in read_newest_manifest(pytester)
 
 
+@pytest.mark.slow
 def test_failure_is_kept_when_a_run_is_resumed(run_scenarios: Session, pytester: pytest.Pytester) -> None:
     run_scenarios(test_b="broken", test_d="harness_fails")
     run = read_newest_manifest(pytester)["run"]
@@ -127,6 +131,7 @@ def test_failure_is_kept_when_a_run_is_resumed(run_scenarios: Session, pytester:
     result.stdout.fnmatch_lines([f"failed already in {run} (a verdict is never retried): N2", "* (K1) * passed"])
 
 
+@pytest.mark.slow
 def test_resumed_run_can_itself_be_resumed(run_scenarios: Session, pytester: pytest.Pytester) -> None:
     run_scenarios(test_b="ctrl_c")
     run_scenarios(resume_newest(pytester), test_c="ctrl_c")
@@ -144,6 +149,7 @@ def test_restart():
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changed_file", ["own_experiments.py", "conftest.py", "test_scenarios.py"])
 def test_results_of_changed_code_are_not_reused(session: Session, pytester: pytest.Pytester, changed_file: str) -> None:
     pytester.makepyfile(own_experiments="def restart(stage): pass")
@@ -158,6 +164,7 @@ def test_results_of_changed_code_are_not_reused(session: Session, pytester: pyte
     assert len(list_manifests(pytester)) == 1
 
 
+@pytest.mark.slow
 def test_run_with_other_settings_is_not_resumed(session: Session, pytester: pytest.Pytester) -> None:
     session(LETTERED_SCENARIOS, "--rmq-seed=1")
     result = session(LETTERED_SCENARIOS, "--rmq-seed=2", "--rmq-version=4.3", resume_newest(pytester))
@@ -166,6 +173,7 @@ def test_run_with_other_settings_is_not_resumed(session: Session, pytester: pyte
     assert len(list_manifests(pytester)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("behaviour", ["broken", "holds"])
 def test_a_run_is_not_resumed_without_a_scenario(
     run_scenarios: Session, pytester: pytest.Pytester, behaviour: str
@@ -191,6 +199,7 @@ def test_collection_error_is_shown_with_the_refusal(run_scenarios: Session, pyte
     assert "not_there_at_all" in result.stdout.str() + result.stderr.str()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "message"),
     [

@@ -40,6 +40,7 @@ def test_advice_counts_ordinary_tests_for_the_first_worker(session: Session) -> 
     result.stdout.fnmatch_lines(["this engine has room for -n 2: about 14.? min, which saves 3.0 min"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("engine", "options"),
     [

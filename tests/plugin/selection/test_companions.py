@@ -27,6 +27,7 @@ def test_lead(rmq_stage):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("option", "order"),
     [

@@ -31,12 +31,14 @@ def collect(*arguments):
     return [line for line in result.out.splitlines() if re.fullmatch(r"suites/\S+::\S+", line)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [[FORMER], ["suites/test_0_promises.py", "-k", "brokers_carry_everybody"]])
 def test_former_name_selects_the_renamed_test(arguments):
     assert PRESENT != FORMER
     assert collect(*arguments) == [PRESENT]
 
 
+@pytest.mark.slow
 def test_former_name_deselects_the_renamed_test():
     file = FORMER.partition("::")[0]
 
@@ -49,6 +51,7 @@ def test_user_test_of_the_same_name_is_left_alone():
     assert (to_present_nodeid(user_test), former_names.find_former_nodeid(user_test)) == (user_test, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_successor_exists_and_no_former_name_is_reused(kind):
     table = read_table(kind)

@@ -47,6 +47,7 @@ def run(session, pytester, monkeypatch):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["serial", "parallel"])
 def test_inapplicable_scenario_is_neither_passed_nor_open(run, options):
     result, manifest = run("", *options)
@@ -61,6 +62,7 @@ def test_inapplicable_scenario_is_neither_passed_nor_open(run, options):
     assert "requires a publisher" in Path("reports", manifest.run, "verdict.html").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ["check", "teardown"])
 def test_inapplicable_scenario_hides_no_failure(run, case):
     result, manifest = run(case)
@@ -69,6 +71,7 @@ def test_inapplicable_scenario_hides_no_failure(run, case):
     assert "requires a publisher" not in result.stdout.str()
 
 
+@pytest.mark.slow
 def test_inapplicable_scenario_completes_a_run_that_did_not_reach_it(run):
     _, first = run("interrupt")
     _, second = run("", f"--rmq-resume={first.run}")

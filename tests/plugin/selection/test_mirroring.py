@@ -16,6 +16,7 @@ from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, wr
 POLICY = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policies", [[], [POLICY]])
 def test_mirror_scenarios_need_a_mirroring_policy(tmp_path, policies):
     export = write_deployment(tmp_path, 3, MINORITY, "quorum") / "export.json"

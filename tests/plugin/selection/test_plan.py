@@ -140,6 +140,7 @@ def test_problems_that_the_files_show_are_listed(session, pytester):
     )
 
 
+@pytest.mark.slow
 def test_plan_writes_nothing(pytester, monkeypatch, request):
     monkeypatch.setenv("PYTHONPATH", str(request.config.rootpath))
     folder = pytester.mkdir("empty")

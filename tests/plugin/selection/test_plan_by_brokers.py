@@ -26,6 +26,7 @@ def plan(compose: Path, *options: str) -> tuple[set[str], str]:
     return {name for names in PLANNED_PROMISE.findall(result.out) for name in names.split()}, result.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("line", "extra_ids"), [("3.10", {"S2", "S10", "P2", "P3"}), ("4.3", {"P3", "P16"})])
 def test_five_brokers_run_the_same_promises_as_three(line: str, extra_ids: set[str]) -> None:
     runs, output = plan(EXAMPLE / "compose.yaml", f"--rmq-config={EXAMPLE / 'config'}", f"--rmq-version={line}")
@@ -34,6 +35,7 @@ def test_five_brokers_run_the_same_promises_as_three(line: str, extra_ids: set[s
     assert "requires exactly 3" not in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("brokers", [2, 4])
 def test_majority_scenarios_run_on_four_brokers_but_not_on_two(tmp_path: Path, brokers: int) -> None:
     compose = yaml.safe_load((EXAMPLE / "compose.yaml").read_text(encoding="utf-8"))

@@ -51,6 +51,7 @@ def plan(entry: str) -> tuple[frozenset[str], str]:
     return frozenset(name for names in PLANNED.findall(result.out) for name in names.split()), result.out
 
 
+@pytest.mark.slow
 def test_vip_pair_runs_all_promises_except_single_point_of_failure() -> None:
     ids, output = plan("VIP pair")
 
@@ -58,6 +59,7 @@ def test_vip_pair_runs_all_promises_except_single_point_of_failure() -> None:
     assert "deselected G13: two balancers share a VIP" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("entry", "lost", "gained", "reason"),
     [

@@ -29,6 +29,7 @@ def list_tests(file):
     return sorted(record["nodeid"].partition("::")[2] for record in json.loads(file.read_text())["scenarios"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
@@ -47,6 +48,7 @@ def test_named_scenarios_run_and_the_run_is_incomplete(session, pytester, argume
     result.stdout.fnmatch_lines(["INCOMPLETE*"])
 
 
+@pytest.mark.slow
 def test_shards_divide_the_named_scenarios(session, pytester):
     for shard in ("1/2", "2/2"):
         session(BODY, "--rmq-scenario=V1,N13", f"--rmq-shard={shard}")
@@ -54,6 +56,7 @@ def test_shards_divide_the_named_scenarios(session, pytester):
     assert sorted(map(list_tests, pytester.path.glob("reports/*/manifest.json"))) == [["test_two_ids"], ["test_weekly"]]
 
 
+@pytest.mark.slow
 def test_resume_runs_the_remaining_scenarios(session, pytester):
     session(BODY, "--rmq-scenario=N1")
     (first,) = pytester.path.glob("reports/*")

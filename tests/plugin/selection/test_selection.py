@@ -170,6 +170,7 @@ def pytest_rmqha_capabilities(config):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--rmq-plan", "--collect-only"])
 def test_the_plan_runs_nothing_and_needs_no_docker(
     session: Session, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, option: str

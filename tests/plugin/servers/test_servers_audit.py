@@ -33,6 +33,7 @@ def test_one(servers):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("traces", "status", "word", "audit"), [((), 0, "SAFE", "no trace"), (("a timer",), 1, "UNDECIDED", "a timer")]
 )
@@ -56,6 +57,7 @@ def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word
     assert Path("allure", attached["source"]).read_text().startswith("12:00 mq1: systemctl stop haproxy\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("audit", "status", "final_line", "in_document"),
     [

@@ -107,6 +107,7 @@ def test_refused_run_keeps_the_reports_and_names_what_was_typed(accept, has_prev
     assert read_tree() == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_previous", [False, True])
 def test_run_replaces_the_reports_with_private_ones(accept, has_previous):
     if has_previous:

@@ -34,6 +34,7 @@ def folder(session, pytester, monkeypatch, request):
     assert not (tools / "calls").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["variable", "ini", "addopts", "PYTEST_ADDOPTS", "file"])
 @pytest.mark.parametrize(
     ("name", "value", "option"),
@@ -78,6 +79,7 @@ def test_options_that_do_not_fit_are_refused(session, arguments, message):
     assert result.ret == pytest.ExitCode.USAGE_ERROR and message in result.stderr.str()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("extra_options", "names"), [([], {"one_member", "several"}), (["--rmq-allow-clients"], {"one_member"})]
 )
@@ -97,6 +99,7 @@ def test_plain_test_may_not_use_the_servers(session):
     result.stderr.fnmatch_lines(["*test_plain; expected scenarios only*"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("option", "count"), [(SERVERS, 3), ("--rmq-deployment=stack", 0)])
 def test_promises_of_servers_do_not_run_on_a_copy(option, count):
     result = in_session(str(shipped.suites_folder() / "test_6_servers.py"), option, "--collect-only", "-q")
@@ -110,6 +113,7 @@ def test_reboots_come_first_so_that_units_and_firewalls_are_those_of_a_boot():
     result.stdout.fnmatch_lines(["*after_a_reboot", "*each_killed_program", "*through_its_firewall"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "count"), [("holds", 2), ("broken", 0)])
 def test_run_continues_after_a_scenario_that_passed_without_the_stack(session, first, count):
     result = session(BODY.replace("test_one_member(): holds", f"test_one_member(): {first}"), SERVERS, CONFIRM)

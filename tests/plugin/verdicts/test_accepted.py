@@ -78,6 +78,7 @@ def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester:
     assert re.search("old switches</td><td[^>]*>Ann</td><td[^>]*>2099-12-31<", document.read_text(encoding="utf-8"))
 
 
+@pytest.mark.slow
 def test_deviation_hides_no_other_failure(agreed: Agreed) -> None:
     """The other failure may come before the deviation or after it, or be caught by the test."""
     tests = [scenario(f"slow(); {failure}", f"{name}_after") for name, failure in FAILURES.items()]
@@ -92,6 +93,7 @@ def test_deviation_hides_no_other_failure(agreed: Agreed) -> None:
     result.stdout.no_fnmatch_line("SAFE*")
 
 
+@pytest.mark.slow
 def test_caught_failure_or_failed_teardown_still_fails(agreed: Agreed) -> None:
     caught = scenario("slow()\n    try: broken()\n    except AssertionError: pass")
     result = agreed(caught)

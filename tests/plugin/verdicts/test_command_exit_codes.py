@@ -57,6 +57,7 @@ def draw_command(draw: random.Random, mistake: str) -> list[str]:
     return [*words[:position], *inserted, *words[position:]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mistake", [*STRAY_WORDS, *OPTIONS_WITH_VALUES, *HARMLESS_WORDS])
 def test_mistaken_command_exits_with_0_only_if_it_tested_the_deployment(rmqha, tmp_path, mistake):
     draw = random.Random(f"{SEED} {mistake}")
@@ -70,6 +71,7 @@ def test_mistaken_command_exits_with_0_only_if_it_tested_the_deployment(rmqha, t
     assert result.code != UNSAFE, description
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["verify shop --version v3.13", "upgrade shop --to 4.3.x"])
 def test_passed_run_exits_with_0(rmqha, tmp_path, command):
     result = rmqha(command.split())
@@ -78,6 +80,7 @@ def test_passed_run_exits_with_0(rmqha, tmp_path, command):
     assert has_tested_shop(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "variables", "code"),
     [
@@ -114,10 +117,12 @@ def test_plugin_that_exits_with_0_gives_no_verdict(rmqha, tmp_path):
     assert rmqha(["verify", "shop"]).code == NO_VERDICT
 
 
+@pytest.mark.slow
 def test_parallel_run_exits_with_the_code_of_the_merged_result(rmqha):
     assert rmqha(["verify", "shop", "-n", "2"], PLANTED="broken()").code == UNSAFE
 
 
+@pytest.mark.slow
 def test_resumed_failure_stays_unsafe_although_nothing_is_left_to_run(rmqha, tmp_path):
     rmqha(["verify", "shop"], PLANTED="broken()")
     [manifest] = tmp_path.glob("reports/*/manifest.json")

@@ -22,6 +22,7 @@ def list_words_of_pytest(text):
     return [word for word in WORDS_OF_PYTEST if word in text]
 
 
+@pytest.mark.slow
 def test_plan_shows_the_stack_and_the_faults_in_words(tmp_path):
     result = plan(tmp_path)
 
@@ -40,6 +41,7 @@ def test_plan_shows_the_stack_and_the_faults_in_words(tmp_path):
     assert result.out.splitlines()[-1].startswith("Nothing was started.")
 
 
+@pytest.mark.slow
 def test_verbose_plan_adds_the_ids_and_the_usual_substitutions(tmp_path):
     result = plan(tmp_path, "-v")
 
@@ -48,14 +50,17 @@ def test_verbose_plan_adds_the_ids_and_the_usual_substitutions(tmp_path):
     assert "test session starts" not in result.out
 
 
+@pytest.mark.slow
 def test_unusual_substitution_is_shown_without_being_asked_for(tmp_path):
     assert "substituted: RabbitMQ 4.2 replaces the deployment's version" in plan(tmp_path, "--version=4.2").out
 
 
+@pytest.mark.slow
 def test_double_verbosity_shows_the_output_of_pytest(tmp_path):
     assert "test session starts" in plan(tmp_path, "-vv").out
 
 
+@pytest.mark.slow
 def test_plan_is_printed_as_json(tmp_path):
     result = plan(tmp_path, "--json")
 
@@ -66,6 +71,7 @@ def test_plan_is_printed_as_json(tmp_path):
     assert "N1" in [scenario["id"] for scenario in killed["scenarios"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [[], ["-n", "2"]], ids=["serial", "parallel"])
 def test_run_ends_with_the_verdict_and_the_report(rmqha, tmp_path, workers):
     result = rmqha(["verify", "shop", *workers])
@@ -77,6 +83,7 @@ def test_run_ends_with_the_verdict_and_the_report(rmqha, tmp_path, workers):
     assert list_words_of_pytest(result.text) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("planted", "verdict"), [("broken()", "NOT SAFE"), ("os.kill(os.getpid(), signal.SIGTERM)", "INCOMPLETE")]
 )
@@ -87,6 +94,7 @@ def test_unsuccessful_run_ends_with_its_verdict(rmqha, planted, verdict):
     assert "R9 passed" not in result.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("words", "has_traceback"), [([], False), (["-v"], True)])
 def test_traceback_of_a_diagnosed_error_is_shown_only_when_verbose(rmqha, words, has_traceback):
     planted = "from pytest_rmqha.errors import NotHealed; raise NotHealed('the link is still cut')"
@@ -121,6 +129,7 @@ def test_file_of_own_tests_does_not_make_the_run_incomplete(rmqha, tmp_path):
     assert rmqha(["verify", "shop", "test_own.py"]).out.splitlines()[-1].startswith("SAFE: ")
 
 
+@pytest.mark.slow
 def test_reason_for_ending_early_precedes_the_verdict(rmqha):
     result = rmqha(["verify", "shop"], PLANTED="pytest.exit('haproxy.cfg has errors', returncode=4)")
 
@@ -134,6 +143,7 @@ def test_unexpected_error_keeps_its_traceback(rmqha):
     assert "= FAILURES =" in rmqha(["verify", "shop"], PLANTED="1 / 0").out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("planted", "code", "verdict"),
     [("", SAFE, "SAFE"), ("broken()", UNSAFE, "NOT SAFE"), ("raise OSError", NO_VERDICT, "UNDECIDED")],

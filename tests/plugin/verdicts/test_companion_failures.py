@@ -48,6 +48,7 @@ def test_companion(rmq_observe):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "outcomes"), [("InvariantNotUpheld", ["failed"]), ("NoVerdict", []), ("OSError", [])]
 )

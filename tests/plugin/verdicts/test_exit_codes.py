@@ -19,6 +19,7 @@ def test_two(): {two}
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("second_test", "arguments", "code", "plain"),
     [
@@ -43,6 +44,7 @@ def test_plain_tests_give_no_verdict_on_the_stack(session: Session) -> None:
     assert session("def test_plain(): pass", *VERIFY).ret == NOTHING_RAN
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "other_test", [TWO.format(whole=REQUIRE_NO_PROMISES, two="holds()"), ""], ids=["scenarios", "nothing"]
 )
@@ -69,6 +71,7 @@ def test_rerun_hint_names_the_same_command(session: Session) -> None:
     result.stdout.fnmatch_lines(["to repeat: rmqha verify -k one --seed=3"])
 
 
+@pytest.mark.slow
 def test_verify_does_not_name_the_engine_a_second_time(session: Session) -> None:
     body = """
         from pytest_rmqha.session.collection import collecting

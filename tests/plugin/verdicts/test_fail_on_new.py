@@ -29,6 +29,7 @@ def unwrap(result):
     return " ".join(result.text.split())
 
 
+@pytest.mark.slow
 def test_plan_passes_with_its_draft_until_a_defect_is_added(rmqha, tmp_path):
     first = rmqha(["verify", "config", "--plan", "--fail-on-new"])
     assert first.code == UNSAFE, first.text
@@ -50,6 +51,7 @@ def test_plan_passes_with_its_draft_until_a_defect_is_added(rmqha, tmp_path):
     assert "subject: queue picks in vhost depot" in worse.text
 
 
+@pytest.mark.slow
 def test_run_passes_with_its_draft_until_a_later_check_fails(rmqha, tmp_path):
     old_failures = fail("first", "queue a") + fail("second", "queue a")
     first = rmqha(["verify", "config", "--fail-on-new", "--reports=first"], PLANTED=old_failures)
@@ -104,6 +106,7 @@ ENDINGS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("planted", "code"), ENDINGS.values(), ids=ENDINGS)
 def test_known_failure_passes_a_merge_only_if_the_rest_of_its_test_was_judged(rmqha, tmp_path, planted, code):
     suite = tmp_path / "suites/test_one.py"

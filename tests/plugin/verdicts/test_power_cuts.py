@@ -77,6 +77,7 @@ def list_limits(stored):
     return [key for lang in texts for key in ("limit_power", "limit_no_power") if LANGUAGES[lang](key) in texts[lang]]
 
 
+@pytest.mark.slow
 def test_accepted_recovery_point_is_a_condition_of_its_own_and_no_outage(run):
     result, stored = run(CUT.format(age=27.5, more="holds()"), "--junitxml=junit.xml")
     _, later = run(CUT.format(age=2, more="holds()"))
@@ -113,6 +114,7 @@ def test_recovery_point_and_deviation_are_named_apart(run):
     result.stdout.fnmatch_lines(["accepted recovery point: G20: *", "accepted deviation: G20: slow*", final])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "limit"),
     [("broken()", "limit_power"), ('judge(Verdict(Outcome.UNDECIDED, "cut", "not cut"))', "limit_no_power")],
@@ -123,6 +125,7 @@ def test_only_a_power_cut_with_a_result_counts_as_tested(run, body, limit):
     assert list_limits(stored) == [limit] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("option", "obstacle", "reason"),
     [

@@ -187,6 +187,7 @@ def is_noted(record):
     return any(note.kind == "repeated" and "ReadTimeout" in note.text for note in record.notes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("test", "more"), [(WITH_STAGE, {"fixture": "passed"}), (WITH_OBSERVE, {})], ids=["own", "shared"]
 )
@@ -205,6 +206,7 @@ def test_only_an_early_error_of_the_harness_is_repeated(session, test, more):
     assert max(faults.values()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("test", [WITH_STAGE, WITH_OBSERVE], ids=["own", "shared"])
 def test_reports_say_that_an_experiment_was_repeated(session, test):
     result = session(BODY + test.format(cases=["once"]), "--junitxml=junit.xml")

@@ -76,6 +76,7 @@ def run(session, pytester, monkeypatch):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ["passes", "requires", "aborts", "asserts", "silent", "interrupted", "withheld"])
 def test_loss_fails_the_test_regardless_of_its_outcome(run, case):
     manifest = run(case)
@@ -85,6 +86,7 @@ def test_loss_fails_the_test_regardless_of_its_outcome(run, case):
     assert [check.message[: len(LOSS)] for check in record.checks if check.outcome == "failed"] == [LOSS]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "outcome"), [("sound", "passed"), ("undrained", "undecided"), ("sound silent", "undecided")]
 )
@@ -92,6 +94,7 @@ def test_scenario_passes_only_with_evidence(run, case, outcome):
     assert [record.outcome for record in run(case).scenarios] == [outcome]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.commands.output.console")], ids=["pytest", "command"])
 def test_loss_beside_another_failure_is_repeated_only_in_junit(run, capsys, options):
     run("fails", "--junitxml=junit.xml", *options)
@@ -118,11 +121,13 @@ def test_withheld_fault_does_not_hide_another_problem(run):
     assert [record.outcome for record in run("sound withheld unhealthy").scenarios] == ["undecided"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("case", "outcome"), [("passes", "passed"), ("requires", "undecided")])
 def test_a_scenario_without_the_marker_keeps_its_result(run, case, outcome):
     assert [record.outcome for record in run(case, marker="").scenarios] == [outcome]
 
 
+@pytest.mark.slow
 def test_loss_before_a_failed_precondition_survives_resume_and_merge(run, monkeypatch):
     first = run("requires")
     monkeypatch.setenv("CASE", "sound")
@@ -132,6 +137,7 @@ def test_loss_before_a_failed_precondition_survives_resume_and_merge(run, monkey
     assert overall_result(merge([first, run("sound")], "both")).verdict == "not_safe"
 
 
+@pytest.mark.slow
 def test_every_shipped_scenario_has_the_marker(request, monkeypatch):
     monkeypatch.chdir(request.config.rootpath)
     result = in_session("suites", "--collect-only", "-q", "--rmq-profile=weekly", "-m", "not rmq_safety_checks")

@@ -3,6 +3,8 @@
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from pytest_rmqha.results.model import HARNESS
 from pytest_rmqha.results.runs.manifest import read_manifest
 
@@ -125,6 +127,7 @@ CHECKED_FIRST = ("down", "down-wrong", "leaks")
 """With ``rmq_stage`` the test's checks precede this failure of the lease, so the record has them as well."""
 
 
+@pytest.mark.slow
 def test_both_fixtures_give_the_same_result(session, pytester):
     (pytester.path / "agreed.yaml").write_text("load: {rate: 1000}")
 

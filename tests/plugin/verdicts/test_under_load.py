@@ -63,6 +63,7 @@ def test_it(observe, play):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rate", "outage", "delivered", "outcome"),
     [

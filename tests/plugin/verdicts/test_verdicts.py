@@ -14,6 +14,7 @@ from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session, installed
 from tests.support.waits import WAIT_TIMEOUT, wait_until
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "message"),
     [
@@ -30,6 +31,7 @@ def test_scenario_without_a_verdict_fails(session: Session, body: str, message: 
     result.stdout.fnmatch_lines(["N1 is undecided: *", "1 test: 1 promise test; 1 undecided"])
 
 
+@pytest.mark.slow
 def test_scenario_whose_verdicts_cannot_be_observed_fails(session: Session, pytester: pytest.Pytester) -> None:
     result = session(
         'import unittest as u\n@pytest.mark.rmq_scenario("N1")\nclass TestIt(u.TestCase):\n    def test_it(self): pass',
@@ -40,6 +42,7 @@ def test_scenario_whose_verdicts_cannot_be_observed_fails(session: Session, pyte
     result.stdout.fnmatch_lines(["N1 is undecided: *"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("caught", ["broken()", "judge(Verdict(Outcome.UNDECIDED, 'x', 'nothing happened', ()))"])
 def test_failed_verdict_counts_even_if_the_test_catches_it(session: Session, caught: str) -> None:
     result = session(
@@ -153,6 +156,7 @@ def test_the_rerun_command_names_a_seed_that_was_drawn(session: Session) -> None
     result.stdout.re_match_lines([r"to repeat: pytest .*-q --rmq-keep=never --rmq-seed=\d+$"])
 
 
+@pytest.mark.slow
 def test_sigterm_tears_down_and_writes_the_reports(session: Session, pytester: pytest.Pytester) -> None:
     session(
         """

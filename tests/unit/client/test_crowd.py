@@ -38,6 +38,7 @@ def await_names(crowd, count, stale=frozenset()):
     return await_match(ask, lambda names: len(names) == count, what="connections", within=seconds(30))
 
 
+@pytest.mark.slow
 def test_a_thousand_clients_share_a_thread_and_return_under_new_names(server):
     if crowds._allow_files(2500) < 2500:
         pytest.skip("both ends of 1,000 connections need more open files")
@@ -52,6 +53,7 @@ def test_a_thousand_clients_share_a_thread_and_return_under_new_names(server):
         assert await_names(crowd, 1000, before) == server.clients.keys()
 
 
+@pytest.mark.slow
 def test_a_silent_peer_is_abandoned_after_two_heartbeats(server):
     server.is_silent = True
     with running(server, 1, heartbeat=1) as crowd:

@@ -96,6 +96,7 @@ def judge_stalls(history, limit):
     return publishing_stalls_for_at_most(seconds(limit))(history).outcome
 
 
+@pytest.mark.slow
 def test_every_client_leaves_a_dead_path_long_before_its_other_timeouts(server, session):
     session.do("idle", {"role": "idle"})
     session.do("consume", {"role": "c", "queue": "empty"})
@@ -116,6 +117,7 @@ def test_every_client_leaves_a_dead_path_long_before_its_other_timeouts(server, 
     assert judge_stalls(history, 2) is Outcome.UNDECIDED
 
 
+@pytest.mark.slow
 def test_a_crowd_leaves_a_dead_path_before_two_heartbeats(server, session, monkeypatch):
     monkeypatch.setattr("pytest_rmqha.client.crowd.DEAD_PATH", 0.3)
     session.do("open", {**vars(session.target), "heartbeat": 4})
@@ -127,6 +129,7 @@ def test_a_crowd_leaves_a_dead_path_before_two_heartbeats(server, session, monke
     assert wait_for(lambda: set(server.clients) - {name}, within=6) == {"crowd.0.2"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("body", [64, 100_000], ids=["open window", "closed window"])
 def test_a_publisher_stays_with_a_peer_that_has_stopped_reading(server, session, monkeypatch, body):
     monkeypatch.setattr(watchdog, "DEAD_PATH", 0.5)
@@ -142,6 +145,7 @@ def test_a_publisher_stays_with_a_peer_that_has_stopped_reading(server, session,
     assert judge_stalls(history, 2) is Outcome.BROKEN
 
 
+@pytest.mark.slow
 def test_a_publisher_does_not_wait_long_for_a_frozen_peer_to_answer_its_close(server, session):
     publish(session, patience=1)
     writer = server.clients["p"]
@@ -154,6 +158,7 @@ def test_a_publisher_does_not_wait_long_for_a_frozen_peer_to_answer_its_close(se
     assert judge_stalls(history, 1) is Outcome.UNDECIDED
 
 
+@pytest.mark.slow
 def test_a_broker_that_answers_but_does_not_confirm_fails_the_limit(server, session):
     publish(session, patience=2)
     writer = server.clients["p"]
@@ -165,6 +170,7 @@ def test_a_broker_that_answers_but_does_not_confirm_fails_the_limit(server, sess
     assert judge_stalls(finish(session), 1) is Outcome.BROKEN
 
 
+@pytest.mark.slow
 def test_a_starved_consumer_does_not_wait_for_a_frozen_peer_to_answer_its_close(server, session, monkeypatch):
     monkeypatch.setattr(consumer, "DELIVERY_TIMEOUT", 0.3)
     session.do("consume", {"role": "c", "queue": "q"})
@@ -179,6 +185,7 @@ def test_a_starved_consumer_does_not_wait_for_a_frozen_peer_to_answer_its_close(
     assert time.monotonic() - began < 5
 
 
+@pytest.mark.slow
 def test_handshake_timeout_is_attributed_to_the_probers_timer(server, session):
     session.do("probe", {"role": "prober", "timeout": 1})
     gate = threading.Event()
@@ -221,6 +228,7 @@ def test_client_timers_alone_cannot_exceed_a_default_limit(is_reference):
     assert [row for row in limits if row["seconds"] < timers.get(row["measure"], 0) + 1] == []
 
 
+@pytest.mark.slow
 def test_wait_for_a_silent_listed_address_is_attributed_to_the_client(server, session):
     with socket.create_server(("127.0.0.2", server.port)):
         session.do("probe", {"role": "prober", "host": "127.0.0.2,127.0.0.1", "timeout": 1})

@@ -121,6 +121,7 @@ def test_json_describes_the_result_and_the_summary_goes_to_stderr(stack, script_
     assert "SAFE: your files with the 1 edit" in output.err
 
 
+@pytest.mark.slow
 def test_json_of_a_plan_lists_the_edits(tmp_path, capsys):
     folder = copy_example(PRINTED, tmp_path)
 
@@ -132,6 +133,7 @@ def test_json_of_a_plan_lists_the_edits(tmp_path, capsys):
     assert all(edit["purpose"] in " ".join(output.err.split()) for edit in edits)
 
 
+@pytest.mark.slow
 def test_exported_folder_is_patched_as_a_configuration_without_its_marker(tmp_path, monkeypatch, script_runs):
     monkeypatch.chdir(tmp_path)
     main(["config", "export", "mine"])
@@ -146,6 +148,7 @@ def test_exported_folder_is_patched_as_a_configuration_without_its_marker(tmp_pa
     assert ".rmqha-config" not in patch
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["outside a repository", "top of a repository", "within a repository", "elsewhere"])
 def test_printed_commands_apply_the_patch_and_restore_the_deployed_files(
     place, stack, script_runs, capsys, monkeypatch
@@ -201,6 +204,7 @@ def test_write_does_not_apply_a_patch_with_a_new_failure_that_no_edit_explains(s
     assert "To apply the patch" not in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_hunks_describe_predictions_side_effects_and_decisions(tmp_path, monkeypatch, script_runs, capsys):
     monkeypatch.chdir(tmp_path)
     copy_example(TYPICAL_PAIR, tmp_path)
@@ -218,6 +222,7 @@ def test_hunks_describe_predictions_side_effects_and_decisions(tmp_path, monkeyp
     assert "systemctl reload keepalived" in output.err.partition("To deploy the patch:")[2]
 
 
+@pytest.mark.slow
 def test_write_does_not_apply_a_patch_to_files_that_changed_meanwhile(stack, script_runs):
     def behave(text):
         (stack / "haproxy.cfg").write_text((stack / "haproxy.cfg").read_text() + "# edited\n")
@@ -230,6 +235,7 @@ def test_write_does_not_apply_a_patch_to_files_that_changed_meanwhile(stack, scr
     assert "    nopreempt\n" not in (stack / "edge1/keepalived.conf").read_text()
 
 
+@pytest.mark.slow
 def test_edit_of_a_link_changes_its_target_in_the_copy_only(stack, script_runs):
     (stack / "edge1/keepalived.conf").rename(stack / "first.txt")
     (stack / "edge1/keepalived.conf").symlink_to(stack / "first.txt")
@@ -251,6 +257,7 @@ def test_sound_stack_gets_an_empty_patch(stack, script_runs):
     assert not Path("fix-decisions.patch").exists()
 
 
+@pytest.mark.slow
 def test_decisions_are_drafted_apart_and_no_secret_is_shown(tmp_path, monkeypatch, script_runs, capsys):
     monkeypatch.chdir(tmp_path)
     folder = copy_example(PRINTED, tmp_path)
@@ -269,6 +276,7 @@ def test_decisions_are_drafted_apart_and_no_secret_is_shown(tmp_path, monkeypatc
         assert secret not in output + summary.read_text()
 
 
+@pytest.mark.slow
 def test_from_option_reuses_the_failures_of_a_run_of_the_same_files(stack, script_runs, capsys):
     request = fix_request.read_request(fix_request.build_parser().parse_args(["stack"]))
     imported = {file.name: file.sha256 for file in [request.files.imported] if file}
@@ -287,6 +295,7 @@ def test_from_option_reuses_the_failures_of_a_run_of_the_same_files(stack, scrip
     assert "earlier, which tested other files" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_plan_runs_and_writes_nothing(tmp_path, monkeypatch, script_runs, capsys):
     monkeypatch.chdir(tmp_path)
     tested_folders = script_runs(lambda _: {})
@@ -339,6 +348,7 @@ def test_run_without_a_result_gives_no_verdict_and_no_patch(stack, monkeypatch, 
     assert not Path("fix.patch").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("naming", [["mine"], ["--config", "mine"]], ids=["operand", "option"])
 def test_next_steps_name_an_exported_folder_as_the_user_did(tmp_path, monkeypatch, script_runs, capsys, naming):
     monkeypatch.chdir(tmp_path)

@@ -100,6 +100,7 @@ def test_damaged_marker_is_refused(content, exported_folder, capsys):
     assert "correct the file, or name the folder with --config" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_unmarked_folder_is_a_deployment_whose_refusal_mentions_config(read_settings, exported_folder, capsys):
     (exported_folder / MARKER).unlink()
 

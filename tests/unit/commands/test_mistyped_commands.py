@@ -54,6 +54,7 @@ def assert_refused(command_line, capsys):
     return refusal
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command_line", "suggestion"),
     [

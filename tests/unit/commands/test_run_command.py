@@ -13,6 +13,7 @@ def run(folder, *words):
     return subprocess.run(command, cwd=folder, capture_output=True, text=True)
 
 
+@pytest.mark.slow
 def test_exit_code_and_arguments_are_those_of_pytest(tmp_path):
     (tmp_path / "test_a.py").write_text("def test_good(): assert 1\ndef test_bad(): assert 0\n")
 

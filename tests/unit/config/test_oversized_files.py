@@ -77,6 +77,7 @@ def test_brackets_in_strings_are_no_nesting(tmp_path):
     assert read_file(file, "").content == file.read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("section", "count", "message"),
     [("policies", 9000, "9000 policies; expected at most 2000"), ("users", 100_001, "expected at most 100000")],
@@ -133,6 +134,7 @@ def test_deeply_nested_variables_are_refused():
         interpolate("${A:-" * 2000 + "}" * 2000, {})
 
 
+@pytest.mark.slow
 def test_long_hosts_file_is_read_quickly(tmp_path):
     write_cluster(tmp_path)
     (tmp_path / "etc").mkdir()
@@ -144,6 +146,7 @@ def test_long_hosts_file_is_read_quickly(tmp_path):
     assert time.process_time() - began < 15
 
 
+@pytest.mark.slow
 def test_most_policies_and_queues_are_matched_quickly_for_many_brokers():
     queues = [define_queue(f"q{number}") for number in range(2000)]
     policies = [define_policy({}, f"p{number}") | {"pattern": f"^q{number + 1}$"} for number in range(2000)]

@@ -42,6 +42,7 @@ def test_values_are_counted_with_aliases_expanded(monkeypatch, text):
         compose_documents(text)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("either_parser")
 @pytest.mark.parametrize("text", ["[" * 51 + "]" * 51, "[" * 100_000, "- " * 100_000], ids=["limit", "flow", "block"])
 def test_deep_nesting_is_refused(text):
@@ -58,6 +59,7 @@ def test_tabs_are_kept_in_values_and_refused_as_indentation():
         compose_document("a:\n\tb: 1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "text", "message"),
     [

@@ -26,6 +26,7 @@ def load(tmp_path):
     return load_with
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "store", "flags"),
     [

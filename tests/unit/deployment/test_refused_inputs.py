@@ -43,6 +43,7 @@ def follow_until_planned(user, step_count):
     pytest.fail(f"still refused: {error}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name, case in CASES.items() if "brokers" in case])
 def test_advice_leads_to_the_right_plan(name, tmp_path, monkeypatch):
     case = CASES[name]

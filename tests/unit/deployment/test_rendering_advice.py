@@ -131,6 +131,7 @@ OVERLAY = {
 }
 
 
+@pytest.mark.slow
 @needs("kubectl")
 def test_overlay_is_rendered(user):
     assert len(follow_advice(user, OVERLAY).topology.brokers) == 5

@@ -82,6 +82,7 @@ def test_an_option_that_would_have_no_effect_is_refused():
         read_settings(profile="weekly")
 
 
+@pytest.mark.slow
 def test_pytest_is_not_imported():
     code = "import sys, pytest_rmqha.execution.lifecycle; sys.exit('pytest' in sys.modules)"
 

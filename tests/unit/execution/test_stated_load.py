@@ -64,6 +64,7 @@ def stage(server, monkeypatch):
         yield Stage("test", stack, Cluster(nodes, stack.timeline, "rmqha.test"), None, 0.0)
 
 
+@pytest.mark.slow
 def test_the_load_is_measured_outlasts_a_reset_and_is_accounted_for(stage):
     with carry_load(stage, STATED_LOAD):
         stage.workload().prepare()
@@ -74,6 +75,7 @@ def test_the_load_is_measured_outlasts_a_reset_and_is_accounted_for(stage):
     judge_load(stage.load, [LOSS])  # the scenario judges its own messages
 
 
+@pytest.mark.slow
 def test_a_message_that_leaves_the_backlog_fails(stage, server):
     with carry_load(stage, STATED_LOAD):
         server.queues["rmqha-stated.backlog.a"].pop()
@@ -82,6 +84,7 @@ def test_a_message_that_leaves_the_backlog_fails(stage, server):
         judge_load(stage.load, [])
 
 
+@pytest.mark.slow
 def test_the_load_is_accounted_for_when_the_experiment_has_no_verdict(stage, server):
     with pytest.raises(NoVerdict), carry_load(stage, STATED_LOAD):
         server.queues["rmqha-stated.backlog.a"].pop()
@@ -90,6 +93,7 @@ def test_the_load_is_accounted_for_when_the_experiment_has_no_verdict(stage, ser
     assert sum(stream.lost.count() for stream in stage.load.history.streams) == 1
 
 
+@pytest.mark.slow
 def test_a_rate_that_is_not_reached_is_undecided_unless_a_message_was_lost(stage, monkeypatch):
     monkeypatch.setattr(stated_load, "WINDOW", 1)
     with carry_load(stage, Load(rate=1000)):
@@ -101,6 +105,7 @@ def test_a_rate_that_is_not_reached_is_undecided_unless_a_message_was_lost(stage
         judge_load(stage.load, [LOSS])
 
 
+@pytest.mark.slow
 def test_connections_beyond_a_limit_are_left_out_and_the_limit_is_named(stage):
     with carry_load(stage, STATED_LOAD, excess="the files allow 4"):
         pass

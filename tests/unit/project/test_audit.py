@@ -84,6 +84,7 @@ def test_an_audit_without_proof_fails(states):
     assert not is_passed({DROP: [PassResult({str(n): Finding(["N1"], state, "") for n, state in enumerate(states)})]})
 
 
+@pytest.mark.slow
 def test_resumed_stage_whose_selected_promises_are_proven_runs_nothing_and_passes(tmp_path):
     command = ["shared", "--pass=drop", f"--folder={tmp_path}", "--collect-only"]
     file = get_result_file(tmp_path, "shared", DROP)
@@ -95,6 +96,7 @@ def test_resumed_stage_whose_selected_promises_are_proven_runs_nothing_and_passe
     assert {finding.state for finding in PassResult.read(file).findings.values()} == {PROVEN}
 
 
+@pytest.mark.slow
 def test_entry_stage_selects_the_promises_that_do_not_apply_to_the_reference(tmp_path):
     main(["entry", "--pass=skip", f"--folder={tmp_path}", "--collect-only"])
 

@@ -1,7 +1,8 @@
-"""``make test`` orders its steps, and prints their times however it ends."""
+"""The targets that test the project divide the tests, order their steps, and print the times however they end."""
 
 from __future__ import annotations
 
+import ast
 import os
 import re
 import shutil
@@ -32,16 +33,57 @@ def run_make(folder: Path, target: str, failing_argument: str = "none") -> tuple
     return process.returncode, STEP_TIME.findall(process.stdout)
 
 
+def list_calls(folder: Path, target: str) -> list[str]:
+    """Return the target's calls of the programs in .venv."""
+    code, _ = run_make(folder / target, target)
+    assert code == 0
+    calls = (folder / target / "calls").read_text().splitlines()
+    return [call.strip() for call in calls if call.startswith(".venv/")]
+
+
+def has_quick_test(file: Path) -> bool:
+    for node in ast.parse(file.read_text(encoding="utf-8")).body:
+        is_test = isinstance(node, ast.FunctionDef) and node.name.startswith("test_")
+        if is_test and "pytest.mark.slow" not in map(ast.unparse, node.decorator_list):
+            return True
+    return False
+
+
 def test_each_command_runs_once_and_containers_come_last(tmp_path: Path) -> None:
-    code, steps = run_make(tmp_path, "test")
+    code, steps = run_make(tmp_path, "test-all")
 
     calls = (tmp_path / "calls").read_text().splitlines()
     assert code == 0
     assert len(calls) == len(set(calls))
-    assert set(steps[:4]) == {"engine", "environment", "sshd", "shellcheck"}
-    assert set(steps[4:9]) == {"unit", "lint", "docs", "test-images", "test-browser"}
-    assert set(steps[9:11]) == {"test-contract", "test-servers"}
-    assert steps[11:] == ["test-sabotage", "total"]
+    assert steps[0] == "venv"
+    assert set(steps[1:3]) == {"environment", "programs"}
+    assert set(steps[3:8]) == {"unit", "lint", "docs", "test-images", "test-browser"}
+    assert set(steps[8:10]) == {"test-contract", "test-servers"}
+    assert steps[10:] == ["test-sabotage", "total"]
+
+
+def test_quick_and_slow_targets_together_run_everything_once(tmp_path: Path) -> None:
+    expected = [".venv/bin/rmqha images build"]  # both need the images, and the second finds them present
+    for call in list_calls(tmp_path, "test-all"):
+        if call.endswith(" -m"):
+            expected += [f"{call} not slow", f"{call} slow"]
+        else:
+            expected.append(call)
+
+    quick = list_calls(tmp_path, "test")
+    slow = list_calls(tmp_path, "test-slow")
+
+    assert sorted(quick + slow) == sorted(expected)
+    assert quick[-1] == ".venv/bin/pytest tests/sabotage -q -m not slow"
+
+
+@pytest.mark.parametrize("name", ["unit", "plugin", "browser", "contract", "sabotage"])
+def test_every_folder_keeps_a_test_that_is_not_slow(name: str) -> None:
+    folders = {file.parent for file in (ROOT / "tests" / name).rglob("test_*.py")}
+
+    assert folders
+    for folder in folders:
+        assert any(has_quick_test(file) for file in folder.glob("test_*.py")), folder
 
 
 @pytest.mark.parametrize(("argument", "step"), [("check", "lint"), ("tests/contract", "test-contract")])

@@ -56,6 +56,7 @@ def test_mutant_is_based_on_the_reference_of_its_series(tmp_path: Path) -> None:
     assert "classic_queue.default_version = 1" in (folder / "rabbitmq.conf").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mutant", "measure"),
     [

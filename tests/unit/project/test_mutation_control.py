@@ -115,6 +115,7 @@ def test_run_of_missing_results_starts_with_the_control(bench: Any) -> None:
     assert bench(gate_results, "--missing", "K08", "H05") == (0, [])
 
 
+@pytest.mark.slow
 def test_public_stacks_run_on_request_after_their_control(bench: Any) -> None:
     passed_controls = {
         control.id: Result(control.id, judging.PASSED_GATE, ran=control.scenarios) for control in CONTROLS.values()
@@ -154,6 +155,7 @@ def test_a_table_or_a_list_runs_nothing(bench: Any) -> None:
     assert bench({}, "--table")[1] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "runs"),
     [

@@ -1,14 +1,14 @@
 """The shapes of the benchmark: what they cover, that they are planned as sound, and how their runs are recorded."""
 
 import json
+import os
 import re
-import subprocess
-import sys
 
 import pytest
 
 from tests.mutation import judging, run_mutants, shape_runs, shapes, table
 from tests.mutation.shapes import SHAPES, build_files
+from tests.plugin.bad_input import machine
 from tests.support.manifests import manifest, scenario
 
 
@@ -70,15 +70,16 @@ def test_shapes_have_every_documented_value():
     assert covered == list_documented_values()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape.id)
 def test_shape_is_planned_without_a_defect(shape, tmp_path):
     shapes.main([str(tmp_path)])
-    command = [sys.executable, "-m", "pytest_rmqha.cli", "verify", shape.id, "--plan", "--json"]
+    words = ["verify", shape.id, "--plan", "--json"]
 
-    process = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    process = machine.run("rmqha", words, tmp_path, os.environ, machine.keep_interpreter)
 
-    assert process.returncode == 0, process.stderr
-    plan = json.loads(process.stdout)
+    assert process.code == 0, process.err
+    plan = json.loads(process.out)
     assert plan["series"] == shape.series
     assert [host["address"] for host in plan["hosts"]] == list(shape.addresses.values())
     assert [finding for finding in plan["defects"] if finding["kind"] != "risk"] == []

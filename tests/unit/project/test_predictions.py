@@ -19,6 +19,7 @@ RESULTS = read_results()
 PREDICTING_RULES = [rule for rule in ALL_RULES if rule.predicts]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case_id", CASES)
 def test_no_run_contradicts_a_prediction(case_id):
     result = RESULTS[case_id]
@@ -33,6 +34,7 @@ def test_no_run_contradicts_a_prediction(case_id):
         assert predicted.isdisjoint(set(result.ran) - {result.id})
 
 
+@pytest.mark.slow
 def test_each_rule_lists_exactly_the_series_on_which_a_run_has_confirmed_it():
     confirmed = set()
     for case in CASES.values():

@@ -113,6 +113,7 @@ def test_testing_module_exports_exactly_the_frozen_names() -> None:
     assert [name for name in frozen if not hasattr(testing, name)] == []
 
 
+@pytest.mark.slow
 def test_node_ids_and_their_scenario_ids_are_kept() -> None:
     """Resumed and merged runs, and users' selections, match tests by node id."""
     expected = set()
@@ -162,6 +163,7 @@ def test_attributes_of_the_workload_are_kept() -> None:
     assert set(WORKLOAD_ATTRIBUTES.split()) - set(dir(workload)) == set()
 
 
+@pytest.mark.slow
 def test_fixtures_stay_available_in_an_empty_project(tmp_path: Path) -> None:
     listing = run_python("-m", "pytest", "--fixtures", cwd=tmp_path)
 

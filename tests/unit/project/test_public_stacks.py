@@ -47,6 +47,7 @@ def test_control_runs_every_scenario_of_the_public_stacks(stack: Mutant | Harmle
     assert {*stack.scenarios} <= {*CONTROLS[stack.series].scenarios}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", BY_ID)
 def test_preflight_reports_only_the_expected_findings(name: str, tmp_path: Path) -> None:
     findings = format_findings(write_stack(name, tmp_path), line=BY_ID[name].series)
@@ -60,6 +61,7 @@ def test_preflight_reports_only_the_expected_findings(name: str, tmp_path: Path)
         assert findings == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "measure", "line"),
     [
@@ -100,6 +102,7 @@ def test_harmless_settings_beside_the_mistake_are_not_blamed() -> None:
     assert {*changes(MUTANTS_BY_ID["other-port-killall"])} == {"lb1/keepalived.conf", "lb2/keepalived.conf"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "measure"),
     [

@@ -22,11 +22,13 @@ def list_defects_of_case(case, folder):
     return list_defects(f"--config={case.write(folder / 'config')}", f"--version={case.series}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", SOUND_CASES, ids=lambda case: case.id)
 def test_sound_case_has_no_defect(case, tmp_path):
     assert list_defects_of_case(case, tmp_path) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape.id)
 def test_sound_shape_has_no_defect(shape, tmp_path):
     assert list_defects(str(shape.write(tmp_path))) == []

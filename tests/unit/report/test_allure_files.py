@@ -73,6 +73,7 @@ def labels(result: dict[str, Any], name: str) -> list[str]:
     return sorted(label["value"] for label in result["labels"] if label["name"] == name)
 
 
+@pytest.mark.slow
 def test_a_scenario_is_labelled_with_its_chapter_and_ids(results: dict[str, dict[str, Any]]) -> None:
     passing = results["test_green"]
 
@@ -84,6 +85,7 @@ def test_a_scenario_is_labelled_with_its_chapter_and_ids(results: dict[str, dict
     assert labels(results["test_shown"], "severity") == ["normal"]
 
 
+@pytest.mark.slow
 def test_actions_are_steps_and_attachments_keep_their_types(results: dict[str, dict[str, Any]]) -> None:
     passing = results["test_green"]
 
@@ -97,6 +99,7 @@ def test_actions_are_steps_and_attachments_keep_their_types(results: dict[str, d
     }
 
 
+@pytest.mark.slow
 def test_nothing_is_recorded_from_another_thread(results: dict[str, dict[str, Any]]) -> None:
     result = results["test_from_another_thread"]
 
@@ -105,6 +108,7 @@ def test_nothing_is_recorded_from_another_thread(results: dict[str, dict[str, An
     assert labels(result, "tag") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "category"),
     [

@@ -30,6 +30,7 @@ def deploy(tmp_path):
     return list_commands
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pattern", "commands"),
     [

@@ -356,6 +356,7 @@ def test_the_allure_page_masks_and_escapes() -> None:
     assert "hunter2" not in markup and not FETCHING_TAGS & set(ParsedPage(markup).tags)
 
 
+@pytest.mark.slow
 def test_loading_the_plugin_does_not_import_jinja() -> None:
     code = "import sys, pytest_rmqha.session.hooks; sys.exit('jinja2' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -155,6 +155,7 @@ raise SystemExit(outcome != "passed")
 """
 
 
+@pytest.mark.slow
 def test_matrix_continues_after_a_failure_and_shows_a_series_without_a_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -180,6 +181,7 @@ def test_matrix_continues_after_a_failure_and_shows_a_series_without_a_run(
     assert "No run" in page.text and "ERROR: no image" in page.text
 
 
+@pytest.mark.slow
 def test_failing_exit_code_outranks_a_passing_manifest(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

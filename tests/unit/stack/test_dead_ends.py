@@ -104,6 +104,7 @@ def test_manual_mirror_with_an_unread_backlog_is_not_waited_for(world, evidence,
     assert "60 s" not in str(early)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "entry",
     [
@@ -123,6 +124,7 @@ def test_mirror_of_a_queue_that_may_drain_is_waited_for(world, evidence, clock, 
     assert fail_to_become_healthy(world, clock)[1] == 60
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fact", "value"),
     [

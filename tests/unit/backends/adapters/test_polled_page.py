@@ -56,6 +56,7 @@ def test_connection_is_kept_until_the_server_closes_it(server, page, script, ans
     assert len(set(server.clients)) == connections
 
 
+@pytest.mark.slow
 def test_frozen_server_times_out_without_a_second_attempt(server, page):
     server.script = {2: "freeze"}
     page.read()

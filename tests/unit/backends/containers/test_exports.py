@@ -62,6 +62,7 @@ def test_slow_or_failed_import_does_not_blame_the_definitions(tmp_path, failure,
         import_file(SimpleNamespace(ask=ask), configured(tmp_path).export, Timeline())
 
 
+@pytest.mark.slow
 def test_more_queues_than_the_limit_are_refused_without_an_engine(tmp_path):
     queues = [queue(f"q{n}") for n in range(MAX_QUEUES + 1)]
     validate_files(configured(tmp_path, *queues[1:]))

@@ -161,6 +161,7 @@ def catch_steady_error(break_stack: Callable[[World], None], patch: pytest.Monke
     return raised.value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mutant", "break_stack", "line"),
     [
@@ -243,6 +244,7 @@ def test_reference_has_no_suspect_for_any_problem(line: str, tmp_path: Path) -> 
     assert locate_suspects(write_reference(line, tmp_path / "config"), UNHEALTHY, line) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", SOUND, ids=lambda change: change.id)
 def test_harmless_stacks_have_no_suspect(change: Harmless, tmp_path: Path) -> None:
     assert locate_suspects(change.write(tmp_path / "config"), UNHEALTHY, change.series) == []
@@ -272,6 +274,7 @@ def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) 
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("measure", "edit", "line"),
     [

@@ -152,6 +152,7 @@ def test_only_small_folders_are_followed(tmp_path):
         ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("answer", "features", "warnings"),
     [('["ram_node_type"]', ("ram_node_type",), 0), ("[]", (), 0), ('"unsupported"', (), 0), ("{badrpc", (), 1)],

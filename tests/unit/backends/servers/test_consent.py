@@ -106,6 +106,7 @@ def test_boot_file_that_agrees_is_accepted(site, stated):
     assert len(site.inspect().expectations.boot_files) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stated", "change"),
     [
@@ -152,6 +153,7 @@ def test_mirror_that_would_not_synchronise_is_refused(site):
     assert "the mirrors of queue jobs in vhost / hold messages, and would not synchronise" in get_refusal(site)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "message"),
     [

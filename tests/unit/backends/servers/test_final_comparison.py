@@ -151,6 +151,7 @@ def test_own_objects_and_irrelevant_changes_are_ignored(site):
     assert audit(inspection) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", UNEXPECTED)
 def test_unexpected_change_is_reported_with_its_remedy_and_without_secrets(site, text):
     change, remedy = UNEXPECTED[text]

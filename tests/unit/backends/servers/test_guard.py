@@ -148,6 +148,7 @@ def test_new_foreign_clients_stop_all_further_faults(site, users):
     assert guard._stop_faults.called and not isinstance(raised.value, FaultWithheld)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("size", "kind", "target", "refusal"),
     [
@@ -178,6 +179,7 @@ def test_allowing_clients_protects_the_only_broker_of_a_balancer(site):
     assert guard.explain_refusal(make_fault("broker", "mq2")) == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("log", "reason"),
     [

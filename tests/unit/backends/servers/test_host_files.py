@@ -130,6 +130,7 @@ def collected(tmp_path_factory):
     return collect.read_servers([*brokers, edge], ""), ssh
 
 
+@pytest.mark.slow
 def test_only_the_files_of_the_stack_are_collected(collected):
     reading, ssh = collected
     paths = {name.removeprefix("edge1") for name in reading.files if name.startswith("edge1/")}

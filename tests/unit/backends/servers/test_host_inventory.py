@@ -61,6 +61,7 @@ def test_system_run_and_idle_logins_need_no_consent(site):
     assert list_unagreed(site) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unit", ["session-2.scope", "ssh.service", "cron.service", "user@1000.service", "init.scope"])
 def test_job_is_named_after_its_first_process(site, unit):
     host = site.hosts["mq1"]
@@ -137,6 +138,7 @@ def test_timer_that_a_reboot_would_remove_is_named(site):
     assert list_unagreed(site) == ["service:report.timer"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("properties", "is_named"),
     [
@@ -172,6 +174,7 @@ def test_haproxy_that_stops_with_keepalived_widens_its_footprint(site):
     assert list_unagreed(site, "keepalived", ["edge1"]) == ["frontend:postgres"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("script", "answer", "kind", "names"),
     [
@@ -270,6 +273,7 @@ def test_program_in_a_transient_unit_is_refused(site):
     assert "is a transient unit" in survey.survey_host(site.connect("edge1")).programs["haproxy"].obstacle
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("script", "answer", "name"),
     [
@@ -400,6 +404,7 @@ def test_every_process_counts_if_the_list_of_live_processes_is_missing(site):
 FROM_PACKAGE = {"FragmentPath": "/lib/systemd/system/daemon.service"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("properties", "is_named"),
     [
@@ -485,6 +490,7 @@ def test_unit_that_starts_when_a_program_ends_is_named(site, setting):
     assert list_unagreed(site, "keepalived", ["edge1"]) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("setting", ["FailureAction", "SuccessAction", "StartLimitAction"])
 @pytest.mark.parametrize(("action", "names"), [("reboot-force", ["action:reboot-force"]), ("none", [])])
 def test_action_on_the_host_when_a_program_ends_is_named(site, setting, action, names):

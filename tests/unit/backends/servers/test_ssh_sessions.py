@@ -42,6 +42,7 @@ def run_in_parallel(connection, record):
     assert sorted(record.read_text().split()) == numbers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("max_sessions", [2, 4])
 def test_commands_run_once_beside_long_sessions_and_a_slow_command(connect, tmp_path, max_sessions):
     connection = connect(max_sessions)
@@ -61,6 +62,7 @@ def test_commands_run_once_beside_long_sessions_and_a_slow_command(connect, tmp_
     assert connection.peer_address == "127.0.0.1"
 
 
+@pytest.mark.slow
 def test_commands_wait_their_turn_if_no_further_login_is_accepted(connect, tmp_path):
     connection = connect(2)
     connection.start("true").communicate(timeout=10)

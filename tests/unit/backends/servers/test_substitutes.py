@@ -101,6 +101,7 @@ def issue(name, key, signer):
     return builder.sign(signer, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
+@pytest.mark.slow
 def test_reissued_chain_verifies_and_keeps_its_names_and_dates():
     ca_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
     original = issue("bus.test", key, ca_key) + KEY_REMOVED + b"\n"

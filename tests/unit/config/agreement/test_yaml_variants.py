@@ -102,6 +102,7 @@ def test_yaml_formatting_does_not_change_an_agreement(file: Path, content: bytes
     assert agreement.deviations == (Deviation("P2", "publishing", 80, "Müller", "ticket #7", date(2027, 3, 31)),)
 
 
+@pytest.mark.slow
 @QUICK
 @given(content=reformatted_yaml(COMPOSED))
 def test_yaml_formatting_does_not_change_a_compose_file(file: Path, content: bytes) -> None:

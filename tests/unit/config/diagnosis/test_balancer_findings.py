@@ -53,6 +53,7 @@ def build_project(image="haproxy:2.8", *, has_fixed_addresses=False):
     return {"compose.yaml": yaml.safe_dump({"services": services}), HAPROXY: HAPROXY_TEXT}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [

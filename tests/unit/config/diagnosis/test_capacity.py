@@ -119,6 +119,7 @@ def test_connection_limit_of_haproxy_is_computed(tmp_path, text, expected):
     assert count_clients(read(tmp_path, haproxy(text)).overall) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
@@ -281,6 +282,7 @@ def raise_limits(workspace, connections):
     return repair(workspace, adapt_rule(RULES_BY_ID[HAPROXY_RULE], connections), Series("4.3"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [text for text, clients in HAPROXY_CASES if clients < NONE and "$" not in text])
 def test_edit_makes_room_for_the_agreed_connections(tmp_path, text):
     workspace = open_folder(tmp_path, haproxy(text))

@@ -45,6 +45,7 @@ def list_predicted_rules(*words):
     return {match.rule.id for match in predict(PREDICTING_RULES, request.files, request.settings.series)}
 
 
+@pytest.mark.slow
 def test_plan_names_every_defect_of_a_typical_pair_and_succeeds(tmp_path):
     command = [sys.executable, "-m", "pytest_rmqha.cli", "verify", TYPICAL_PAIR, "--plan", "--json"]
 
@@ -62,6 +63,7 @@ def test_plan_names_every_defect_of_a_typical_pair_and_succeeds(tmp_path):
     assert all(f"{file}:{line}: [{rule}]" in output.stderr for rule, (file, line, _) in TYPICAL_DEFECTS.items())
 
 
+@pytest.mark.slow
 def test_fix_begins_with_the_confirmed_edits_and_drafts_the_decision(tmp_path):
     plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
 
@@ -70,6 +72,7 @@ def test_fix_begins_with_the_confirmed_edits_and_drafts_the_decision(tmp_path):
     assert [decision.rule.id for decision in plan.decisions] == ["haproxy.read-only-check"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule_id", "changes"),
     [

@@ -59,6 +59,7 @@ def definitions(**sections):
     return {"etc/rabbitmq.conf": LOAD_DEFINITIONS, "etc/definitions.json": json.dumps(sections)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.id)
 def test_rule_reports_its_example_only_before_the_correction(rule, tmp_path):
     example = rule.example
@@ -71,6 +72,7 @@ def test_rule_reports_its_example_only_before_the_correction(rule, tmp_path):
     assert find(tmp_path / "after", example.after, rule.id, example.series) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES, ids=lambda shape: shape.id)
 def test_sound_shape_has_no_defect_of_the_deployment(shape, tmp_path):
     findings = list_findings(load(shape.write(tmp_path), {}), Series(shape.series))

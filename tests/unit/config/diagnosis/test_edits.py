@@ -114,6 +114,7 @@ def find_instance(workspace, balancer, name):
     return next(instance for instance in vrrp.instances if instance.name == name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("case_id", "rule_id"), RULE_BY_CASE.items())
 def test_edit_removes_the_defect_of_a_mutant_and_adds_no_warning(case_id, rule_id, tmp_path):
     case = CASES[case_id]
@@ -127,6 +128,7 @@ def test_edit_removes_the_defect_of_a_mutant_and_adds_no_warning(case_id, rule_i
         assert read_folder(workspace.folder) == read_folder(case.without_mistake(tmp_path / "sound"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "case", [case for case in CASES.values() if isinstance(case, Harmless)], ids=lambda case: case.id
 )
@@ -396,6 +398,7 @@ def read_meaning(name, content):
     return [words for words in statements if words]
 
 
+@pytest.mark.slow
 @settings(derandomize=True, max_examples=8, deadline=None, database=None)
 @given(STYLES, st.lists(st.sampled_from(HOWTO_RULES), min_size=4, max_size=7, unique=True))
 def test_edits_preserve_style_are_independent_of_it_and_are_idempotent(style, rule_ids):
@@ -478,6 +481,7 @@ def test_writing_check_is_drafted_once_erlang_terms_have_the_advised_poll_interv
     assert SHORT_POLL not in (workspace.folder / "rabbitmq.conf").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fall", "poll_interval", "is_suspect"),
     [(2, 5000, True), (4, 5000, True), (5, 5000, False), (2, 2000, True), (4, 2000, False), (2, 1000, False)],

@@ -24,6 +24,7 @@ ROOT = "root:x:0:0::/root:/bin/sh\n"
 needs_shells = pytest.mark.skipif(not (shutil.which("bash") and shutil.which("dash")), reason="needs bash and dash")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [

@@ -78,6 +78,7 @@ def summarise(folder, **stack):
     return [f"{finding.rule.partition('.')[2]} {finding.kind} {finding.promise}".strip() for finding in findings]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("stack", "expected"),
     [
@@ -112,6 +113,7 @@ def test_each_queue_is_a_finding_and_a_lossy_one_only_loses_its_prediction(tmp_p
     assert log.line < orders.line
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("queues", "expected"),
     [
@@ -166,6 +168,7 @@ def test_wildcard_in_a_binding(exchange, key, expected, tmp_path):
     assert summarise(tmp_path, queues=[quorum()], bindings=[binding]) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "expected"),
     [

@@ -795,6 +795,7 @@ def test_a_line_of_another_host_is_not_suspect() -> None:
     assert "nopreempt or preempt_delay is not set" in suspects("return", [first])
 
 
+@pytest.mark.slow
 def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Twice as many lines cost twice as much."""
     read = 0

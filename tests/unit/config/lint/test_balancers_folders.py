@@ -52,6 +52,7 @@ def test_a_finding_names_the_file_of_its_line() -> None:
     assert finding.text.startswith("timeout client of 5 s is shorter than two heartbeats of 60 s")
 
 
+@pytest.mark.slow
 @QUICK
 @given(st.data())
 def test_splitting_haproxy_cfg_into_two_files_changes_nothing(data: st.DataObject) -> None:
@@ -155,6 +156,7 @@ def test_keepalived_names_an_included_file_by_a_relative_path() -> None:
     assert findings == ["/mine/keepalived/conf.d/a.conf:1: warning: Unknown keyword 'x' [keepalived -t]"]
 
 
+@pytest.mark.slow
 @QUICK
 @given(st.data())
 def test_formatting_of_an_included_file_changes_nothing(data: st.DataObject) -> None:

@@ -290,6 +290,7 @@ def test_symlink_loop_and_too_many_files_are_refused_at_once(tmp_path: Path) -> 
         find_unused_files(tmp_path)
 
 
+@pytest.mark.slow
 def test_a_large_folder_is_read_in_time(tmp_path: Path) -> None:
     write(tmp_path, {"haproxy.cfg": "\n".join(f"crt /etc/haproxy/c{n % 50}/{n}.pem" for n in range(1900))})
     write(tmp_path, {f"c{n % 50}/{n}.pem": "" for n in range(1900)})

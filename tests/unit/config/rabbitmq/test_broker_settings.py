@@ -263,6 +263,7 @@ def test_only_the_setting_is_quoted_from_a_long_line() -> None:
 LINES = ("cluster_name = a b", "heartbeat = 0", "load_definitions = /d.json", "heartbeat = 20")
 
 
+@pytest.mark.slow
 @QUICK
 @given(st.data(), st.integers(0, 4), ENCODINGS)
 def test_location_and_formatting_of_settings_change_nothing(data: st.DataObject, cut: int, encoding: str) -> None:

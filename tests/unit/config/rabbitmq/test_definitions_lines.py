@@ -3,6 +3,7 @@
 import json
 from pathlib import Path
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -15,6 +16,7 @@ def make_definitions_file(text, encoding="utf-8"):
     return ConfigFile("definitions.json", Path("definitions.json"), "", text.encode(encoding), 0o644)
 
 
+@pytest.mark.slow
 @QUICK
 @given(st.data(), st.text('{}[]:,"\\/*ä', max_size=6), ENCODINGS)
 def test_key_is_found_in_any_layout(data, name, encoding):

@@ -109,6 +109,7 @@ def strip_lines(term: Term) -> object:
     return term.kind, term.text, [strip_lines(part) for part in term.parts]
 
 
+@pytest.mark.slow
 @QUICK
 @given(tokens=TOKENS, data=st.data())
 def test_white_space_comments_and_line_ends_change_nothing(tokens: list[str], data: st.DataObject) -> None:

@@ -68,6 +68,7 @@ def follow_key(folder, message, key):
 JOINS = {"environment": {"CLUSTER_WITH": "a"}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
@@ -209,6 +210,7 @@ def test_the_advice_for_one_file_per_server_gives_the_cluster(tmp_path, monkeypa
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "files",
     [
@@ -344,6 +346,7 @@ TWO_PEERS = "".join(PEERS.splitlines(keepends=True)[:2])
 JOIN_A = ["sh", "-c", "rabbitmq-server -detached; rabbitmqctl join_cluster rabbit@a"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "project",
     [

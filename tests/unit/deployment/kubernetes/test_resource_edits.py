@@ -32,6 +32,7 @@ def list_changes(tmp_path, folder, rule):
     return [line for line in lines if line[0] in "+-"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("example", "replacements", "rule", "changes"),
     [

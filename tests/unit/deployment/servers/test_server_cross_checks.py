@@ -175,6 +175,7 @@ def pack(path, files):
             archive.addfile(entry, io.BytesIO(text.encode()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("archive", "inside"),
     [

@@ -251,6 +251,7 @@ def test_nginx_is_opaque(tmp_path: Path) -> None:
     assert topology.images == (("balancer", "nginx:stable"),)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("etc", ["a/etc/", "a/"])
 def test_only_what_the_programs_read_is_taken_from_a_whole_etc(tmp_path: Path, etc: str) -> None:
     (tmp_path / "outside.pem").write_text("outside")

@@ -104,6 +104,7 @@ def test_a_fault_that_the_stack_lacks_is_refused(tmp_path):
         read(tmp_path, GOOD, replace(THREE, faults=("stop",)))
 
 
+@pytest.mark.slow
 @settings(max_examples=150, derandomize=True, deadline=None)
 @given(st.integers(0, len(GOOD)), st.integers(0, 6), st.text("{}[]:,-&*!#'\"\n\t 0.9at", max_size=5))
 def test_a_damaged_file_is_read_or_refused(tmp_path_factory, at, length, text):

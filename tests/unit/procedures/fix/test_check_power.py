@@ -39,6 +39,7 @@ def search(workspace, checks, behave=lambda _: {}, earlier=None):
     return Search(workspace, Series("3.10"), stack, PREDICTING_RULES).run(earlier), stack
 
 
+@pytest.mark.slow
 def test_weight_is_removed_after_a_short_run_has_seen_the_check_pass(open_case):
     result, stack = search(open_case(WEIGHTED), PASSING)
 
@@ -47,6 +48,7 @@ def test_weight_is_removed_after_a_short_run_has_seen_the_check_pass(open_case):
     assert ["weight -20" in text for text in stack.texts] == [True, False]
 
 
+@pytest.mark.slow
 def test_weight_of_a_failing_check_is_not_removed_in_any_run_or_decision(open_case):
     result, stack = search(open_case(WEIGHTED), FAILING_ON_ONE, lambda _: {"G8": (WEIGHT,)})
 
@@ -55,6 +57,7 @@ def test_weight_of_a_failing_check_is_not_removed_in_any_run_or_decision(open_ca
     assert ["weight -20" in text for text in stack.texts] == [True, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checks", [SILENT_ON_ONE, {}])
 def test_removal_is_a_decision_if_the_log_has_no_result(open_case, checks):
     result, _ = search(open_case(WEIGHTED), checks, lambda _: {"G8": (WEIGHT,)})
@@ -64,6 +67,7 @@ def test_removal_is_a_decision_if_the_log_has_no_result(open_case, checks):
     assert "before a run has seen it pass" in decision.reach.doubts[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("recorded", "selections"), [(PASSING, [WHOLE_GATE]), ({}, [SHORTEST_RUN, WHOLE_GATE])])
 def test_earlier_run_saves_the_short_one_if_it_has_recorded_the_checks(open_case, recorded, selections):
     earlier = Trial(Path("earlier"), has_started=True, keepalived_checks=recorded)
@@ -73,6 +77,7 @@ def test_earlier_run_saves_the_short_one_if_it_has_recorded_the_checks(open_case
     assert (len(result.repairs), stack.selections) == (1, selections)
 
 
+@pytest.mark.slow
 def test_files_that_do_not_start_are_not_started_again_for_the_gate(open_case):
     result, stack = search(open_case(WEIGHTED), FAILING_ON_ONE, lambda _: {START: ()})
 
@@ -80,6 +85,7 @@ def test_files_that_do_not_start_are_not_started_again_for_the_gate(open_case):
     assert result.gate.has_failed_to_start
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", [UNTRACKED, NOT_EXECUTABLE])
 @pytest.mark.parametrize("checks", [PASSING, FAILING_ON_ONE, SILENT_ON_ONE])
 def test_edit_that_lets_a_check_run_stays_only_if_it_then_passes(open_case, case, checks):
@@ -92,6 +98,7 @@ def test_edit_that_lets_a_check_run_stays_only_if_it_then_passes(open_case, case
     assert bool(result.gate.failures) == (checks is not PASSING)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", [WEIGHTED, UNTRACKED])
 def test_plan_leaves_the_users_check_until_after_a_run(open_case, case):
     plan = plan_fix(open_case(case), "3.10")
@@ -100,6 +107,7 @@ def test_plan_leaves_the_users_check_until_after_a_run(open_case, case):
     assert "chk_haproxy (on lb1, lb2)" in plan.deferred[0].reason
 
 
+@pytest.mark.slow
 def test_check_that_an_edit_writes_needs_no_run_besides_the_gate(tmp_path):
     result, stack = search(open_workspace(tmp_path, TYPICAL_PAIR), checks=None)
 
@@ -107,6 +115,7 @@ def test_check_that_an_edit_writes_needs_no_run_besides_the_gate(tmp_path):
     assert b"weight" not in result.revision["gw1/keepalived.conf"].content
 
 
+@pytest.mark.slow
 def test_check_that_an_edit_writes_is_withdrawn_without_evidence(tmp_path):
     result, _ = search(open_workspace(tmp_path, TYPICAL_PAIR), checks={})
 
@@ -136,6 +145,7 @@ def test_check_that_the_files_show_to_be_dead_is_not_even_tried(tmp_path):
         apply_rules(open_workspace(tmp_path / "copy", "--config", folder), "keepalived.script-not-executable")
 
 
+@pytest.mark.slow
 def test_dead_check_keeps_its_weight_and_is_named_although_the_gate_passes(tmp_path):
     folder = CASES[WEIGHTED].write(tmp_path / "stack")
     replace_text(folder / "check_haproxy.sh", "127.0.0.1:8405", "127.0.0.2:8405")
@@ -146,6 +156,7 @@ def test_dead_check_keeps_its_weight_and_is_named_although_the_gate_passes(tmp_p
     assert [finding.rule for finding in result.without_edit] == ["keepalived.check-never-passes"]
 
 
+@pytest.mark.slow
 def test_defect_whose_edit_no_failure_has_called_for_is_still_named(tmp_path):
     folder = CASES[WEIGHTED].write(tmp_path / "stack")
     (folder / "rabbitmq-env.conf").write_text("rabbitmqctl force_boot\n")

@@ -27,6 +27,7 @@ def list_edited(plan):
     return [judged.repair.rule.id for judged in plan.repairs]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case_id", [case.id for case in CASES.values() if isinstance(case, Mutant)])
 def test_both_plans_name_the_same_defects(case_id, tmp_path):
     case = CASES[case_id]
@@ -48,6 +49,7 @@ def test_both_plans_name_the_same_defects(case_id, tmp_path):
     assert remaining & stated <= listed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("series", ["3.13", "4.2"])
 def test_balancers_get_the_same_edits_on_every_series(series, tmp_path):
     confirmed = plan_fix(open_workspace(tmp_path / "confirmed", TYPICAL_PAIR), "4.3")
@@ -58,6 +60,7 @@ def test_balancers_get_the_same_edits_on_every_series(series, tmp_path):
     assert len(plan.repairs) == 7
 
 
+@pytest.mark.slow
 def test_edit_of_a_broker_that_waits_for_a_failure_is_listed(tmp_path):
     workspace = open_workspace(tmp_path, TYPICAL_PAIR, "--version", "3.13")
 
@@ -66,6 +69,7 @@ def test_edit_of_a_broker_that_waits_for_a_failure_is_listed(tmp_path):
     assert "Pause the minority" in lines[lines.index("Left until after a run:") + 1]
 
 
+@pytest.mark.slow
 def test_edit_that_no_run_can_make_possible_is_not_promised(tmp_path):
     folder = copy_example(TYPICAL_PAIR, tmp_path)
     (folder / "rabbitmq.conf").unlink()
@@ -75,6 +79,7 @@ def test_edit_that_no_run_can_make_possible_is_not_promised(tmp_path):
     assert "no rabbitmq.conf" in plan.not_editable["rabbitmq.partition-strategy"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mistyped", ["gw1", "gw2"])
 def test_user_is_asked_which_of_two_vips_is_meant(mistyped, tmp_path):
     folder = copy_example(TYPICAL_PAIR, tmp_path)

@@ -56,6 +56,7 @@ def search(workspace, *, failing=(), undecided=()):
     return Search(workspace, Series("4.3"), run_scenarios).run(), selections
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("series", "is_joined_by_hand", "is_at_risk"),
     [
@@ -89,6 +90,7 @@ def test_check_whose_user_is_not_created_at_boot_needs_no_decision(stack, open_s
     assert apply_rules(workspace, RULE) == [None]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new"),
     [
@@ -127,6 +129,7 @@ def test_decision_removes_the_risk_and_adds_an_assumption(open_stack):
     assert find_alarm_checks(files.topology, files.members) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "old", "new", "reason"),
     [
@@ -167,6 +170,7 @@ def test_decision_is_tested_with_the_whole_gate_and_its_own_promise(stack, open_
     assert "Every promise has passed" in describe_decisions(result.decision_effect)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("problems", "sentence", "averted"),
     [

@@ -68,6 +68,7 @@ def test_edit_that_changes_when_the_vip_moves_names_its_other_ports(edit, rule_i
     assert edit(rule_id).reach == EditReach(moved_ports=(80, 3306))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule_id", ["keepalived.no-garp-refresh", "haproxy.short-idle-timeout", "haproxy.slow-check"])
 def test_edit_for_rabbitmq_alone_reaches_nothing_else(edit, rule_id):
     assert edit(rule_id).reach == EditReach()
@@ -86,6 +87,7 @@ def test_instance_of_another_service_that_is_left_alone_raises_no_doubt(edit):
     assert not edit(PREEMPTION, append(ROUTER)).needs_decision
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "script",
     [
@@ -100,6 +102,7 @@ def test_weight_of_a_script_that_only_observes_haproxy_is_removed(edit, script):
     assert not edit(PREEMPTION, RUN_SCRIPT_AS_CHECK, script=script).needs_decision
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("script", "doubt"),
     [
@@ -129,6 +132,7 @@ def test_edit_that_depends_on_another_script_is_a_decision(edit, script, doubt):
     assert doubt in reason
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("replacement", "script", "doubt"),
     [

@@ -95,6 +95,7 @@ def test_check_that_the_copy_runs_in_another_image_is_a_decision(tmp_path):
     assert "another image" in decision.reach.doubts[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "rule_id", "missing"),
     [

@@ -98,6 +98,7 @@ def test_harmful_edit_is_not_made_again_for_another_rule(search):
     assert (len(result.dropped), result.revision) == (1, {})
 
 
+@pytest.mark.slow
 def test_edit_from_the_files_stays_if_the_original_fails_too(search):
     result, selections = search("K10", lambda _: {"V12": ()})
 
@@ -106,6 +107,7 @@ def test_edit_from_the_files_stays_if_the_original_fails_too(search):
     assert result.comparison.is_harmless
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("harm", [{"V12": ()}, {START: ()}], ids=["promise", "start"])
 @pytest.mark.parametrize(
     ("sign", "rule"),
@@ -130,6 +132,7 @@ def test_only_the_harmful_edit_is_reverted_and_the_search_continues(sign, rule, 
     assert result.comparison.is_harmless
 
 
+@pytest.mark.slow
 def test_failure_that_does_not_recur_is_kept_and_blamed_on_no_edit(search):
     results = iter([{}, {"V12": ()}])
 
@@ -140,6 +143,7 @@ def test_failure_that_does_not_recur_is_kept_and_blamed_on_no_edit(search):
     assert result.comparison.worse == ("V12",)
 
 
+@pytest.mark.slow
 def test_original_is_run_only_once_for_a_promise_that_it_leaves_undecided(search):
     result, selections = search("K10", lambda text: {"V12": UNDECIDED if "weight -20" in text else ()})
 
@@ -168,6 +172,7 @@ def test_prediction_yields_to_an_earlier_run_that_has_passed_its_promise(search)
     assert result.revision == {}
 
 
+@pytest.mark.slow
 def test_edit_that_reaches_too_far_is_drafted_and_tested_as_a_decision(search, tmp_path):
     folder = CASES["K27"].write(tmp_path / "stack")
     (folder / "notify.sh").write_text("#!/bin/sh\nsystemctl restart haproxy\n")
@@ -180,6 +185,7 @@ def test_edit_that_reaches_too_far_is_drafted_and_tested_as_a_decision(search, t
     assert result.decision_effect.list_repaired_labels(PREEMPTION) == ["G8"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("with_decision", "field"), [(("x.y",), "remaining"), (UNDECIDED, "undecided")])
 def test_decision_is_credited_only_with_the_promises_that_then_pass(search, with_decision, field):
     guest = "definitions.guest-user"
@@ -220,6 +226,7 @@ def test_edit_is_no_longer_called_predicted_once_its_promise_has_run_without_it(
     assert list_proofs(result.repairs) == {PREEMPTION: Proof.FILES_ONLY}
 
 
+@pytest.mark.slow
 def test_failure_of_the_final_files_counts_although_the_gate_passes(search):
     results = iter([{"G8": (PREEMPTION,), "V12": (PREEMPTION,)}, {"V12": ()}, {}])
 
@@ -229,12 +236,14 @@ def test_failure_of_the_final_files_counts_although_the_gate_passes(search):
     assert [failure.test for failure in result.contradicted] == ["V12"]
 
 
+@pytest.mark.slow
 def test_failure_that_disappears_without_an_edit_is_reported(search):
     result, _ = search("K27", lambda text: {"G8": (PREEMPTION,), "G3": ()} if preempts(text) else {})
 
     assert [failure.test for failure in result.unexplained] == ["G3"]
 
 
+@pytest.mark.slow
 def test_less_likely_edit_is_tried_only_if_the_first_is_insufficient(search):
     rules = ("haproxy.no-redispatch", "haproxy.no-shutdown-sessions")
 
@@ -244,6 +253,7 @@ def test_less_likely_edit_is_tried_only_if_the_first_is_insufficient(search):
     assert "haproxy.no-redispatch" not in list_proofs(result.repairs)
 
 
+@pytest.mark.slow
 def test_rounds_are_bounded_and_end_with_a_whole_gate(tmp_path):
     def behave(text):
         return (
@@ -262,6 +272,7 @@ def test_rounds_are_bounded_and_end_with_a_whole_gate(tmp_path):
     assert list_proofs(result.dropped) == {"haproxy.no-shutdown-sessions": Proof.DID_NOT_HELP}
 
 
+@pytest.mark.slow
 def test_stack_that_did_not_start_gets_a_whole_gate_next(search):
     result, selections = search(
         "R22", lambda text: {START: ("rabbitmq.expects-proxy-protocol",)} if "proxy_protocol = true" in text else {}
@@ -280,6 +291,7 @@ def test_earlier_run_takes_the_place_of_the_first_gate(search):
     assert list_proofs(result.repairs) == {PREEMPTION: Proof.HELPED}
 
 
+@pytest.mark.slow
 def test_decision_is_drafted_with_what_follows_from_it_and_never_applied(search):
     def behave(text):
         open_login = {"V12": ("definitions.guest-user",)}
@@ -296,6 +308,7 @@ def test_decision_is_drafted_with_what_follows_from_it_and_never_applied(search)
     assert b"^(test_queue)$" in decided
 
 
+@pytest.mark.slow
 def test_decision_settles_another_rule_for_the_same_defect(search):
     rules = ("rabbitmq.remote-guest", "definitions.guest-user", "haproxy.no-redispatch")
 
@@ -304,6 +317,7 @@ def test_decision_settles_another_rule_for_the_same_defect(search):
     assert {rule.id for rule in result.settled_by_decisions} == set(rules[:2])
 
 
+@pytest.mark.slow
 def test_edit_is_credited_if_the_comparison_shows_that_the_original_does_not_start(search):
     rule = "haproxy.address-in-heading"
 
@@ -331,6 +345,7 @@ def test_failed_restart_in_the_original_run_does_not_excuse_a_new_failure(search
     assert list_proofs(result.dropped) == {PREEMPTION: Proof.MADE_WORSE}
 
 
+@pytest.mark.slow
 def test_decisions_are_not_run_if_no_failure_points_to_them(search):
     result, selections = search("K13", lambda _: {"V12": ("haproxy.http-mode",)})
 

@@ -25,6 +25,7 @@ def predict(old, new=None, *, start="3.13", target="4.3", software=BrokerSoftwar
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "definitions", "expected"),
     [
@@ -68,6 +69,7 @@ def test_corrected_files_remove_the_blocker(tmp_path):
     assert predict(old, write_cluster(tmp_path / "new", queues=QUORUM)) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "lines"),
     [

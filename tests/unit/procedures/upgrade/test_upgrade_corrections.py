@@ -34,6 +34,7 @@ def test_equal_definitions_need_no_correction(compare):
     assert compare(definitions, definitions) == Corrections()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "successors"),
     [

@@ -16,6 +16,7 @@ from tests.mutation.scenarios import index_tests
 from tests.support.inputs.read_folders import format_findings, format_suspects, read
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name, mistake in MISTAKES.items() if mistake.seen_by not in (ENGINE, "")])
 def test_mistake_is_named_by_file_and_line_until_it_is_repaired(name: str, tmp_path: Path) -> None:
     mistake, folder = MISTAKES[name], tmp_path / "config"

@@ -34,17 +34,20 @@ def generated(folder: Path) -> str:
     return (folder / scenarios.FILE.name).read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_the_catalogue_is_up_to_date(folder: Path) -> None:
     derived = (folder / catalogue.SHIPPED_FILE.name).read_text(encoding="utf-8")
     stored = catalogue.SHIPPED_FILE.read_text(encoding="utf-8")
     assert stored == derived, "the catalogue is out of date: run make scenarios"
 
 
+@pytest.mark.slow
 def test_the_page_is_up_to_date(generated: str) -> None:
     page = scenarios.FILE.read_text(encoding="utf-8")
     assert page == generated, "docs/scenarios.md is out of date: run make scenarios"
 
 
+@pytest.mark.slow
 def test_every_record_of_the_catalogue_has_a_test(generated: str) -> None:
     assert [scenario.id for scenario in catalogue.SHIPPED if f'<a id="{scenario.id}">' not in generated] == []
 
@@ -59,6 +62,7 @@ def read_first_rows(page: str) -> dict[str, list[str]]:
     return rows
 
 
+@pytest.mark.slow
 def test_a_row_states_only_the_restrictions_of_its_scenario(generated: str) -> None:
     rows = read_first_rows(generated)
 
@@ -75,6 +79,7 @@ def test_a_row_states_only_the_restrictions_of_its_scenario(generated: str) -> N
     assert "3node" in rows["B1"]
 
 
+@pytest.mark.slow
 def test_a_scenario_says_whether_it_runs_on_servers(generated: str) -> None:
     servers = {name: cells[-1] for name, cells in read_first_rows(generated).items()}
 
@@ -82,6 +87,7 @@ def test_a_scenario_says_whether_it_runs_on_servers(generated: str) -> None:
     assert set(servers.values()) == {"yes", "no", "unused", "only"}
 
 
+@pytest.mark.slow
 def test_a_scenario_that_needs_a_request_is_not_listed_as_part_of_the_gate(generated: str) -> None:
     profiles = {name: cells[2] for name, cells in read_first_rows(generated).items()}
 
@@ -91,6 +97,7 @@ def test_a_scenario_that_needs_a_request_is_not_listed_as_part_of_the_gate(gener
     assert profiles["R9"] == "`rmqha upgrade`"
 
 
+@pytest.mark.slow
 def test_scenarios_that_run_only_on_servers_have_their_own_section(generated: str) -> None:
     section = generated.partition(f"## {scenarios.SERVERS_HEADING}")[2]
 

@@ -31,6 +31,7 @@ def without_descriptions(schema: str) -> Any:
     return json.loads(schema, object_hook=lambda members: {k: v for k, v in members.items() if k != "description"})
 
 
+@pytest.mark.slow
 def test_the_shipped_schema_is_that_of_the_model(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["report", "schema"]) == 0
     shipped = without_descriptions(manifests.SCHEMA.read_text(encoding="utf-8"))

@@ -83,6 +83,7 @@ def test_command_that_times_out_is_killed_and_reported_with_its_limit(can_be_cut
     assert all(token in command[-1] for command in killed)
 
 
+@pytest.mark.slow
 def test_a_command_without_an_exit_code_is_a_tool_failure() -> None:
     with pytest.raises(ToolFailed, match="is still running"):
         run_in_container(Api(Stream(ends=True), None), "c", ("sh",), user="", within=WAIT_TIMEOUT)

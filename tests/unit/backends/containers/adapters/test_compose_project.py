@@ -70,6 +70,7 @@ def test_the_project_is_rendered_for_each_command_and_never_saved(docker: Path, 
     ]
 
 
+@pytest.mark.slow
 def test_start_that_times_out_names_its_limit_and_kills_the_plugin(
     docker: Path, project: ComposeProject, child: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -124,6 +124,7 @@ def test_late_output_is_not_returned_for_the_next_command(engine, tmp_path, monk
     assert shell.ask().out == "after"
 
 
+@pytest.mark.slow
 def test_silent_shell_is_abandoned_and_exits_when_its_input_closes(engine, monkeypatch):
     monkeypatch.setattr(persistent_shell, "TIMEOUT", 0.2)
     shell = PersistentShell(engine, "lb1", ("sleep", "1"))

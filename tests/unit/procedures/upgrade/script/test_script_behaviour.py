@@ -40,6 +40,7 @@ def test_without_confirmation_the_script_only_prints(cluster):
     assert not (cluster.folder / "work").exists()
 
 
+@pytest.mark.slow
 def test_check_changes_nothing_even_with_a_confirmation(cluster):
     result = cluster.upgrade("unset -f compgen", arguments=("--check", "--confirm", "shop"))
 
@@ -82,6 +83,7 @@ def test_script_without_a_passed_rehearsal_refuses_to_run(cluster):
     assert cluster.read("contacts") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "content", "reason"),
     [
@@ -114,6 +116,7 @@ def test_second_run_is_refused_and_leaves_the_lock(cluster):
     assert lock.is_symlink()
 
 
+@pytest.mark.slow
 def test_whole_upgrade_takes_its_actions_in_order(tmp_path, deployed):
     cluster = ScriptedCluster(tmp_path, make_plan(deployed))
 
@@ -133,6 +136,7 @@ def test_whole_upgrade_takes_its_actions_in_order(tmp_path, deployed):
     assert (tmp_path / "work/definitions.json").stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", ["await_online_quorum_plus_one", "await_online_synchronized_mirror"])
 def test_broker_that_a_queue_needs_is_not_drained(tmp_path, deployed, wait):
     cluster = ScriptedCluster(tmp_path, make_plan(deployed))
@@ -143,6 +147,7 @@ def test_broker_that_a_queue_needs_is_not_drained(tmp_path, deployed, wait):
     assert cluster.read("changes") == ["export"]
 
 
+@pytest.mark.slow
 def test_each_failing_site_function_stops_the_script(cluster):
     last_change_before = {
         "drain mq1": "export",
@@ -166,6 +171,7 @@ def test_broker_that_did_not_stop_is_not_backed_up(cluster):
     assert cluster.read("changes") == ["export", "drain mq1"]
 
 
+@pytest.mark.slow
 def test_wrong_installed_version_stops_before_the_next_broker(cluster):
     result = cluster.upgrade("INSTALLED_VERSIONS='4.3.5 27.1'")
 
@@ -173,6 +179,7 @@ def test_wrong_installed_version_stops_before_the_next_broker(cluster):
     assert cluster.read("changes")[-2:] == ["install mq1 4.3", "start mq1"]
 
 
+@pytest.mark.slow
 def test_only_yes_passes_the_point_of_no_return(cluster):
     cluster.write("list_pending_flags.answer", "old_flag")
 
@@ -183,6 +190,7 @@ def test_only_yes_passes_the_point_of_no_return(cluster):
     assert cluster.read("changes") == ["export", *list_restarts(), "export"]
 
 
+@pytest.mark.slow
 def test_no_flag_is_enabled_while_a_state_machine_is_outdated(cluster):
     cluster.write("list_outdated_machines.answer", "queue orders")
 
@@ -193,6 +201,7 @@ def test_no_flag_is_enabled_while_a_state_machine_is_outdated(cluster):
     assert cluster.read("changes")[-2:] == ["install mq3 4.3", "start mq3"]
 
 
+@pytest.mark.slow
 def test_killed_script_continues_and_finishes(cluster):
     kills = [
         "KILL_AFTER='drain mq1'",
@@ -234,6 +243,7 @@ def test_installation_that_would_fail_is_refused_before_any_change(tmp_path, dep
     assert_refused(cluster, cluster.upgrade("FAIL_AT='try mq3 4.3.5'"), "cannot be installed on mq3")
 
 
+@pytest.mark.slow
 def test_installation_that_cannot_be_tried_is_named_before_the_point_of_no_return(cluster):
     result = cluster.upgrade("INSTALL_WITH=own\ninstall_with_own() { true; }", answers="no\n")
 
@@ -241,6 +251,7 @@ def test_installation_that_cannot_be_tried_is_named_before_the_point_of_no_retur
     assert "Installing RabbitMQ 4.3.5 on mq1 has not been tried" in before_question
 
 
+@pytest.mark.slow
 def test_transient_queues_are_asked_about_once_and_before_the_point_of_no_return(cluster):
     cluster.write("list_transient_queues.answer", "queue replies")
 
@@ -251,6 +262,7 @@ def test_transient_queues_are_asked_about_once_and_before_the_point_of_no_return
     assert result.stdout.index("queue replies") < result.stdout.index("This is the point of no return")
 
 
+@pytest.mark.slow
 def test_migration_waits_for_delayed_messages_and_restarts_their_plugin(tmp_path):
     folder = write_cluster(tmp_path / "deployed")
     (folder / "enabled_plugins").write_text("[rabbitmq_management,rabbitmq_delayed_message_exchange].\n")

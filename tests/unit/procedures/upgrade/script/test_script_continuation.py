@@ -1,9 +1,12 @@
 """A second run of the script continues safely from what the first, a package or the operator has done."""
 
+import pytest
+
 from pytest_rmqha.procedures.upgrade.script.rendering import render_script, set_result
 from tests.support.upgrade_scripts import ScriptedCluster, make_plan
 
 
+@pytest.mark.slow
 def test_progress_of_another_script_is_refused(tmp_path, deployed):
     cluster = ScriptedCluster(tmp_path, make_plan(deployed, start="4.1", store="khepri", target="4.2"))
     assert cluster.upgrade().returncode == 0
@@ -16,6 +19,7 @@ def test_progress_of_another_script_is_refused(tmp_path, deployed):
     assert "install mq1 4.3" not in cluster.read("changes")
 
 
+@pytest.mark.slow
 def test_continued_restart_asks_again_whether_a_queue_needs_the_broker(cluster):
     cluster.upgrade("FAIL_AT='backup mq1'")
     cluster.write("mq1.state", "running")  # the operator has started it
@@ -26,6 +30,7 @@ def test_continued_restart_asks_again_whether_a_queue_needs_the_broker(cluster):
     assert "stop mq1" not in cluster.read("changes")
 
 
+@pytest.mark.slow
 def test_upgraded_data_is_not_saved_as_the_backup_before_the_upgrade(cluster):
     cluster.upgrade("KILL_AFTER='install mq1 4.3'")
     cluster.write("mq1.state", "running")  # the package has started it
@@ -36,12 +41,14 @@ def test_upgraded_data_is_not_saved_as_the_backup_before_the_upgrade(cluster):
     assert "backup mq1" not in cluster.read("changes")
 
 
+@pytest.mark.slow
 def test_corrected_installation_is_repeated(cluster):
     cluster.upgrade("INSTALLED_VERSIONS='4.2.5 27.3'")
 
     assert cluster.upgrade().returncode == 0
 
 
+@pytest.mark.slow
 def test_refusal_names_the_broker_that_an_earlier_run_stopped(cluster):
     cluster.upgrade("KILL_AFTER='stop mq1'")
     cluster.write("list_problems.answer", "mq2 has an alarm")

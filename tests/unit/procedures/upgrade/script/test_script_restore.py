@@ -19,6 +19,7 @@ def upgraded(cluster):
     return cluster
 
 
+@pytest.mark.slow
 def test_rolling_upgrade_says_that_it_has_no_way_back_and_is_not_restored(cluster):
     result = cluster.upgrade()
     (cluster.folder / "changes").unlink()
@@ -31,6 +32,7 @@ def test_rolling_upgrade_says_that_it_has_no_way_back_and_is_not_restored(cluste
     assert cluster.read("changes") == []
 
 
+@pytest.mark.slow
 def test_full_backup_is_taken_while_every_broker_is_stopped(cluster):
     result = cluster.upgrade(arguments=BACK_UP, answers="yes\nno\n")
 
@@ -41,6 +43,7 @@ def test_full_backup_is_taken_while_every_broker_is_stopped(cluster):
     assert "The only way back is --restore" in result.stdout
 
 
+@pytest.mark.slow
 def test_interrupted_full_backup_starts_the_cluster_again_and_cannot_be_restored(cluster):
     cluster.upgrade("back_up_broker() { [[ $2 != mq2-full-* ]] || fake_die; }", arguments=BACK_UP, answers=TWICE)
     assert cluster.read("mq3.state") == ["stopped"]
@@ -51,6 +54,7 @@ def test_interrupted_full_backup_starts_the_cluster_again_and_cannot_be_restored
     assert [cluster.read(f"{broker}.state") for broker in BROKERS] == [["running"]] * 3
 
 
+@pytest.mark.slow
 def test_full_backup_is_refused_if_the_old_version_could_not_be_installed_again(cluster):
     result = cluster.upgrade("FAIL_AT='find mq2 4.2.5'", arguments=BACK_UP, answers=TWICE)
 
@@ -58,6 +62,7 @@ def test_full_backup_is_refused_if_the_old_version_could_not_be_installed_again(
     assert "The whole cluster will now stop" not in result.stdout
 
 
+@pytest.mark.slow
 def test_backup_that_lacks_messages_is_questioned_again_by_the_next_run(cluster):
     lose_message = """
     start_broker() {
@@ -72,6 +77,7 @@ def test_backup_that_lacks_messages_is_questioned_again_by_the_next_run(cluster)
     assert "no backup of the stopped cluster" in cluster.upgrade(arguments=RESTORE).stderr
 
 
+@pytest.mark.slow
 def test_broker_that_starts_during_the_full_backup_invalidates_it(cluster):
     start_early = "back_up_broker() { [[ $2 != mq3-full-* ]] || fake_write mq1.state running; }"
 
@@ -81,6 +87,7 @@ def test_broker_that_starts_during_the_full_backup_invalidates_it(cluster):
     assert "no backup of the stopped cluster" in cluster.upgrade(arguments=RESTORE).stderr
 
 
+@pytest.mark.slow
 def test_restore_refuses_what_it_can_foresee_before_any_change(upgraded):
     def require_refusal(reason, settings="", arguments=RESTORE, answers="yes\n"):
         result = upgraded.upgrade(settings, arguments=arguments, answers=answers)
@@ -96,6 +103,7 @@ def test_restore_refuses_what_it_can_foresee_before_any_change(upgraded):
     require_refusal("has changed since the backup")
 
 
+@pytest.mark.slow
 def test_restore_continues_after_an_interruption_and_rules_out_the_old_progress(upgraded):
     upgraded.upgrade("KILL_AFTER='restore mq2'", arguments=RESTORE)
     assert "Finish it with --restore" in upgraded.upgrade().stderr
@@ -111,6 +119,7 @@ def test_restore_continues_after_an_interruption_and_rules_out_the_old_progress(
     assert "Use another WORK_DIR" in upgraded.upgrade().stderr
 
 
+@pytest.mark.slow
 def test_restore_reports_no_success_while_replicas_or_counts_differ(upgraded):
     upgraded.write("list_differing_replicas.answer", "the replicas of queue orders differ")
     differing = upgraded.upgrade(arguments=RESTORE)

@@ -37,6 +37,7 @@ def run_shellcheck(plan):
     return subprocess.run(command, input=script, capture_output=True, encoding="utf-8", timeout=120)
 
 
+@pytest.mark.slow
 def test_script_for_compose_passes_shellcheck():
     plan = make_plan(load_files(EXAMPLE))
 
@@ -46,6 +47,7 @@ def test_script_for_compose_passes_shellcheck():
     assert result.returncode == 0, result.stdout
 
 
+@pytest.mark.slow
 def test_script_for_servers_with_corrections_passes_shellcheck(awkward_plan):
     result = run_shellcheck(awkward_plan)
 

@@ -11,13 +11,13 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.terms import AgreementTerms
-from pytest_rmqha.config.diagnosis.predictions import predict
 from pytest_rmqha.config.diagnosis.rule import Match
 from pytest_rmqha.config.diagnosis.suspects import locate_match
 from pytest_rmqha.config.source.findings import START
 from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
+from tests.support.static_checks import predict
 
 DOES_NOT_COME_UP = "this configuration does not come up"
 

@@ -15,7 +15,6 @@ FileTexts = dict[str, str]
 BROKERS = ("rmq1", "rmq2", "rmq3")
 LB1_ADDRESS = "198.18.0.1"
 LB2_ADDRESS = "198.18.0.2"
-BALANCER_ADDRESSES = {"lb1": LB1_ADDRESS, "lb2": LB2_ADDRESS}
 VIP = "198.18.0.9"
 
 SERVER_LINE = "server rmq1 rmq1:5672 check"

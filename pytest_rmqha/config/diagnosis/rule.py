@@ -304,6 +304,14 @@ class Match:
     subject: str = ""  # what it is about, such as "queue orders in vhost /"; ``subjects.py`` has the default
     depends_on: str = ""  # what the files do not show about this place, which makes it a risk instead of a defect
 
+    @property
+    def is_predicted(self) -> bool:
+        """Whether it is expected to break its rule's promise. No verdict depends on this."""
+        prediction = self.rule.predicts
+        if prediction is None or self.is_only_suspect or self.depends_on:
+            return False
+        return prediction.when is None or prediction.when(self)
+
 
 DECLARED: list[Rule] = []
 """Every rule, in the order of declaration. Importing the ``rules`` package fills it."""

@@ -32,9 +32,10 @@ def check_stack(
     ``files`` is keyed by service, and ``series`` is the RabbitMQ release series, such as "4.3".
     """
     facts = TopologyFacts.of_topology(topology)
-    brokers = _describe_brokers(_select_brokers(topology, files))
-    balancers = _describe_balancers(_select_haproxies(topology, files), facts, _get_balancer_hosts(topology))
-    return _list_warnings(brokers, balancers, facts, series, imported)
+    brokers = {broker.service: files[broker.service] for broker in topology.brokers}
+    haproxies = {proxy.service: files[proxy.service] for proxy in topology.balancers if proxy.program == HAPROXY}
+    hosts = {proxy.service: proxy.hostname for proxy in topology.balancers}
+    return check_member_files(brokers, haproxies, facts, series, hosts=hosts, imported=imported)
 
 
 def match_configuration(rules: Iterable[Rule], files: Configuration, series: Series) -> list[Match]:
@@ -46,34 +47,18 @@ def match_configuration(rules: Iterable[Rule], files: Configuration, series: Ser
     return find_matches(rules, members, series, facts=facts)
 
 
-def check_members(
-    brokers: Mapping[str, Files],
-    balancers: Mapping[str, Files],
-    addresses: Mapping[str, str],
-    series: str,
-    hosts: Mapping[str, str] | None = None,
-    vip: str = "",
-    imported: ConfigFile | None = None,
-    by_hand: bool = False,
-) -> list[Finding]:
-    """Run all static checks on these members, and return the distinct findings.
-
-    The mappings are keyed by service. ``addresses`` and ``hosts`` are those of the balancers. ``imported`` holds the
-    definitions imported after clustering. ``by_hand`` means that commands join the brokers, instead of peer discovery.
-    """
-    facts = TopologyFacts(balancer_addresses=addresses, vip=vip, is_joined_by_hand=by_hand)
-    brokers = _describe_brokers(brokers)
-    balancers = _describe_balancers(balancers, facts, hosts or {})
-    return _list_warnings(brokers, balancers, facts, series, imported)
-
-
-def _list_warnings(
+def check_member_files(
     brokers: Mapping[str, Files],
     balancers: Mapping[str, Files],
     facts: TopologyFacts,
     series: str,
+    *,
+    hosts: Mapping[str, str],
     imported: ConfigFile | None,
 ) -> list[Finding]:
+    """Check these members. ``hosts`` has the balancers' host names, and ``imported`` is imported after clustering."""
+    brokers = _describe_brokers(brokers)
+    balancers = _describe_balancers(balancers, facts, hosts)
     findings = list_unchecked(brokers, balancers, facts.vip)
     for match in _apply_warning_rules([*brokers.values(), *balancers.values()], series, imported, facts):
         if not match.is_duplicate:
@@ -127,19 +112,6 @@ def _assume_mnesia(name: str) -> Series:
     """Return the series with Mnesia if it supports that store, because an upgraded cluster may still use it."""
     series = Series(name)
     return Series(name, MNESIA) if MNESIA in series.stores else series
-
-
-def _select_brokers(topology: Topology, files: Mapping[str, Files]) -> dict[str, Files]:
-    return {broker.service: files[broker.service] for broker in topology.brokers}
-
-
-def _select_haproxies(topology: Topology, files: Mapping[str, Files]) -> dict[str, Files]:
-    haproxies = [balancer for balancer in topology.balancers if balancer.program == HAPROXY]
-    return {balancer.service: files[balancer.service] for balancer in haproxies}
-
-
-def _get_balancer_hosts(topology: Topology) -> dict[str, str]:
-    return {balancer.service: balancer.hostname for balancer in topology.balancers}
 
 
 def _describe_brokers(brokers: Mapping[str, Files]) -> dict[str, Files]:

@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.certainty import list_client_backends, list_tested_instances
-from pytest_rmqha.config.diagnosis.predictions import is_predicted
 from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.stack_check import check_stack, make_warning, match_configuration
@@ -52,7 +51,7 @@ def classify(match: Match) -> FindingKind | None:
         return FindingKind.DEFECT
     if rule.risk_if and rule.risk_if(match):
         return FindingKind.RISK
-    return FindingKind.DEFECT if is_predicted(match) else None
+    return FindingKind.DEFECT if match.is_predicted else None
 
 
 def _state_defects_and_risks(
@@ -82,7 +81,7 @@ def _may_be_lossy(match: Match, lossy: Sequence[LossyQueues]) -> bool:
 def _expect_failure(match: Match) -> str:
     """Return the promise that the match breaks in every run, or an empty string."""
     prediction = match.rule.predicts
-    if prediction is None or prediction.is_race or not is_predicted(match):
+    if prediction is None or prediction.is_race or not match.is_predicted:
         return ""
     return prediction.promise
 

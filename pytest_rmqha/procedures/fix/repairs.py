@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from pytest_rmqha.config.diagnosis.edits.keepalived import NEEDS_OF_REQUEST
-from pytest_rmqha.config.diagnosis.predictions import is_predicted
 from pytest_rmqha.config.diagnosis.rule import Edit, Match, Rule
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.config.diagnosis.stack_findings import classify
@@ -41,7 +40,7 @@ class Basis(Enum):
         rule = match.rule
         if rule.predicts and self is Basis.FILES:  # the agreement or an earlier run may overrule it
             return False
-        if is_predicted(match):
+        if match.is_predicted:
             return True
         # What a change does to a broker depends on its series, so that is made only on the evidence of a run.
         return (rule.concerns_balancer or rule.has_question) and classify(match) is FindingKind.DEFECT

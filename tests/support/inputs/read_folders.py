@@ -8,12 +8,12 @@ from pathlib import Path
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import resolve
+from tests.support.static_checks import check_members
 
 MAX_SUSPECTS = 99
 

@@ -11,13 +11,14 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.containers.preflight import BALANCER, read, script
-from pytest_rmqha.config.diagnosis.stack_check import check_importable, check_members
+from pytest_rmqha.config.diagnosis.stack_check import check_importable
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
 from pytest_rmqha.config.lint.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
 from pytest_rmqha.config.loading.origin import read_topology_to_import
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings, refuse
 from pytest_rmqha.errors import UserInputError
+from tests.support.static_checks import check_members
 
 MINE = Path("/mine")
 PLACES = {**BROKER_TARGETS, **BALANCER_TARGETS}

@@ -10,7 +10,6 @@ import pytest
 from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
-from pytest_rmqha.config.diagnosis.predictions import predict
 from tests.support.inputs.fix_folders import (
     EXAMPLES,
     PREDICTING_RULES,
@@ -20,6 +19,7 @@ from tests.support.inputs.fix_folders import (
     plan_fix,
     replace_text,
 )
+from tests.support.static_checks import predict
 
 GW1 = "gw1/keepalived.conf"
 GW2 = "gw2/keepalived.conf"

@@ -10,11 +10,19 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.edits.keepalived import stop_preempting
-from pytest_rmqha.config.diagnosis.examples import BALANCER_ADDRESSES, BASE_STACK, BROKERS, VIP, FileTexts, policy_json
+from pytest_rmqha.config.diagnosis.examples import (
+    BASE_STACK,
+    BROKERS,
+    LB1_ADDRESS,
+    LB2_ADDRESS,
+    VIP,
+    FileTexts,
+    policy_json,
+)
 from pytest_rmqha.config.diagnosis.import_problems import ImportDefect
 from pytest_rmqha.config.diagnosis.rule import DECLARED, START_SCRIPTS, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES, WARNING_RULES
-from pytest_rmqha.config.diagnosis.stack_check import check_importable, check_members, make_warning
+from pytest_rmqha.config.diagnosis.stack_check import check_importable, make_warning
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_matches, find_suspects, locate_match
 from pytest_rmqha.config.loading.folder import load_member_files
@@ -22,7 +30,9 @@ from pytest_rmqha.config.source.config_file import MemberFiles, read_file
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
+from tests.support.static_checks import check_members
 
+BALANCER_ADDRESSES = {"lb1": LB1_ADDRESS, "lb2": LB2_ADDRESS}
 FACTS = TopologyFacts(BALANCER_ADDRESSES, VIP, movable_brokers=frozenset(BROKERS))
 BY_ID = {rule.id: rule for rule in DECLARED}
 MEMBER_RULES = [rule for rule in DECLARED if rule.program != "deployment"]  # test_deployment_rules.py has the others

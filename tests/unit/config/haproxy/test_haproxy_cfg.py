@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.haproxy.binds import listens, read_binds
 from pytest_rmqha.config.haproxy.parser import read_sections, split_words
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.source.findings import UNCHECKED
 from tests.support.rewritten import file, generate_variants
+from tests.support.static_checks import check_members
 
 SHORT = "defaults\n  timeout client 50000\n  timeout server 50s\n"
 AMQP = "listen amqp\n  bind :5672\n  server rmq1 192.0.2.1:5672 check\n"

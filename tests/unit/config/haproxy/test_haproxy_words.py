@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.config.diagnosis.rules import RULES
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
 from pytest_rmqha.config.haproxy.parser import expand_words, join_words, split_words
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.support.rewritten import file
+from tests.support.static_checks import check_members
 
 CHECKED = "check inter 2s fall 2 on-marked-down shutdown-sessions"
 SOUND = f"""\

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, find_other_vips, read_vrrp
@@ -15,6 +14,7 @@ from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from tests.support.inputs import read_folders
 from tests.support.rewritten import file, generate_variants
+from tests.support.static_checks import check_members
 
 ADDRESSES = {"lb1": "192.0.2.3", "lb2": "192.0.2.4"}
 INCLUDED = "authentication {\nauth_type PASS\ninclude /etc/keepalived/its_password.conf\n}"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, read_vrrp
 from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.support.rewritten import file
+from tests.support.static_checks import check_members
 
 ADDRESSES = {"lb1": "192.0.2.3", "lb2": "192.0.2.4"}
 CHECK = 'vrrp_script chk {\n  script "/usr/bin/curl -f http://127.0.0.1/alive"\n  weight -60\n}\n'

@@ -15,7 +15,6 @@ from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight import read, script
 from pytest_rmqha.backends.containers.startup import bring_up
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
 from pytest_rmqha.config.haproxy.parser import read_sections
@@ -26,6 +25,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_conf
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.model.topology import BalancerSpec
 from tests.support.inputs.file_variants import QUICK, reformatted
+from tests.support.static_checks import check_members
 
 DEFAULTS = ("defaults", "mode tcp", "timeout client 5s", "timeout server 3h")
 AMQP = ("listen amqp", "bind :5672", "bind $PORT", "server a 192.0.2.1:5672 check backup")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from tests.support.rewritten import file
+from tests.support.static_checks import check_members
 
 
 @pytest.mark.parametrize(

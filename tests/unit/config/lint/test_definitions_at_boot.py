@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_importable, check_members
+from pytest_rmqha.config.diagnosis.stack_check import check_importable
 from pytest_rmqha.config.lint.consistency import check_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING
 from tests.support.rewritten import file
+from tests.support.static_checks import check_members
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 USER = {"name": "app", "password_hash": "x", "tags": ""}

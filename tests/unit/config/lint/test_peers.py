@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.deployment.discovery import find_peers
+from tests.support.static_checks import check_members
 
 BACKEND = "cluster_formation.peer_discovery_backend = "
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.source.config_file import ConfigFile
+from tests.support.static_checks import check_members
 
 LOADS = "load_definitions = /etc/rabbitmq/definitions.json\n"
 HINT = "cluster_formation.target_cluster_size_hint = "

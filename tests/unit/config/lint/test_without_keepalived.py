@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
+from tests.support.static_checks import check_members
 
 HAPROXY = "defaults\n  timeout client 3h\n  timeout server 3h\nlisten amqp\n  bind :5672\n  server a mq1:5672 check\n"
 NGINX = "events {}\nstream { upstream mq { server mq1:5672; } server { listen 5672; proxy_pass mq; } }\n"

@@ -10,7 +10,6 @@ import yaml
 from pytest_rmqha.backends.containers.addresses import allocate, list_names
 from pytest_rmqha.backends.containers.backend import validate_files
 from pytest_rmqha.backends.containers.project import find_broker_variables
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
@@ -20,6 +19,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.collection.capabilities import explain_missing
 from tests.support.doubles.fakes import World
 from tests.support.inputs.configurations import read_configuration
+from tests.support.static_checks import check_members
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "five-brokers"
 SERVICES = [f"mq{n}" for n in range(1, 6)]

@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.loading.folder import load_members
@@ -22,6 +21,7 @@ from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import BrokerSpec, Topology
 from tests.support.inputs.file_variants import ENCODINGS, QUICK, reformatted, separators
+from tests.support.static_checks import check_members
 
 
 def file(target: str, text: str | bytes) -> ConfigFile:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.stack_check import check_members
 from pytest_rmqha.config.rabbitmq.broker_settings import parse_settings
 from pytest_rmqha.config.source.findings import WARNING
 from tests.support.rewritten import file, generate_variants
+from tests.support.static_checks import check_members
 
 
 @pytest.mark.parametrize(

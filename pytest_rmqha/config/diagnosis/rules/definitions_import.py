@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, definitions_json, definitions_text
 from pytest_rmqha.config.diagnosis.import_problems import ImportDefect, list_import_problems
-from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule, rule
 from pytest_rmqha.config.diagnosis.rules.release_series import get_version
 from pytest_rmqha.config.loading.origin import find_boot_definitions, find_imported_definitions
 from pytest_rmqha.config.rabbitmq.definitions import Definitions, Entry, find_entry_line, read_definitions
@@ -45,39 +45,39 @@ def _place_problem(file: ConfigFile, number: int, text: str, *, is_fatal: bool) 
     return Place(file=file, number=number, text=text, detail=text, is_fatal=is_fatal)
 
 
-@finder_rule(
-    id=ImportDefect.WRONG_ENCODING.value,
-    severity=Severity.NO_START,
-    warns=True,
-    rank=FIRST,
+def _declare_rule(defect: ImportDefect, *, source: str, message: str, fix: str, example: Example) -> None:
+    """Declare the rule that reports one of the defects that ``list_import_problems`` finds."""
+    rule(
+        id=defect.value,
+        severity=Severity.NO_START,
+        warns=True,
+        rank=FIRST,
+        source=source,
+        message=message,
+        fix=fix,
+        example=example,
+        finder=lambda context: _find_problems(context, defect),
+    )
+
+
+_declare_rule(
+    ImportDefect.WRONG_ENCODING,
     source=DECODER,
     message="RabbitMQ reads only UTF-8, and 3.11 to 4.2.4 reject a byte order mark (BOM)",
     fix="Save the file as UTF-8 without BOM.",
     example=Example(before=definitions_text("\ufeff" + _VHOSTS), after=definitions_text(_VHOSTS)),
 )
-def find_wrong_encodings(context: Context) -> Iterator[Place]:
-    return _find_problems(context, ImportDefect.WRONG_ENCODING)
 
-
-@finder_rule(
-    id=ImportDefect.INVALID_JSON.value,
-    severity=Severity.NO_START,
-    warns=True,
-    rank=FIRST,
+_declare_rule(
+    ImportDefect.INVALID_JSON,
     source="JSON",
     message="RabbitMQ cannot import a file that is not valid JSON",
     fix="Correct the syntax.",
     example=Example(before=definitions_text(_VHOSTS.removesuffix("}")), after=definitions_text(_VHOSTS)),
 )
-def find_invalid_json(context: Context) -> Iterator[Place]:
-    return _find_problems(context, ImportDefect.INVALID_JSON)
 
-
-@finder_rule(
-    id=ImportDefect.LENIENT_JSON.value,
-    severity=Severity.NO_START,
-    warns=True,
-    rank=FIRST,
+_declare_rule(
+    ImportDefect.LENIENT_JSON,
     source=DECODER,
     message="only RabbitMQ up to 3.10 accepts comments, trailing commas and unknown escapes in JSON",
     fix="Correct the syntax before you upgrade.",
@@ -85,29 +85,17 @@ def find_invalid_json(context: Context) -> Iterator[Place]:
         before=definitions_text('{"vhosts": [{"name": "/"},]}'), after=definitions_text(_VHOSTS), series="3.10"
     ),
 )
-def find_lenient_json(context: Context) -> Iterator[Place]:
-    return _find_problems(context, ImportDefect.LENIENT_JSON)
 
-
-@finder_rule(
-    id=ImportDefect.WRONG_STRUCTURE.value,
-    severity=Severity.NO_START,
-    warns=True,
-    rank=FIRST,
+_declare_rule(
+    ImportDefect.WRONG_STRUCTURE,
     source=IMPORTER,
     message="RabbitMQ imports only an object whose sections are lists of objects",
     fix="Write each section as a list of objects, as an export has it.",
     example=Example(before=definitions_text('{"vhosts": ["/"]}'), after=definitions_text(_VHOSTS)),
 )
-def find_wrong_structures(context: Context) -> Iterator[Place]:
-    return _find_problems(context, ImportDefect.WRONG_STRUCTURE)
 
-
-@finder_rule(
-    id=ImportDefect.SINGLE_VHOST_EXPORT.value,
-    severity=Severity.NO_START,
-    warns=True,
-    rank=FIRST,
+_declare_rule(
+    ImportDefect.SINGLE_VHOST_EXPORT,
     source=IMPORTER,
     message="an export of a single vhost does not name it, so it cannot be imported at boot",
     fix="Export all vhosts.",
@@ -115,29 +103,17 @@ def find_wrong_structures(context: Context) -> Iterator[Place]:
         before=definitions_json(queues=[_QUEUE]), after=definitions_json(queues=[{"vhost": "/", **_QUEUE}])
     ),
 )
-def find_single_vhost_exports(context: Context) -> Iterator[Place]:
-    return _find_problems(context, ImportDefect.SINGLE_VHOST_EXPORT)
 
-
-@finder_rule(
-    id=ImportDefect.MISSING_KEY.value,
-    severity=Severity.NO_START,
-    warns=True,
-    rank=FIRST,
+_declare_rule(
+    ImportDefect.MISSING_KEY,
     source=IMPORTER,
     message="RabbitMQ reads a missing key as undefined, and rejects such a permission, policy or user",
     fix="Add the missing keys.",
     example=Example(before=definitions_json(users=[{"name": "app"}]), after=definitions_json(users=[_USER])),
 )
-def find_missing_keys(context: Context) -> Iterator[Place]:
-    return _find_problems(context, ImportDefect.MISSING_KEY)
 
-
-@finder_rule(
-    id=ImportDefect.TWO_PASSWORDS.value,
-    severity=Severity.NO_START,
-    warns=True,
-    rank=FIRST,
+_declare_rule(
+    ImportDefect.TWO_PASSWORDS,
     source=IMPORTER,
     message="RabbitMQ rejects a user that has both password and password_hash",
     fix="Remove one of the two keys.",
@@ -146,8 +122,6 @@ def find_missing_keys(context: Context) -> Iterator[Place]:
         after=definitions_json(users=[{"password_hash": "HASH", **_USER}]),
     ),
 )
-def find_users_with_two_passwords(context: Context) -> Iterator[Place]:
-    return _find_problems(context, ImportDefect.TWO_PASSWORDS)
 
 
 @finder_rule(

@@ -7,7 +7,7 @@ checked once.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterator, Mapping
 from dataclasses import replace
 from enum import StrEnum
 from typing import Any, NamedTuple
@@ -106,35 +106,21 @@ def preflight(
     ``files`` is keyed by service and ``images`` by role, or by service for a built image. ``imported`` is imported once
     the cluster has formed.
     """
-    members = _select_distinct_members(topology, files)
-    findings = _check_members(members, topology, images, files, labels, client=client)
+    findings = check_in_images(topology, images, files, labels, client=client)
     return [*findings, *check_stack(topology, files, series, imported)]
 
 
-def check_brokers(
-    topology: Topology, images: Mapping[str, str], files: Mapping[str, Files], labels: Mapping[str, str]
-) -> list[Finding]:
-    """Return only what the brokers' own checks find. The arguments are those of ``preflight``."""
-    brokers = [(role, member) for role, member in _select_distinct_members(topology, files) if role == "broker"]
-    return _check_members(brokers, topology, images, files, labels)
-
-
-def check_balancers(
-    topology: Topology, images: Mapping[str, str], files: Mapping[str, Files], labels: Mapping[str, str]
-) -> list[Finding]:
-    """Return only what the checks of HAProxy and keepalived find. The arguments are those of ``preflight``."""
-    balancers = [(role, member) for role, member in _select_distinct_members(topology, files) if role == "balancer"]
-    return _check_members(balancers, topology, images, files, labels)
-
-
-def _check_members(
-    members: Iterable[tuple[str, Member]],
+def check_in_images(
     topology: Topology,
     images: Mapping[str, str],
     files: Mapping[str, Files],
     labels: Mapping[str, str],
+    *,
+    roles: Collection[str] = ("broker", "balancer"),
     client: Any = None,
 ) -> list[Finding]:
+    """Return only what the programs' own checks find. The other arguments are those of ``preflight``."""
+    members = [(role, member) for role, member in _select_distinct_members(topology, files) if role in roles]
     client = client or endpoint.connect(timeout=60)
     hosts = hosts_file(topology, files)
     findings = []

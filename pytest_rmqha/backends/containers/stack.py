@@ -17,7 +17,7 @@ from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.backends.containers.preflight import check_balancers, preflight
+from pytest_rmqha.backends.containers.preflight import check_in_images, preflight
 from pytest_rmqha.backends.containers.startup import bring_up, control, listening
 from pytest_rmqha.backends.containers.startup.exits import ExitMonitor
 from pytest_rmqha.backends.containers.startup.initial_flags import (
@@ -82,7 +82,7 @@ class Stack(Parts):
             # The rehearsal lets the new brokers check their files, and reports what they reject.
             target = self.upgrade_path.target
             new_images = {**self.images, **target.release.built_images}
-            findings += check_balancers(self.topology, new_images, target.files.members, labels)
+            findings += check_in_images(self.topology, new_images, target.files.members, labels, roles=["balancer"])
         refuse(findings)
         return format_each_once(findings)
 

@@ -11,7 +11,7 @@ from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
 from pytest_rmqha.backends.containers.member_setup import PreflightContainer
 from pytest_rmqha.backends.containers.next_version import BrokerVersion
-from pytest_rmqha.backends.containers.preflight import check_brokers
+from pytest_rmqha.backends.containers.preflight import check_in_images
 from pytest_rmqha.backends.containers.rollout import Installer
 from pytest_rmqha.backends.containers.startup import bring_up, listening
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
@@ -93,7 +93,7 @@ class Upgrade(Installer):
     def _find_errors(self, version: BrokerVersion) -> list[Finding]:
         images = {"broker": version.image, **version.release.built_images}
         labels = self.stack.engine.helper_labels
-        findings = check_brokers(version.files.topology, images, version.files.members, labels)
+        findings = check_in_images(version.files.topology, images, version.files.members, labels, roles=["broker"])
         for finding in findings:
             if finding.severity == UNCHECKED:
                 raise NoVerdict(f"{version.image} could not check the files: {finding}")

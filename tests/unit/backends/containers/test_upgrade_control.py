@@ -22,14 +22,15 @@ REJECTED = {"rabbit:4.2": ("removed", "future", "[{broken"), "rabbit:4.3": ("rem
 
 @pytest.fixture(autouse=True)
 def brokers_report_only_their_first_error(monkeypatch):
-    def check_brokers(_topology, images, members, _labels):
+    def check_in_images(_topology, images, members, _labels, *, roles):
+        assert roles == ["broker"]
         for file in members["mq1"]:
             for number, line in enumerate(file.lines, 1):
                 if line.startswith(REJECTED[images["broker"]]):
                     return [Finding(str(file.origin), number, ERROR, line)]
         return []
 
-    monkeypatch.setattr(upgrade, "check_brokers", check_brokers)
+    monkeypatch.setattr(upgrade, "check_in_images", check_in_images)
 
 
 def make_upgrade(folder, new_folder=None):
@@ -78,7 +79,9 @@ def test_error_in_an_erlang_file_cannot_be_omitted(tmp_path):
 
 
 def test_files_that_could_not_be_checked_are_not_accepted(tmp_path, monkeypatch):
-    monkeypatch.setattr(upgrade, "check_brokers", lambda *_: [Finding("rabbitmq.conf", 0, UNCHECKED, "timed out")])
+    monkeypatch.setattr(
+        upgrade, "check_in_images", lambda *_, **__: [Finding("rabbitmq.conf", 0, UNCHECKED, "timed out")]
+    )
 
     with pytest.raises(NoVerdict, match=r"rabbit:4.2 could not check the files: .*timed out"):
         make_upgrade(write_cluster(tmp_path)).check_files(TO_4_2)

@@ -7,7 +7,7 @@ import copy
 import difflib
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import takewhile
 from typing import Any, NoReturn
 
@@ -135,3 +135,13 @@ def _is_declared(parser: argparse.ArgumentParser, name: str) -> bool:
     if parser.allow_abbrev:
         return any(option.startswith(name) for option in parser._option_string_actions)
     return name in parser._option_string_actions
+
+
+def add_unparsed_command(
+    subparsers: argparse._SubParsersAction[argparse.ArgumentParser], name: str, run: Callable[[argparse.Namespace], int]
+) -> None:
+    """Add a command that parses its ``words`` itself."""
+    # No word begins with this prefix, so every argument reaches run(), including options.
+    parser = subparsers.add_parser(name, prefix_chars="\0", add_help=False)
+    parser.add_argument("words", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
+    parser.set_defaults(run=run)

@@ -7,7 +7,7 @@ import argparse
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.output.spelling import UPGRADE
-from pytest_rmqha.commands.parser import RunParser, asks_for_help
+from pytest_rmqha.commands.parser import RunParser, add_unparsed_command, asks_for_help
 from pytest_rmqha.commands.words import UPGRADE_FIRST
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.options import OPTIONS
@@ -25,10 +25,7 @@ FURTHER_OPTIONS = ("version", "image", "store", "config", "scenario", "agreement
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    # No word begins with this prefix, so every argument reaches run(), including options.
-    parser = subparsers.add_parser("upgrade", prefix_chars="\0", add_help=False)
-    parser.add_argument("words", nargs=argparse.REMAINDER)
-    parser.set_defaults(run=run)
+    add_unparsed_command(subparsers, "upgrade", run)
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -15,8 +15,8 @@ from itertools import zip_longest
 from pathlib import Path
 
 from pytest_rmqha.commands.examples import add_examples
-from pytest_rmqha.commands.output.spelling import UPGRADE, VERIFY, format_message
-from pytest_rmqha.commands.parser import HELP_ALL, RunParser, asks_for_help
+from pytest_rmqha.commands.output.spelling import UPGRADE, VERIFY, print_remark
+from pytest_rmqha.commands.parser import HELP_ALL, RunParser, add_unparsed_command, asks_for_help
 from pytest_rmqha.commands.words import (
     PLUGIN,
     expand_short_options,
@@ -75,13 +75,7 @@ exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted;
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = subparsers.add_parser(
-        "verify",
-        prefix_chars="\0",  # pass every argument to pytest, including options
-        add_help=False,
-    )
-    parser.add_argument("words", nargs=argparse.REMAINDER, help=argparse.SUPPRESS)
-    parser.set_defaults(run=run)
+    add_unparsed_command(subparsers, "verify", run)
 
 
 def build_help_parser() -> RunParser:
@@ -151,7 +145,7 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
 
 def refuse(error: UserInputError, words: Sequence[str], command: str) -> int:
     """Print the refusal of a command, and return its exit code."""
-    _print_message(command, str(error))
+    print_remark(str(error), command)
     return end_without_result(WRONG_USE, words)
 
 
@@ -169,7 +163,7 @@ def read_words(typed_words: Sequence[str], command: str) -> list[str]:
     words = [word for word in typed_words if word not in (INSTALL, JSON)]
     refuse_missing_values(words)
     refuse_empty_values(words)
-    words = name_deployment(expand_short_options(words), _list_fixed_options(), partial(_print_message, command))
+    words = name_deployment(expand_short_options(words), _list_fixed_options(), partial(print_remark, command=command))
     pytest_arguments = [str(shipped.suites_folder()), *_list_fixed_options(), "-p", PLUGIN]
     refuse_unknown_options(words, pytest_arguments, own_options, command)
     return words
@@ -177,7 +171,7 @@ def read_words(typed_words: Sequence[str], command: str) -> list[str]:
 
 def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int:
     """Prepare the machine, and return pytest's arguments. If the run cannot start, say why and return the exit code."""
-    log = partial(_print_message, command)
+    log = partial(print_remark, command=command)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat it like Ctrl-C
     try:
         words = read_words(typed_words, command)
@@ -224,10 +218,6 @@ def _prepare_run(words: Sequence[str], settings: Settings, log: Callable[[str], 
         refuse_unwritable(settings.reports)
     if settings.servers is None:
         _prepare_machine(settings, log, install_engine=install_engine)
-
-
-def _print_message(command: str, text: str) -> None:
-    print(format_message(command, text), file=sys.stderr, flush=True)
 
 
 def _refuse_empty_stack_variable() -> None:

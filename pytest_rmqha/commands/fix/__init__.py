@@ -30,7 +30,7 @@ from pytest_rmqha.commands.fix.request import (
     say,
 )
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
-from pytest_rmqha.commands.parser import asks_for_help, refuse_undeclared_options
+from pytest_rmqha.commands.parser import add_unparsed_command, asks_for_help, refuse_undeclared_options
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.procedures.fix import patch
 from pytest_rmqha.procedures.fix.search import Search
@@ -40,10 +40,7 @@ from pytest_rmqha.results.runs.folder import refuse_unwritable
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    # No word begins with this prefix, so every argument reaches run(), including options.
-    parser = subparsers.add_parser("fix", prefix_chars="\0", add_help=False)
-    parser.add_argument("words", nargs=argparse.REMAINDER)
-    parser.set_defaults(run=run)
+    add_unparsed_command(subparsers, "fix", run)
 
 
 def build_help_parser() -> argparse.ArgumentParser:

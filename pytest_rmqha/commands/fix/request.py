@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
@@ -15,7 +14,7 @@ from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.fix.runs import read_trial
 from pytest_rmqha.commands.operand import apply_operand
-from pytest_rmqha.commands.output.spelling import format_message, shorten_options
+from pytest_rmqha.commands.output.spelling import print_remark, shorten_options
 from pytest_rmqha.commands.parser import RunParser
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.reader import read_agreement
@@ -89,7 +88,7 @@ class Request:
 
 
 def say(text: str) -> None:
-    print(format_message(COMMAND, text), file=sys.stderr, flush=True)
+    print_remark(text, COMMAND)
 
 
 def build_parser() -> RunParser:

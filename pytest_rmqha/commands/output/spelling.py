@@ -23,9 +23,9 @@ def format_message(command: str, text: str) -> str:
     return f"{command}: {spell_options(command, text)}"
 
 
-def print_remark(text: str) -> None:
-    """Print an error or a remark of a command that is not a run."""
-    print(format_message("rmqha", text), file=sys.stderr, flush=True)
+def print_remark(text: str, command: str = "rmqha") -> None:
+    """Print an error or a remark of a command on standard error."""
+    print(format_message(command, text), file=sys.stderr, flush=True)
 
 
 def quote_operand(path: Path) -> str:

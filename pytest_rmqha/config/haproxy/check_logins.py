@@ -8,8 +8,8 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.config.haproxy.parser import Section, read_sections
-from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member
+from pytest_rmqha.config.haproxy.parser import Section, read_balancer_sections
+from pytest_rmqha.config.source.config_file import ConfigFile, get_member
 
 MEMBER_USER = "cluster-member"
 """The user of the membership check. No file creates it, so a broker that starts with an empty disk rejects it."""
@@ -51,10 +51,7 @@ def list_check_logins(section: Section) -> Iterator[CheckLogin]:
 def find_login(balancers: Iterable[Sequence[ConfigFile]], user: str) -> CheckLogin | None:
     """Return the first login as this user in the files of these balancers, or in a variable that they set."""
     for files in balancers:
-        config = find_haproxy_config(files)
-        if config is None:
-            continue
-        for section in read_sections(config, get_member(files).environment):
+        for section in read_balancer_sections(files, get_member(files).environment):
             for login in list_check_logins(section):
                 if login.user == user:
                     return login

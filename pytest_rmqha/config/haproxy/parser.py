@@ -17,7 +17,7 @@ from functools import cached_property, lru_cache
 from typing import NamedTuple
 
 from pytest_rmqha.config.source.comments import strip_haproxy_comment
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
 
 _WORD = re.compile(
     r"""(?:
@@ -355,6 +355,12 @@ class Section:
             return False
         enabled = self.find_last("enabled")
         return enabled is None or enabled.number < disabled.number
+
+
+def read_balancer_sections(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> list[Section]:
+    """Return the sections of the HAProxy configuration among a balancer's files, if it has one."""
+    config = find_haproxy_config(files)
+    return read_sections(config, environment) if config else []
 
 
 def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None) -> list[Section]:

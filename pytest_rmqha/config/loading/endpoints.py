@@ -23,7 +23,7 @@ from pytest_rmqha.config.haproxy.parser import (
     Section,
     find_amqp_sections,
     find_unused_backends,
-    read_sections,
+    read_balancer_sections,
 )
 from pytest_rmqha.config.rabbitmq.listeners import (
     LOOPBACK,
@@ -32,7 +32,7 @@ from pytest_rmqha.config.rabbitmq.listeners import (
     read_listeners,
     reject_loopback_only,
 )
-from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint, Services
@@ -292,10 +292,7 @@ def find_unrelated_servers(
     ``hosts`` holds the brokers' names and addresses, ``ports`` their AMQP and management ports, and ``of_plugins``
     the ports of their other plugins.
     """
-    haproxy = find_haproxy_config(files)
-    if haproxy is None:
-        return frozenset()
-    sections = read_sections(haproxy, environment)
+    sections = read_balancer_sections(files, environment)
     broker_ports = {*ports, *DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS}
     rabbitmq_sections = find_amqp_sections(sections, broker_ports)
     unused = find_unused_backends(sections)
@@ -317,12 +314,9 @@ def find_unchecked_management_servers(
     files: Sequence[ConfigFile], environment: Mapping[str, str], ports: Collection[int]
 ) -> frozenset[str]:
     """Return "backend/server" for management servers without a health check. No AMQP client depends on them."""
-    haproxy = find_haproxy_config(files)
-    if haproxy is None:
-        return frozenset()
     port_suffixes = tuple(f":{port}" for port in (*ports, *DEFAULT_MANAGEMENT_PORTS))
     names: set[str] = set()
-    for section in read_sections(haproxy, environment):
+    for section in read_balancer_sections(files, environment):
         for server in section.servers:
             if server.address.endswith(port_suffixes) and not server.is_checked:
                 names.update(section.qualify_names(server))

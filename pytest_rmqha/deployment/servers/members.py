@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
-from pytest_rmqha.config.haproxy.parser import Section, read_sections
+from pytest_rmqha.config.haproxy.parser import Section, read_balancer_sections
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
-from pytest_rmqha.config.source.config_file import MemberFiles, find_haproxy_config
+from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.deployment.discovery import HOST_NAME
 from pytest_rmqha.deployment.network import is_host_address, read_instances
 from pytest_rmqha.deployment.notes import Notes
@@ -62,8 +62,7 @@ class DraftMember:
     @cached_property
     def sections(self) -> list[Section]:
         """Return the sections of its HAProxy configuration."""
-        config = find_haproxy_config(self.files)
-        return read_sections(config, self.files.environment) if config else []
+        return read_balancer_sections(self.files, self.files.environment)
 
     @cached_property
     def vrrp_statements(self) -> list[Statement]:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.config.haproxy.parser import parse_duration, read_sections
+from pytest_rmqha.config.haproxy.parser import parse_duration, read_balancer_sections
 from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member
+from pytest_rmqha.config.source.config_file import ConfigFile, get_member
 
 MISSED_ADVERTISEMENTS = 4
 """A VRRP backup takes over after three advertisement intervals and a skew of less than one."""
@@ -40,11 +40,7 @@ def _list_balancers(configurations: Sequence[Configuration]) -> Iterator[Sequenc
 
 def _time_servers(files: Sequence[ConfigFile]) -> Iterator[float]:
     """Yield, for each checked server, the seconds that HAProxy may take to mark it up or down."""
-    config = find_haproxy_config(files)
-    if not config:
-        return
-
-    for section in read_sections(config, get_member(files).environment):
+    for section in read_balancer_sections(files, get_member(files).environment):
         timeout = 0.0
         if directive := section.find_last("timeout", "check"):
             words = directive[1]

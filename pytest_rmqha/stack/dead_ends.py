@@ -18,7 +18,7 @@ from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster
-from pytest_rmqha.stack.node import NODE_NAME, Node, read_partition_strategy
+from pytest_rmqha.stack.node import NODE_NAME, Node, format_erlang_bytes, read_partition_strategy
 
 IGNORE = "ignore"
 CONNECTED_PEERS_QUERY = "nodes()."
@@ -105,7 +105,7 @@ def _needs_manual_sync(node: Node, vhost: str, name: str) -> bool:
     if not _is_manually_mirrored(Queue.from_api(entry)):
         return False
 
-    output = node.evaluate(MIRRORS_QUERY.format(vhost=_format_bytes(vhost), name=_format_bytes(name)))
+    output = node.evaluate(MIRRORS_QUERY.format(vhost=format_erlang_bytes(vhost), name=format_erlang_bytes(name)))
     policy, lagging_nodes, applications = json.loads(base64.b64decode(output.strip().strip('<">'), validate=True))
     queue = Queue.from_api({**entry, EFFECTIVE_POLICY: policy})
     if not lagging_nodes or not _is_manually_mirrored(queue):
@@ -122,11 +122,6 @@ def _needs_manual_sync(node: Node, vhost: str, name: str) -> bool:
 def _is_manually_mirrored(queue: Queue) -> bool:
     policy = queue.effective_policy
     return queue.type == "classic" and "ha-mode" in policy and policy.get("ha-sync-mode") != "automatic"
-
-
-def _format_bytes(name: str) -> str:
-    """Return a name as the content of an Erlang binary that needs no escaping: ``97,98`` for "ab"."""
-    return ",".join(str(byte) for byte in name.encode())
 
 
 def find_unreplicated(home: Node, queues: Iterable[Queue]) -> frozenset[Queue]:

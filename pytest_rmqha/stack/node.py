@@ -255,10 +255,14 @@ UNACKNOWLEDGED_QUERY = (
 )
 
 
+def format_erlang_bytes(text: str) -> str:
+    """Return a text as the content of an Erlang binary that needs no escaping: ``97,98`` for "ab"."""
+    return ",".join(str(byte) for byte in text.encode())
+
+
 def count_unacknowledged(evaluate: Evaluate, vhost: str) -> int:
     """Count the unacknowledged messages in a vhost, including those of dead clients not yet detected."""
-    vhost_bytes = ",".join(str(byte) for byte in vhost.encode())  # unlike a string, these need no escaping
-    return int(evaluate(UNACKNOWLEDGED_QUERY.replace("VHOST", vhost_bytes)))
+    return int(evaluate(UNACKNOWLEDGED_QUERY.replace("VHOST", format_erlang_bytes(vhost))))
 
 
 # Lists each named connection as its name in base64, a space (character 32) and its node.

@@ -11,7 +11,7 @@ from pytest_rmqha.backends.containers.adapters.disks import SYNCED, LoopDisks
 from pytest_rmqha.backends.containers.project import DATA
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_environment import find_node_folder
-from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.node import Node, format_erlang_bytes
 from pytest_rmqha.workload.load import Load
 
 TURNED_OFF = "disks are turned off (--rmq-disks=off)"
@@ -126,8 +126,7 @@ def find_stray_data(nodes: Sequence[Node], disks: LoopDisks) -> str:
 
 
 def _describe_stray_data(node: Node, mount_point: str) -> str:
-    marker_path = f"{mount_point}/{SYNCED}"
-    marker_bytes = ",".join(str(byte) for byte in marker_path.encode())  # as numbers, a path needs no quoting
+    marker_bytes = format_erlang_bytes(f"{mount_point}/{SYNCED}")
     answer = node.evaluate(LIST_STRAY_FOLDERS.replace("MARKER", marker_bytes)).strip()
     if answer == "[]":
         return ""

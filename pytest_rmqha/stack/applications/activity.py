@@ -15,7 +15,7 @@ from typing import Any
 
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.node import Node, format_erlang_bytes
 
 USER_PREFIX = "rmqha-app-"
 """The start of the user name that the run gives to each service."""
@@ -287,8 +287,7 @@ def _parse_consumer(row: Mapping[str, Any], connection_of: Mapping[str, Connecti
 
 def _format_atom(name: str) -> str:
     """Return an Erlang expression for an atom. It is spelled in bytes, so that no character needs quoting."""
-    codes = ",".join(str(byte) for byte in name.encode())
-    return f"binary_to_atom(<<{codes}>>, utf8)"
+    return f"binary_to_atom(<<{format_erlang_bytes(name)}>>, utf8)"
 
 
 Consumer = ObservedConsumer  # the released name

@@ -42,6 +42,7 @@ from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.model.queues.plan import ABSENCE, Plan, Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.stack.dead_ends import explain_unavailable_queues, explain_unsynchronised_mirrors, find_unreplicated
+from pytest_rmqha.stack.node import format_erlang_bytes
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Budget,
@@ -251,13 +252,8 @@ def _request_leadership(node: Node, targets: Sequence[Target]) -> list[Queue]:
     led_elsewhere = [target.queue for target in targets if _read_replicas(node, target.queue).leader != node.name]
     for queue in led_elsewhere:
         with contextlib.suppress(ToolFailed):
-            node.evaluate(TAKE_LEADERSHIP.format(_format_bytes(queue.vhost), _format_bytes(queue.name)))
+            node.evaluate(TAKE_LEADERSHIP.format(format_erlang_bytes(queue.vhost), format_erlang_bytes(queue.name)))
     return led_elsewhere
-
-
-def _format_bytes(name: str) -> str:
-    """Return a name as the content of an Erlang binary that needs no escaping: ``97,98`` for "ab"."""
-    return ",".join(str(byte) for byte in name.encode())
 
 
 def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:

@@ -305,8 +305,11 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
     kill = rmq_observe(kill_leader_node)
 
     limit = rmq_budget.of(BROKER_KILL, "noticed")
+    action = "mark the killed broker DOWN in every backend"
     judge(
-        check_killed_broker_is_down(kill.backend_down_after, limit, rmq_diagnose),
+        check_marked_down(
+            "a_killed_broker_is_marked_down", kill.backend_down_after, limit, rmq_diagnose, action=action
+        ),
         check_healthy_brokers_stay_up(kill.others_stayed_up, rmq_diagnose),
     )
     if kill.clients_elsewhere:
@@ -325,17 +328,20 @@ def check_other_sessions_stay(disconnected: Sequence[str], diagnose: Diagnoser) 
     return check("only_its_own_sessions_break", not disconnected, reason, diagnose(Symptom.SESSIONS), count, timed=True)
 
 
-def check_killed_broker_is_down(seconds_by_host: Mapping[str, float], limit: Budget, diagnose: Diagnoser) -> Verdict:
-    """Check that even the slowest balancer marked the broker DOWN in time."""
+def check_marked_down(
+    name: str, seconds_by_host: Mapping[str, float], limit: Budget, diagnose: Diagnoser, *, action: str, more: str = ""
+) -> Verdict:
+    """Check that even the slowest balancer marked a broker DOWN in time. ``more`` follows the times in the reason."""
+    late_hosts = [host for host, took in seconds_by_host.items() if took >= limit.seconds]
     return check_time(
-        "a_killed_broker_is_marked_down",
+        name,
         max(seconds_by_host.values()),
         limit,
         subject="HAProxy",
-        action="mark the killed broker DOWN in every backend",
-        diagnosis=diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(seconds_by_host, limit)),
-        detail=format_seconds(seconds_by_host),
-    ).about(find_late_hosts(seconds_by_host, limit), seconds_by_host)
+        action=action,
+        diagnosis=diagnose(Symptom.MARKED_DOWN, host=late_hosts),
+        detail=format_seconds(seconds_by_host) + more,
+    ).about(late_hosts, seconds_by_host)
 
 
 def check_healthy_brokers_stay_up(stayed_up: bool, diagnose: Diagnoser) -> Verdict:
@@ -396,13 +402,16 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
             down_after = await_down(victim_servers, frozen_at)
             other_ports = read_states_of_other_ports(victim, victim_servers)
             unmoved_clients = set(clients) - await_reconnected(rmq_stage, clients, frozen_at)
-            wrongly_down = healthy_servers & list_servers_marked_down(rmq_stage)
+            wrongly_down = healthy_servers & {event.subject for event in list_down_events(rmq_stage.events)}
 
     rmq_note(*list_untried_standbys(rmq_stage, "the sessions of a frozen broker"))
     require(clients, "no client was connected to the frozen broker")
     limit = rmq_budget.of(BROKER_FREEZE, "noticed")
+    action = f"mark the AMQP port of the frozen {victim} DOWN on every balancer"
+    # Its other ports may have other health checks, so their states are only reported.
+    more = f"; its other ports: {format_groups(other_ports)}"
     judge(
-        check_frozen_broker_is_down(victim, down_after, other_ports, limit, rmq_diagnose),
+        check_marked_down("a_frozen_broker_is_marked_down", down_after, limit, rmq_diagnose, action=action, more=more),
         check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose),
         check_healthy_servers_stay_up(wrongly_down, rmq_diagnose),
     )
@@ -417,28 +426,6 @@ def read_states_of_other_ports(broker: Node, amqp: Mapping[Balancer, frozenset[s
         other_servers = balancer.servers_of(broker) - servers
         states[str(balancer)] = read_states(balancer, other_servers)
     return states
-
-
-def check_frozen_broker_is_down(
-    victim: Node,
-    seconds_by_host: Mapping[str, float],
-    other_ports: Mapping[str, frozenset[str]],
-    limit: Budget,
-    diagnose: Diagnoser,
-) -> Verdict:
-    """Check that even the slowest balancer marked the broker's AMQP port DOWN in time.
-
-    Its other ports may have other health checks, so their states are only reported.
-    """
-    return check_time(
-        "a_frozen_broker_is_marked_down",
-        max(seconds_by_host.values()),
-        limit,
-        subject="HAProxy",
-        action=f"mark the AMQP port of the frozen {victim} DOWN on every balancer",
-        diagnosis=diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(seconds_by_host, limit)),
-        detail=f"{format_seconds(seconds_by_host)}; its other ports: {format_groups(other_ports)}",
-    ).about(find_late_hosts(seconds_by_host, limit), seconds_by_host)
 
 
 def check_clients_move(victim: Node, unmoved: set[str], balancers: Sequence[str], diagnose: Diagnoser) -> Verdict:
@@ -466,11 +453,6 @@ def check_healthy_servers_stay_up(down: set[str], diagnose: Diagnoser) -> Verdic
 
 def reports_partition(node: Node) -> bool:
     return any(member.get("partitions") for member in node.view().values())
-
-
-def list_servers_marked_down(stage: Stage) -> set[str]:
-    """Return "balancer/backend/server" for each server that has gone DOWN during the scenario."""
-    return {event.subject for event in list_down_events(stage.events)}
 
 
 def amqp_servers(balancer: Balancer, broker: Node) -> frozenset[str]:
@@ -529,10 +511,6 @@ def await_reconnected(stage: Stage, clients: tuple[str, ...], since: float) -> s
     return poll_until(
         list_reconnected, lambda names: len(names) == len(clients), what=what, within=MOVED_WITHIN, every=0.05
     )
-
-
-def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list[str]:
-    return [host for host, took in seconds_by_host.items() if took >= limit.seconds]
 
 
 @pytest.mark.rmq_profile("nightly")

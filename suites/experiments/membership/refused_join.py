@@ -8,17 +8,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from experiments.waits import poll_for_last_answer
 from pytest_rmqha.faults.membership import COOKIE
 from pytest_rmqha.model.protocols import CommandResult
 from pytest_rmqha.testing import (
-    BudgetSpent,
     Cluster,
     Fault,
     History,
     Node,
     Stage,
     app_stopped,
-    await_match,
     clock,
     experiment,
     seconds,
@@ -152,15 +151,8 @@ def _await_cookie_error(node: Node, since: float, why: str) -> str:
                 return line
         return ""
 
-    try:
-        return await_match(
-            find_error,
-            bool,
-            what=f"{node} to log an error about its cookie file",
-            within=seconds(30),
-        )
-    except BudgetSpent:
-        return ""
+    what = f"{node} to log an error about its cookie file"
+    return poll_for_last_answer(find_error, bool, default="", what=what, within=seconds(30))
 
 
 def _set_cookie_permissions(node: Node, owner: str, mode: str) -> None:

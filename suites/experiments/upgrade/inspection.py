@@ -16,11 +16,11 @@ from experiments.upgrade.declarations import (
 )
 from experiments.upgrade.monitoring import Monitoring
 from experiments.upgrade.record import StepRecord
-from experiments.workloads.user_queues import EFFECTIVE_POLICY, list_shovels, with_policies
+from experiments.workloads.user_queues import list_shovels, with_policies
 from pytest_rmqha.backends.protocol import get_upgrade
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.execution.host_names import list_host_names
-from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue, describe
 from pytest_rmqha.procedures.rollout.state import find_temporary, read_state
 from pytest_rmqha.procedures.upgrade.backup import explain_rejected, omit_consequences
 from pytest_rmqha.procedures.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits

@@ -15,6 +15,7 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.source.findings import Finding
 from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG
 from pytest_rmqha.procedures.rollout.steps import PROXIES, plan_steps
+from pytest_rmqha.procedures.upgrade.blockers import BUILD_SECOND_CLUSTER
 from pytest_rmqha.procedures.upgrade.corrections import plan_corrections
 from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.procedures.upgrade.script.plan import Installation, ScriptPlan
@@ -24,7 +25,6 @@ from pytest_rmqha.stack.features import read_enabled, read_flags
 from pytest_rmqha.testing import ASSUMPTION, InvariantNotUpheld, Note, Stage
 
 REMOVE_SETTING = "Remove or replace the setting before this step, and rehearse the result with --new-config."
-BUILD_SECOND_CLUSTER = "Build a second cluster of the new version, and move the definitions and messages to it."
 ADD_LATER = "Leave the setting out at this step, as the rehearsal did, and add it with the next version."
 
 

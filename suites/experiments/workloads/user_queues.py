@@ -26,7 +26,7 @@ from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.model.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.model.queues.passages import Passage, ShovelRouter
 from pytest_rmqha.model.queues.plan import Inventory, Plan, Target, make_plan
-from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue, describe
 from pytest_rmqha.model.queues.shovel import Shovel, read_shovels
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.stack.steady import VHOST_PREFIX
@@ -37,7 +37,6 @@ TIMEOUT = 30
 Entry = Mapping[str, Any]  # an object of the management API or of a definitions file
 Definitions = Mapping[str, Sequence[Entry]]  # the entries of each section, such as "queues"
 
-EFFECTIVE_POLICY = "effective_policy_definition"
 POLICIES = (
     "base64:encode(iolist_to_binary(rabbit_json:encode(["
     "[V, N, "  # a row has the vhost, the queue's name,

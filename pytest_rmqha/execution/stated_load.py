@@ -14,10 +14,10 @@ from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.base import clock
-from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.base.waiting import matches_in_time, seconds
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
-from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import PREFIX, Load, LoadRun
@@ -263,8 +263,7 @@ def _count_moved(
 
 def _wait(is_done: Callable[[], bool], what: str, within: float) -> None:
     """Wait for a condition, and go on if it does not come: the measurement reports the shortfall."""
-    with contextlib.suppress(BudgetSpent):
-        await_match(is_done, bool, what=what, within=seconds(within), ignore=(ToolFailed,))
+    matches_in_time(is_done, bool, what=what, within=seconds(within), ignore=(ToolFailed,))
 
 
 def _pause(duration: float) -> None:

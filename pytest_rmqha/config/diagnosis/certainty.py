@@ -152,7 +152,7 @@ def concerns_tested_vip(match: Match) -> bool:
         return bool(instances) and not match.context.keepalived.unparsed
     for instance in instances:
         lines = [instance.line, *(setting.line for setting in instance.values.values())]
-        if any((line.file, line.number) == (match.file, match.number) for line in lines):
+        if any(match.is_at(line) for line in lines):
             return True
     return False
 

@@ -16,17 +16,12 @@ from pytest_rmqha.config.diagnosis.tracked_checks import (
     list_statements,
 )
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, Bind, read_binds
-from pytest_rmqha.config.keepalived.parser import ReadLine
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
 from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.model.objectives import BALANCER_FAILOVER, Objectives
 
 MISSED_ADVERTS = 3
 """A backup waits for this many intervals, and for a skew of up to one more (RFC 5798, Master_Down_Interval)."""
-
-
-def _is_at(line: ReadLine, match: Match) -> bool:
-    return line.number == match.number and line.file == match.file
 
 
 def _find_block_name(match: Match) -> str:
@@ -65,7 +60,7 @@ def drops_client_traffic(match: Match) -> bool:
     if any(statement.words == ("vrrp_iptables",) for statement in list_statements(match.context)):
         return False
     lines = [instance.no_accept_line for instance in list_serving_instances(match.context)]
-    return any(line is not None and _is_at(line, match) for line in lines)
+    return any(line is not None and match.is_at(line) for line in lines)
 
 
 def keeps_its_file_mode(match: Match) -> bool:
@@ -103,7 +98,7 @@ def _list_instances_with_only_weights(match: Match) -> list[VrrpInstance]:
     instances = []
     for instance in certainty.list_tested_instances(match.context):
         inventory = take_inventory(instance, match.context)
-        has_line = any(_is_at(weight.line, match) for weight in instance.tracked.weights.values())
+        has_line = any(match.is_at(weight.line) for weight in instance.tracked.weights.values())
         can_release = any(not check.weight or stops_keepalived(check.code) for check in inventory.checks)
         if has_line and not can_release and not inventory.other_weights:
             instances.append(instance)

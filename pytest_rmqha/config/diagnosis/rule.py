@@ -304,6 +304,9 @@ class Match:
     subject: str = ""  # what it is about, such as "queue orders in vhost /"; ``subjects.py`` has the default
     depends_on: str = ""  # what the files do not show about this place, which makes it a risk instead of a defect
 
+    def is_at(self, line: ReadLine) -> bool:
+        return line.number == self.number and line.file == self.file
+
     @property
     def is_predicted(self) -> bool:
         """Whether it is expected to break its rule's promise. No verdict depends on this."""

@@ -68,13 +68,9 @@ def _list_balancers(match: Match) -> list[Context]:
     return [Context(stack, balancer.files) for balancer in stack.balancers]
 
 
-def _is_matched(line: ReadLine, match: Match) -> bool:
-    return (line.file, line.number) == (match.file, match.number)
-
-
 def _find_statement(match: Match) -> Statement:
     for statement in list_statements(match.context):
-        if _is_matched(statement.line, match):
+        if match.is_at(statement.line):
             return statement
     raise NotEditable("the setting is missing on one balancer")
 
@@ -124,7 +120,7 @@ def _add_nopreempt(instance: VrrpInstance, context: Context) -> Iterator[Change]
 def remove_weights(match: Match, _: Configuration) -> Iterator[Change]:
     """Remove the weights, and a ``state MASTER`` that cancels nopreempt and would take the released VIP back."""
     serving = list_serving_instances(match.context)
-    if not any(_is_matched(line, match) for line in _find_weights(serving).values()):
+    if not any(match.is_at(line) for line in _find_weights(serving).values()):
         return
     for context in _list_balancers(match):
         instances = list_serving_instances(context)
@@ -277,7 +273,7 @@ def _track(check: str, instances: Sequence[VrrpInstance], context: Context) -> I
 @edit("Make the check executable, because keepalived ignores it otherwise.")
 def make_executable(match: Match, _: Configuration) -> Iterator[Change]:
     for check in list_checks(match.context):
-        if _is_matched(check.command, match):
+        if match.is_at(check.command):
             yield from (MakeExecutable(script) for script in check.scripts if not script.is_executable)
 
 

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pytest_rmqha.config.loading.tree import select_subfolder
 from pytest_rmqha.config.source.config_file import convert_to_utf8
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_count
@@ -48,8 +49,7 @@ class Listing:
 
     def select_below(self, root: str) -> dict[str, Path]:
         """Return the files below a sub-folder, by their paths relative to it."""
-        prefix = f"{root}/" if root else ""
-        return {name.removeprefix(prefix): path for name, path in self.files.items() if name.startswith(prefix)}
+        return select_subfolder(self.files, root) if root else dict(self.files)
 
     def summarise_unused(self, used: Collection[Path]) -> tuple[str, ...]:
         """Return the other files by name, or by folder with a count where there are many."""

@@ -357,6 +357,19 @@ class Section:
         return enabled is None or enabled.number < disabled.number
 
 
+def iter_condition_depths(sections: Iterable[Section]) -> Iterator[tuple[SectionLine, int]]:
+    """Yield each line other than ``.if`` and ``.endif``, with the number of conditions that are open at it."""
+    depth = 0
+    for section in sections:
+        for line in section.lines:
+            if line.starts_with(".if"):
+                depth += 1
+            elif line.starts_with(".endif"):
+                depth -= 1
+            else:
+                yield line, depth
+
+
 def read_balancer_sections(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> list[Section]:
     """Return the sections of the HAProxy configuration among a balancer's files, if it has one."""
     config = find_haproxy_config(files)

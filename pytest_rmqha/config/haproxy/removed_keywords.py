@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from pytest_rmqha.config.haproxy.parser import Section, SectionLine
+from pytest_rmqha.config.haproxy.parser import Section, SectionLine, iter_condition_depths
 
 
 class Removal(NamedTuple):
@@ -46,15 +46,9 @@ class RemovedKeyword(NamedTuple):
 
 def find_removed_keywords(sections: Sequence[Section]) -> Iterator[RemovedKeyword]:
     """Yield each such line, except those under an ``.if``, which may ask for the version."""
-    open_conditions = 0
-    for section in sections:
-        for line in section.lines:
-            if line.starts_with(".if"):
-                open_conditions += 1
-            elif line.starts_with(".endif"):
-                open_conditions -= 1
-            elif not open_conditions and (keyword := _match_line(line)):
-                yield keyword
+    for line, depth in iter_condition_depths(sections):
+        if depth == 0 and (keyword := _match_line(line)):
+            yield keyword
 
 
 def _match_line(line: SectionLine) -> RemovedKeyword | None:

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.procedures.fix.patch import find_base
 from pytest_rmqha.procedures.upgrade.findings import STEP_RAN
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
@@ -55,7 +56,7 @@ class Checkout:
 
     def __init__(self, config: str, cwd: Path) -> None:
         self._config = config
-        self._root = _find_root(cwd.resolve())
+        self._root = find_base(cwd.resolve(), here=cwd.resolve())
         self._folder = _find_folder(self._root, PurePosixPath(config)) if config else None
         self._files = _list_files(self._folder) if self._folder else []
 
@@ -81,13 +82,6 @@ class Checkout:
             if ending == path.parts:
                 return file.relative_to(self._root).as_posix()
         return ""
-
-
-def _find_root(cwd: Path) -> Path:
-    for folder in (cwd, *cwd.parents):
-        if (folder / ".git").exists():
-            return folder
-    return cwd
 
 
 def _find_folder(root: Path, config: PurePosixPath) -> Path | None:

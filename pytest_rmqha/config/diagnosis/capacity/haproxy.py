@@ -10,7 +10,13 @@ from functools import cached_property
 from pytest_rmqha.config.diagnosis.capacity.limits import UNLIMITED, Chain, Choice, Limit, LimitLine, Pool
 from pytest_rmqha.config.haproxy.binds import Listener, find_inner_listener, list_serving_backends
 from pytest_rmqha.config.haproxy.conditions import ClientTraits
-from pytest_rmqha.config.haproxy.parser import BackendServer, Directive, Section, find_option_value
+from pytest_rmqha.config.haproxy.parser import (
+    BackendServer,
+    Directive,
+    Section,
+    find_option_value,
+    iter_condition_depths,
+)
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.topology import BrokerSpec
 
@@ -164,17 +170,7 @@ class HaproxyLimits:
     @cached_property
     def _conditional_lines(self) -> set[int]:
         """The numbers of the lines between ``.if`` and ``.endif``."""
-        numbers = set()
-        depth = 0
-        for section in self.sections:
-            for line in section.lines:
-                if line.starts_with(".if"):
-                    depth += 1
-                elif line.starts_with(".endif"):
-                    depth -= 1
-                elif depth > 0:
-                    numbers.add(line.number)
-        return numbers
+        return {line.number for line, depth in iter_condition_depths(self.sections) if depth > 0}
 
 
 def _select_serving(backend: Section, slots: Sequence[_Slot]) -> Sequence[_Slot]:

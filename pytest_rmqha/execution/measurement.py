@@ -52,17 +52,13 @@ def to_fault_outages(outages: Sequence[OutageMilestones]) -> list[FaultOutage]:
         FaultOutage(
             fault=outage.fault,
             seconds=round(outage.seconds, 3),
-            phases=_to_phases(outage),
+            phases=tuple(Phase(phase.kind.value, round(phase.seconds, 3)) for phase in outage.phases),
             at=clock.utc(outage.struck).isoformat(timespec="milliseconds"),
             lasted=_find_fault_duration(outage),
             is_combined=outage.is_combined,
         )
         for outage in outages
     ]
-
-
-def _to_phases(outage: OutageMilestones) -> tuple[Phase, ...]:
-    return tuple(Phase(phase.kind.value, round(phase.seconds, 3)) for phase in outage.phases)
 
 
 def _find_fault_duration(outage: OutageMilestones) -> float | None:

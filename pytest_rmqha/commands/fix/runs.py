@@ -112,7 +112,7 @@ def read_trial(manifest: Manifest, folder: Path) -> Trial:
         }
     if manifest.refused:
         rules = tuple(location.rule for location in manifest.refused_locations if location.rule)
-        failures.append(Failure(test="", ids=_list_first_ids(manifest), check=START, rules=rules))
+        failures.append(Failure(test="", ids=tuple(manifest.promises[:1]), check=START, rules=rules))
 
     undecided = [record for record in promises if record.outcome not in (FAILED, *SUCCESSFUL)]
     unstarted = {failure.test for failure in failures if failure.check == START}
@@ -128,10 +128,6 @@ def read_trial(manifest: Manifest, folder: Path) -> Trial:
         is_finished=not manifest.not_reached and not manifest.unfinished and manifest.exit_status is not None,
         keepalived_checks=manifest.keepalived_checks,
     )
-
-
-def _list_first_ids(manifest: Manifest) -> tuple[str, ...]:
-    return tuple(manifest.promises[:1])
 
 
 def _list_failures(record: ScenarioRecord) -> list[Failure]:

@@ -25,7 +25,7 @@ from pytest_rmqha.results.causes import list_changes
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
 from pytest_rmqha.results.known.comparison import ComparedFailure, compare_run
-from pytest_rmqha.results.model import Deselected, Manifest, RunProblem, Untested, name_outcome, worst
+from pytest_rmqha.results.model import Manifest, RunProblem, Untested, name_outcome, worst
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.folder import MANIFEST
@@ -87,7 +87,7 @@ def _describe_plan(plan: RunPlan) -> Document:
         "ignored": plan.stack.ignored,
         "experiments": experiments,
         "seconds": round(plan.seconds),
-        "deselected": [_describe_deselected(test) for test in plan.deselected],
+        "deselected": [{"ids": test.ids, "reason": test.reason} for test in plan.deselected],
     }
 
 
@@ -120,10 +120,6 @@ def _describe_defect(defect: Finding) -> Document:
 def _describe_blocker(blocker: UpgradeBlocker) -> Document:
     place = blocker.location
     return {"id": blocker.id, "file": place.file, "line": place.line, "message": blocker.message, "fix": place.fix}
-
-
-def _describe_deselected(test: Deselected) -> Document:
-    return {"ids": test.ids, "reason": test.reason}
 
 
 def describe_result(manifest: Manifest, folder: Path, command: str) -> Document:

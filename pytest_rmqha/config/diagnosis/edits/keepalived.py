@@ -421,11 +421,8 @@ def _require_stated_address(address: str, replaced: Statement, match: Match) -> 
     for context in _list_balancers(match):
         if any(address == instance.source or address in instance.peers for instance in context.instances):
             return
-    raise NeedsChoice(f"Which address is meant at {_name_place(replaced.line)}? The tested stack needs {address}.")
-
-
-def _name_place(line: ReadLine) -> str:
-    return f"{line.file.short_origin}:{line.number}"
+    place = f"{replaced.line.file.short_origin}:{replaced.line.number}"
+    raise NeedsChoice(f"Which address is meant at {place}? The tested stack needs {address}.")
 
 
 @edit(

@@ -60,8 +60,12 @@ def check_member_files(
     brokers = _describe_brokers(brokers)
     balancers = _describe_balancers(balancers, facts, hosts)
     findings = list_unchecked(brokers, balancers, facts.vip)
-    for match in _apply_warning_rules([*brokers.values(), *balancers.values()], series, imported, facts):
-        if not match.is_duplicate:
+
+    searched = [*brokers.values(), *balancers.values()]
+    if imported is not None:
+        searched.append([imported])
+    for match in find_matches(WARNING_RULES, searched, _assume_mnesia(series), facts=facts):
+        if match.is_certain and not match.is_duplicate:
             findings.append(make_warning(match))
     return list(dict.fromkeys(findings))
 
@@ -96,16 +100,6 @@ def _attribute(finding: Finding, rule: Rule, subject: str) -> Finding:
     if finding.severity == ERROR:
         return replace(finding, kind=FindingKind.DEFECT, harm=Severity.NO_START)
     return finding
-
-
-def _apply_warning_rules(
-    members: Iterable[Files], series: str, imported: ConfigFile | None, facts: TopologyFacts
-) -> list[Match]:
-    searched = list(members)
-    if imported is not None:
-        searched.append([imported])
-    matches = find_matches(WARNING_RULES, searched, _assume_mnesia(series), facts=facts)
-    return [match for match in matches if match.is_certain]
 
 
 def _assume_mnesia(name: str) -> Series:

@@ -41,7 +41,7 @@ def format_problems(findings: Sequence[Finding], *, verbose: bool, folder: Path 
             preflight_count += 1
             if preflight_count > MAX_PREFLIGHT and not verbose:
                 continue
-        heading = _choose_heading(first)
+        heading = HARMS.get(first.harm, OTHER_HEADING) if first.kind else OTHER_HEADING
         if heading != current_heading:
             lines += ["", f"{heading}:"] if lines else [f"{heading}:"]
             current_heading = heading
@@ -55,10 +55,6 @@ def format_problems(findings: Sequence[Finding], *, verbose: bool, folder: Path 
 
 def _is_worded_by_rule(finding: Finding) -> bool:
     return bool(finding.rule) and finding.severity == WARNING
-
-
-def _choose_heading(finding: Finding) -> str:
-    return HARMS.get(finding.harm, OTHER_HEADING) if finding.kind else OTHER_HEADING
 
 
 def _format_finding(finding: Finding) -> str:

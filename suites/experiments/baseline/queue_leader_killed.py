@@ -283,12 +283,13 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
             load.leave_backlog([target for target in lasting if led_after[target.queue] is not None])
         else:
             load.stop()
-        consumers_return_at = clock.now() + ABSENCE
+        return_at = clock.now() + ABSENCE
         if served_again and crowd == CROWD:
             stage.sharing.during_fault()
 
     behind = _await_replicas(stage, replicas_before)
-    _await_end_of_absence(stage, consumers_return_at)
+    with stage.timeline.waiting("the period without consumers"):
+        await_match(clock.now, lambda now: now >= return_at, what="the consumers' return", within=seconds(ABSENCE + 10))
     history, outcomes = load.collect()
     return Round(
         victim=str(victim),
@@ -317,11 +318,6 @@ def _start_load(stage: Stage, victim: Node, targets: Sequence[Target], live: Seq
     load.leave_backlog([target for target in targets if target.is_short_lived])
     load.start(live, victim)
     return load
-
-
-def _await_end_of_absence(stage: Stage, until: float) -> None:
-    with stage.timeline.waiting("the period without consumers"):
-        await_match(clock.now, lambda now: now >= until, what="the consumers' return", within=seconds(ABSENCE + 10))
 
 
 def _require_leader(victim: Node, targets: Sequence[Target]) -> dict[Queue, Replicas]:

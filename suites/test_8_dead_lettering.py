@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
-from functools import partial
 
 import pytest
-from experiments.waits import count_confirmed, count_delivered
 
 from pytest_rmqha.testing import (
     KNOWN_RISK,
@@ -116,18 +114,26 @@ def _shorten_retry(stage: Stage, node: Node) -> None:
 
 def _receives_dead_letters(workload: Workload) -> bool:
     """Return whether more messages arrive than were confirmed until now, which earlier dead letters cannot explain."""
-    stream = workload.stream_of(TARGET)
-    confirmed = count_confirmed(workload, stream)
-    count_deliveries = partial(count_delivered, workload, stream)
+    confirmed, _delivered = _count_messages(workload)
+
+    def count_deliveries() -> int:
+        _confirmed, delivered = _count_messages(workload)
+        return delivered
+
     what = "new dead letters"
     return matches_in_time(count_deliveries, lambda delivered: delivered > confirmed, what=what, within=seconds(30))
 
 
 def _retains_most(cluster: Cluster, workload: Workload) -> bool:
     """Return whether most undelivered messages are in the source. Its statistics lag, so they do not show all."""
-    confirmed, delivered = workload.progress()[workload.stream_of(TARGET)]
+    confirmed, delivered = _count_messages(workload)
     retained = cluster.replicas(SOURCE).messages or 0
     return confirmed > delivered and retained > (confirmed - delivered) / 2
+
+
+def _count_messages(workload: Workload) -> tuple[int, int]:
+    """Return the numbers of confirmed and of delivered messages."""
+    return workload.progress()[workload.stream_of(TARGET)]
 
 
 def _becomes_empty(cluster: Cluster) -> bool:

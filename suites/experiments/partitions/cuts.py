@@ -38,6 +38,8 @@ from pytest_rmqha.testing import (
 PAUSED_WITHIN = seconds(30)  # the time allowed for a pause after a clean cut, which needs no timeout to be detected
 MARGIN = 20.0
 """Seconds allowed for a broker to close its listeners after the latest possible detection of a silent peer."""
+PAUSING = 10.0
+"""Seconds that publishers wait for that. The default limit on their outage then leaves them 5 s to reconnect."""
 WATCH_AFTER_PAUSE = seconds(3)
 """Long enough to detect a third broker pausing: each checks once a second whether it is in a minority."""
 
@@ -61,7 +63,7 @@ class Isolation:
 
 @experiment(seconds=24, faults=[isolated], under_load=True)
 def isolate_broker_silently(stage: Stage) -> Isolation:
-    """Isolate a broker silently. Publishers wait for their confirms until the cut is detected (1.25 tick times).
+    """Isolate a broker silently. Publishers wait for their confirms until it has detected the cut and paused.
 
     They must not reconnect, or one could open a channel on the isolated broker and by chance meet the separate problem
     that the demonstration of P3 covers.
@@ -163,8 +165,8 @@ def recovery_budget(tick_time: float) -> Budget:
 
 
 def confirm_timeout(tick_time: float) -> float:
-    """Return a confirm timeout, in seconds, that outlasts the detection of a silent peer."""
-    return LATEST * tick_time + 2
+    """Return a confirm timeout, in seconds, that outlasts the detection of a silent peer and the pause after it."""
+    return LATEST * tick_time + PAUSING
 
 
 def rule_out_pause(cluster: Cluster, node: Node) -> EarlyEnd[bool]:

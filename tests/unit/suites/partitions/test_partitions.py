@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.checkers.availability import measure_stall_after
+from pytest_rmqha.model.objectives import LATEST, RECONNECT
 from pytest_rmqha.workload.history import History, TrafficGap
 from tests.mutation.scenarios import SUITES
 
@@ -53,13 +54,21 @@ def test_pinned_publisher_and_its_consumer_do_not_count_as_vip_clients(partition
     assert isolation.through_the_vip.gaps == gaps[2:]
 
 
-@pytest.mark.parametrize(("tick_time", "held", "patience"), [(8, 30, 12), (60, 95, 77), (120, 170, 152)])
+@pytest.mark.parametrize(("tick_time", "held"), [(8, 30), (60, 95), (120, 170)])
 def test_a_silent_cut_is_held_for_as_long_as_the_brokers_need_to_notice_it(
-    partitions: Any, tick_time: float, held: float, patience: float
+    partitions: Any, tick_time: float, held: float
 ) -> None:
     assert partitions.detection_budget(tick_time).seconds == held
-    assert partitions.confirm_timeout(tick_time) == patience, "nobody gives up before that"
     earliest, latest = 0.75 * tick_time, 1.25 * tick_time
     assert earliest + partitions.recovery_budget(tick_time).seconds >= latest + 25, (
         "the brokers do not notice it together"
     )
+
+
+@pytest.mark.parametrize("tick_time", [8, 60])
+def test_publishers_outwait_a_slow_pause_and_can_still_reconnect_in_time(partitions, tick_time):
+    slow_pause = 3.5  # from the detection until the listeners closed, on 3.10.8 and a starved machine
+
+    after_detection = partitions.confirm_timeout(tick_time) - LATEST * tick_time
+
+    assert 2 * slow_pause < after_detection <= RECONNECT - 5

@@ -42,7 +42,8 @@ class Result:
     - ``preflight_said`` is the preflight's first report.
     - ``commit``, ``commit_note`` and ``files_digest`` say what was measured; see provenance.py.
     - ``fix`` is what the edits of ``rmqha fix`` have achieved on a detected mistake, and ``fix_rules`` has their ids.
-    - Only a shape has a ``verdict``, with the promises that ``failed`` or are ``undecided``.
+    - Only a sound case has a ``verdict``, with the promises that ``failed`` or are ``undecided``.
+    - ``shared_stack`` names the stack that such a case has shared with others; see together.py.
     """
 
     change: str
@@ -65,11 +66,14 @@ class Result:
     verdict: str = ""
     failed: Sequence[str] = ()
     undecided: Sequence[str] = ()
+    shared_stack: str = ""
 
     def as_dict(self) -> dict[str, Any]:
         fields = asdict(self)
         if not self.verdict:
             del fields["verdict"], fields["failed"], fields["undecided"]
+        if not self.shared_stack:
+            del fields["shared_stack"]
         return fields
 
 
@@ -140,24 +144,12 @@ def judge_mutant(change: str, expected_failure: str, manifest: Mapping[str, Any]
     return Result(change, MISSED if ran else NO_VERDICT, ran=ran)
 
 
-def judge_harmless(change: str, manifest: Mapping[str, Any] | None, output: str, asked: Iterable[str] = ()) -> Result:
-    """Classify the run of a harmless change.
+def judge_sound(change: str, manifest: Mapping[str, Any] | None, output: str, required: Iterable[str] = ()) -> Result:
+    """Classify a whole gate on a sound stack. It passes only if it is SAFE, and the ``required`` scenarios ran."""
+    if manifest is None or not manifest["scenarios"]:
+        result = _judge_early_exit(change, output)
+        return replace(result, outcome=FALSE_ALARM) if result.outcome == REFUSED else result
 
-    Every scenario in ``asked`` must run and pass. Anything else is a false alarm, including a harness error.
-    """
-    result = judge_mutant(change, ".", manifest, output)
-    if result.outcome != MISSED:
-        return replace(result, outcome=FALSE_ALARM)
-    not_run = [scenario_id for scenario_id in asked if scenario_id not in result.ran]
-    if not_run:
-        return Result(change, FALSE_ALARM, line=f"did not run: {' '.join(not_run)}", ran=result.ran)
-    return replace(result, outcome=PASSED_GATE)
-
-
-def judge_shape(shape: str, manifest: Mapping[str, Any] | None, output: str) -> Result:
-    """Classify a whole gate on a sound stack. Only SAFE passes."""
-    if manifest is None:
-        return Result(shape, NO_VERDICT, line=_find_error_message(output))
     run = parse_manifest(manifest)
     overall = overall_result(run)
     outcomes = {RunVerdict.SAFE: PASSED_GATE, RunVerdict.NOT_SAFE: FALSE_ALARM}
@@ -165,8 +157,8 @@ def judge_shape(shape: str, manifest: Mapping[str, Any] | None, output: str) -> 
     ids: list[str] = []
     for record in run.scenarios:
         ids += record.ids
-    return Result(
-        change=shape,
+    result = Result(
+        change=change,
         outcome=outcomes.get(overall.verdict, NO_VERDICT),
         line=" ".join(format_final_lines(run))[:MAX_MESSAGE_LENGTH],
         ran=tuple(dict.fromkeys(ids)),
@@ -174,6 +166,11 @@ def judge_shape(shape: str, manifest: Mapping[str, Any] | None, output: str) -> 
         failed=overall.failed,
         undecided=undecided.ids if undecided else (),
     )
+
+    not_run = [scenario_id for scenario_id in required if scenario_id not in result.ran]
+    if not_run and result.outcome == PASSED_GATE:
+        return replace(result, outcome=NO_VERDICT, line=f"did not run: {' '.join(not_run)}")
+    return result
 
 
 def with_preflight(result: Result, manifest: Mapping[str, Any] | None) -> Result:

@@ -69,8 +69,8 @@ class MutantOfStack(Mutant):
 class Harmless:
     """A change after which every promise still holds.
 
-    ``scenarios`` are the ids of those that examine the change. ``is_control`` marks a control: an exact copy of the
-    reference, passed to the gate as a user's folder.
+    It runs the whole gate. ``scenarios`` are the ids of those that examine the change, which the gate must not leave
+    out. ``is_control`` marks a control: an exact copy of the reference, passed to the gate as a user's folder.
     """
 
     id: str

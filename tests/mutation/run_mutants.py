@@ -33,15 +33,13 @@ from tests.mutation.mutants import MUTANTS
 from tests.mutation.provenance import find_commit, is_measured, measure
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.scenarios import build_selection, index_tests
-from tests.mutation.shape_runs import run_shape
+from tests.mutation.shape_runs import TIMEOUT, run_shape
 from tests.mutation.shapes import SHAPES, Shape
-from tests.mutation.together import share_stack
+from tests.mutation.together import share_stacks
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = ROOT / "tests" / "mutation" / "results.json"
 PAGE = ROOT / "tests" / "mutation" / "README.md"
-TIMEOUT = 1500
-"""Seconds after which a run counts as hung. A complete gate takes at most 720."""
 Change = Mutant | Harmless
 CASES = {change.id: change for change in (*MUTANTS, *HARMLESS, *PUBLIC_STACKS)}
 SHAPES_BY_ID = {shape.id: shape for shape in SHAPES}
@@ -51,16 +49,17 @@ def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None
     """Run the gate on one case. If ``evidence`` is given, keep the files and reports in a folder under it.
 
     A mutant's run stops at its first failure. If that is not the expected one, the run is repeated without stopping.
+    A sound case always runs the whole gate, because any scenario could raise a false alarm.
     """
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="rmqha-gate-") as scratch:
         folder = change.write(Path(scratch) / "config")
         dump = "on-failure" if evidence else "never"
         options = [f"--rmq-budget-scale={budget_scale}", f"--rmq-dump={dump}"]
-        if not whole:
+        stops_early = isinstance(change, Mutant) and not whole
+        if stops_early:
             options += ["-k", build_selection(change.scenarios, index_tests())]
 
-        stops_early = isinstance(change, Mutant) and not whole
         first_options = [*options, "--exitfirst"] if stops_early else options
         reports = Path(scratch) / "reports"
         result = _gate(change, folder, reports, *first_options)
@@ -94,7 +93,7 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
     if isinstance(change, Mutant):
         result = judging.judge_mutant(change.id, change.expected_failure, manifest, output)
     else:
-        result = judging.judge_harmless(change.id, manifest, output, change.scenarios)
+        result = judging.judge_sound(change.id, manifest, output, change.scenarios)
     return judging.with_preflight(result, manifest)
 
 
@@ -107,12 +106,12 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--public", action="store_true", help="without ids, run the public stacks")
     parser.add_argument("--shapes", action="store_true", help="without ids, run the whole gate on each shape")
     parser.add_argument("--all", action="store_true", help="without ids, run the cases of every group")
-    parser.add_argument("--whole", action="store_true", help="run the whole gate, not only each case's scenarios")
+    parser.add_argument("--whole", action="store_true", help="run the whole gate, not only a mutant's scenarios")
     parser.add_argument("--missing", action="store_true", help="skip the cases that have a result for their files")
     parser.add_argument("--since", metavar="COMMIT", help="as --missing, but only results from COMMIT onwards count")
     parser.add_argument("--budget-scale", default="1", help="as --rmq-budget-scale, for a busy machine")
     parser.add_argument("--evidence", type=Path, metavar="DIR", help="keep each case's files and reports there")
-    parser.add_argument("--together", action="store_true", help="run compatible harmless changes on one stack")
+    parser.add_argument("--together", action="store_true", help="run compatible sound cases on one stack")
     parser.add_argument("--list", action="store_true", help="list the cases without running them")
     parser.add_argument("--table", action="store_true", help="only update README.md from the stored results")
 
@@ -159,7 +158,7 @@ def run_shapes(shapes: Sequence[Shape], results: dict[str, Result], options: arg
 def run_cases(cases: Sequence[Change], results: dict[str, Result], options: argparse.Namespace) -> bool:
     """Run the cases, adding to ``results`` and saving them. Stop and return False if a control does not pass."""
     run_alone = partial(run, whole=options.whole, budget_scale=options.budget_scale, evidence=options.evidence)
-    run_case = share_stack(cases, run_alone) if options.together else run_alone
+    run_case = share_stacks(cases, run_alone) if options.together else run_alone
     for change in cases:
         result = measure(change, run_case)
         results[change.id] = result

@@ -51,7 +51,7 @@ def _run_in(folder: Path, shape: Shape, budget_scale: str) -> Result:
 
     manifest = judging.load_manifest(folder / "reports", without=f"{folder}/")
     text = log.read_text(encoding="utf-8").replace(f"{folder}/", "")
-    return replace(judging.judge_shape(shape.id, manifest, text), seconds=seconds)
+    return replace(judging.judge_sound(shape.id, manifest, text), seconds=seconds)
 
 
 def _execute(command: Sequence[str], folder: Path, output: IO[str]) -> None:

@@ -1,60 +1,72 @@
-"""Runs several harmless changes on one stack. If that run does not pass, each change is run separately."""
+"""Runs several sound configurations as one stack, because each would need a whole gate."""
 
 from __future__ import annotations
 
-import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
-from pathlib import Path
 
-from tests.mutation.edits import Edit, EditFailed
-from tests.mutation.harmless import HARMLESS
-from tests.mutation.judging import PASSED_GATE, Result
+from tests.mutation.edits import Edit
+from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
 
 Run = Callable[[Mutant | Harmless], Result]
 
+SHARED_STACKS: Mapping[str, tuple[str, ...]] = {
+    "small-edits": (
+        "rename-backend",
+        "reorder-servers",
+        "extra-vhost",
+        "extra-user",
+        "log-level",
+        "comments",
+        "inter-faster",
+        "leastconn",
+        "other-vrid",
+        "heartbeat-15",
+        "statistics-port",
+    ),
+    "other-values": ("inter-2s", "priorities", "H14", "quorum-loaded-late", "time-outs-overridden", "other-port"),
+    "other-formats": ("one-active", "tls-at-haproxy", "one-keepalived-conf", "erlang-terms", "windows-definitions"),
+    "slow-timers": ("chained", "slow-adverts", "two-vips", "default-ticks"),
+}
+"""The cases of each stack, in the order of their edits.
 
-def share_stack(cases: Sequence[Mutant | Harmless], run_alone: Run) -> Run:
-    """Wrap ``run_alone`` so that the chosen harmless changes share one run, as far as their edits are compatible."""
-    group: list[Harmless] = []
-    for candidate in HARMLESS:
-        if candidate in cases and candidate.edits and _is_compatible(candidate, group):
-            group.append(candidate)
+Edits that can be applied together may still hide each other: ``balance source`` has no effect with one active broker,
+and ``erlang-terms`` deletes the file that ``log-level`` changes. The groups are therefore not computed.
+"""
 
-    @cache
-    def run_group() -> Result:
-        return run_alone(_combine(group))
 
-    def run(change: Mutant | Harmless) -> Result:
-        if change not in group or len(group) == 1 or run_group().outcome != PASSED_GATE:
-            return run_alone(change)
-        note = f"one of {len(group)} changes on one stack"
-        return replace(run_group(), change=change.id, line=note)
+def share_stacks(cases: Sequence[Mutant | Harmless], run_alone: Run) -> Run:
+    """Wrap ``run_alone`` so that the chosen cases of a shared stack all get the result of one run."""
+    chosen = {case.id: case for case in cases if isinstance(case, Harmless)}
+    stack_by_case: dict[str, Harmless] = {}
+    for name, case_ids in SHARED_STACKS.items():
+        group = [chosen[case_id] for case_id in case_ids if case_id in chosen]
+        if len(group) > 1:
+            stack_by_case |= {case.id: combine(name, group) for case in group}
+    run_once = cache(run_alone)
+
+    def run(case: Mutant | Harmless) -> Result:
+        stack = stack_by_case.get(case.id)
+        if stack is None:
+            return run_alone(case)
+        return replace(run_once(stack), change=case.id, shared_stack=stack.id)
 
     return run
 
 
-def _combine(group: Sequence[Harmless]) -> Harmless:
+def combine(name: str, group: Sequence[Harmless]) -> Harmless:
+    """Return one case with the edits and the required scenarios of the whole group."""
     edits: list[Edit] = []
     scenarios: list[str] = []
     for change in group:
         edits += change.edits
         scenarios += change.scenarios
     return Harmless(
-        id="together",
+        id=name,
         description="",
         edits=tuple(edits),
         scenarios=tuple(dict.fromkeys(scenarios)),
         series=group[0].series,
     )
-
-
-def _is_compatible(candidate: Harmless, group: Sequence[Harmless]) -> bool:
-    with tempfile.TemporaryDirectory() as scratch:
-        try:
-            _combine([*group, candidate]).write(Path(scratch) / "config")
-        except EditFailed:
-            return False
-    return all(other.series == candidate.series for other in group)

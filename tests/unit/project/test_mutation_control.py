@@ -20,6 +20,7 @@ from tests.mutation.mutants import BY_ID, MUTANTS
 from tests.mutation.provenance import digest_files
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.run_mutants import with_control
+from tests.mutation.together import SHARED_STACKS, combine
 
 PASSED_CONTROL = Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, files_digest=digest_files(CONTROL))
 RED = Result(CONTROL.id, judging.FALSE_ALARM, "G6", line="BROKEN connections_are_spread: …", ran=CONTROL.scenarios)
@@ -182,24 +183,42 @@ def test_mutant_runs_all_scenarios_only_after_failing_for_another_reason(monkeyp
     assert result.ran == answers[runs - 1].ran
 
 
-def test_harmless_changes_share_a_stack_where_their_edits_allow_it(bench: Any, tmp_path: Path) -> None:
-    gate_results = {name: Result(name, judging.PASSED_GATE) for name in ("together", "inter-2s")} | {
-        CONTROL.id: PASSED_CONTROL
+def test_sound_case_runs_the_whole_gate(monkeypatch):
+    options_given = []
+
+    def gate(change, _folder, _reports, *options):
+        options_given.extend(options)
+        return Result(change.id, judging.FALSE_ALARM)
+
+    monkeypatch.setattr(run_mutants, "_gate", gate)
+
+    run_mutants.run(run_mutants.CASES["leastconn"], whole=False, budget_scale="1")
+
+    assert options_given == ["--rmq-budget-scale=1", "--rmq-dump=never"]
+
+
+@pytest.mark.parametrize(("outcome", "exit_code"), [(judging.PASSED_GATE, 0), (judging.FALSE_ALARM, 1)])
+def test_cases_of_a_shared_stack_get_the_result_of_its_only_run(bench, outcome, exit_code):
+    gate_results = {
+        CONTROL.id: PASSED_CONTROL,
+        "small-edits": Result("small-edits", outcome),
+        "inter-2s": Result("inter-2s", judging.PASSED_GATE),
     }
 
-    assert bench(gate_results, "--together", "inter-faster", "inter-2s", "leastconn") == (
-        0,
-        [CONTROL.id, "together", "inter-2s"],
-    )
-    assert json.loads((tmp_path / "results.json").read_text())["leastconn"]["line"] == "one of 2 changes on one stack"
+    ending = bench(gate_results, "--together", "inter-faster", "inter-2s", "leastconn")
+
+    assert ending == (exit_code, [CONTROL.id, "small-edits", "inter-2s"])
+    stored = run_mutants.read_results()
+    assert (stored["leastconn"].outcome, stored["leastconn"].shared_stack) == (outcome, "small-edits")
+    assert not stored["inter-2s"].shared_stack
 
 
-def test_changes_that_fail_together_are_rerun_separately(bench: Any) -> None:
-    gate_results = {CONTROL.id: PASSED_CONTROL, "together": RED}
+@pytest.mark.parametrize("name", SHARED_STACKS)
+def test_every_case_of_a_shared_stack_changes_its_files(name):
+    group = [run_mutants.CASES[case_id] for case_id in SHARED_STACKS[name]]
+    digest = digest_files(combine(name, group))
 
-    assert bench(gate_results, "--together", "log-level", "leastconn")[1] == [
-        CONTROL.id,
-        "together",
-        "log-level",
-        "leastconn",
-    ]
+    assert len({case.series for case in group}) == 1
+    for case in group:
+        others = [other for other in group if other is not case]
+        assert digest_files(combine(name, others)) != digest, case.id

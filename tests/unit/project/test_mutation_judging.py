@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.mutation import judging, table
-from tests.mutation.judging import Result, judge_harmless, judge_mutant
+from tests.mutation.judging import Result, judge_mutant, judge_sound
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.support import manifests
@@ -65,16 +65,25 @@ def test_refused_configuration_is_reported_as_refused(stored_manifest: dict[str,
     output = "ERROR: configuration: got 1 error before anything was started:\n  haproxy.cfg:23: error: no"
 
     assert judge_mutant("H23", ".", stored_manifest, output).outcome == judging.REFUSED
+    assert judge_sound("leastconn", stored_manifest, output).outcome == judging.FALSE_ALARM
     assert judge_mutant("H23", ".", stored_manifest, "Segmentation fault").outcome == judging.NO_VERDICT
 
 
-def test_harmless_change_passes_or_is_a_false_alarm() -> None:
-    passed = ("G6", "passed", ["HELD connections_are_spread: well"], "")
+@pytest.mark.parametrize(
+    ("outcome", "promises", "required", "expected"),
+    [
+        ("passed", ["N1"], ["N1"], judging.PASSED_GATE),
+        ("failed", ["N1"], ["N1"], judging.FALSE_ALARM),
+        ("undecided", ["N1"], ["N1"], judging.NO_VERDICT),
+        ("passed", ["N1", "N2"], ["N1"], judging.NO_VERDICT),
+        ("passed", ["N1"], ["N1", "G6"], judging.NO_VERDICT),
+    ],
+    ids=["safe", "not-safe", "undecided", "part-of-the-gate", "required-scenario-left-out"],
+)
+def test_sound_case_passes_only_with_a_safe_gate(outcome, promises, required, expected):
+    stored = manifests.manifest("run", manifests.scenario("a::b", outcome), promises=promises)
 
-    assert judge_harmless("leastconn", manifest(passed), "").outcome == judging.PASSED_GATE
-    for not_passed in (("G6", "failed", ["BROKEN x: 1"], "x"), ("G6", "harness", [], "ToolFailed: x")):
-        assert judge_harmless("leastconn", manifest(passed, not_passed), "").outcome == judging.FALSE_ALARM
-    assert judge_harmless("leastconn", None, "").outcome == judging.FALSE_ALARM
+    assert judge_sound("leastconn", stored, "", required).outcome == expected
 
 
 def test_table_has_a_row_per_mutant_and_keeps_the_surrounding_text(tmp_path: Path) -> None:

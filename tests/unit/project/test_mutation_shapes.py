@@ -124,4 +124,4 @@ def test_shapes_option_selects_only_the_shapes(capsys):
 
 
 def test_run_without_a_manifest_has_no_verdict():
-    assert judging.judge_shape("five-listed", None, "ERROR: no engine").outcome == judging.NO_VERDICT
+    assert judging.judge_sound("five-listed", None, "ERROR: no engine").outcome == judging.NO_VERDICT

@@ -12,10 +12,14 @@ from tests.mutation.shapes import SHAPES
 SOUND_CASES = [case for case in CASES.values() if isinstance(case, Harmless)]
 
 
-def list_defects(*words):
+def list_rules(kind, *words):
     request = fix_request.read_request(fix_request.build_parser().parse_args(words))
     findings = list_findings(request.files, request.settings.series)
-    return [finding.rule for finding in findings if finding.kind is FindingKind.DEFECT]
+    return [finding.rule for finding in findings if finding.kind is kind]
+
+
+def list_defects(*words):
+    return list_rules(FindingKind.DEFECT, *words)
 
 
 def list_defects_of_case(case, folder):
@@ -45,3 +49,10 @@ def test_sound_shape_has_no_defect(shape, tmp_path):
 )
 def test_mistake_in_the_same_files_is_a_defect(case_id, rule, tmp_path):
     assert rule in list_defects_of_case(CASES[case_id], tmp_path)
+
+
+@pytest.mark.parametrize(("case_id", "kinds"), [("R13", [FindingKind.RISK]), ("R13a", [FindingKind.DEFECT])])
+def test_misspelt_peers_are_only_a_risk_if_the_others_can_join_that_broker(case_id, kinds, tmp_path):
+    words = [f"--config={CASES[case_id].write(tmp_path / 'config')}", "--version=3.10"]
+
+    assert [kind for kind in FindingKind if "rabbitmq.unknown-peer" in list_rules(kind, *words)] == kinds

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import rabbitmq as edits
@@ -77,14 +78,16 @@ def find_unknown_peers(context: Context) -> Iterator[Place]:
     if stack.facts and stack.facts.is_joined_by_hand:
         return
     for index, peer in enumerate(_list_unknown_peers(context)):
-        if not _boots_alone(context):
+        boots_alone = _boots_alone(context)
+        if not boots_alone and not _lists_no_other_broker(context):
             yield Place.at_setting(peer, is_certain=False)
             continue
         detail = (
             f"{peer.value} is not a broker of this stack, so a node with this list finds no peer and boots alone; "
             f"the brokers are {', '.join(stack.node_names)}"
         )
-        yield Place.at_setting(peer, detail, is_duplicate=index > 0)
+        place = Place.at_setting(peer, detail, is_duplicate=index > 0)
+        yield place if boots_alone else replace(place, depends_on="whether it boots first, so that the others join it")
 
 
 @finder_rule(
@@ -123,7 +126,7 @@ def _list_unknown_peers(context: Context) -> list[BrokerSetting]:
 def _boots_alone(context: Context) -> bool:
     """Return whether the lists of peers certainly leave this broker outside the largest cluster."""
     stack = context.stack
-    if len(stack.brokers) < 2 or not stack.knows_all_node_names or not _uses_static_lists(stack):
+    if not _can_judge_lists(stack):
         return False
 
     peers_by_node = {}
@@ -132,6 +135,18 @@ def _boots_alone(context: Context) -> bool:
         peers_by_node[node] = listed.intersection(stack.node_names)
     largest_cluster = max(_group_nodes(peers_by_node), key=len)
     return len(largest_cluster) == 1 or find_node_name(context.files) not in largest_cluster
+
+
+def _lists_no_other_broker(context: Context) -> bool:
+    """Return whether this broker certainly cannot join a cluster that the others have formed."""
+    if not _can_judge_lists(context.stack):
+        return False
+    others = set(context.stack.node_names) - {find_node_name(context.files)}
+    return others.isdisjoint(peer.value for peer in context.settings.with_prefix(NODES))
+
+
+def _can_judge_lists(stack: StackContext) -> bool:
+    return len(stack.brokers) > 1 and stack.knows_all_node_names and _uses_static_lists(stack)
 
 
 def _uses_static_lists(stack: StackContext) -> bool:

@@ -55,6 +55,7 @@ def write(page: Path, results: Mapping[str, Result]) -> None:
         _format_commits(results),
         _format_table(results),
         _format_shapes(results),
+        _format_sound_edits(results),
         _format_gaps(),
     ]
     body = "\n\n".join("\n".join(lines) for lines in parts)
@@ -167,11 +168,37 @@ def _format_shapes(results: Mapping[str, Result]) -> Iterator[str]:
     for shape in SHAPES:
         cells = [shape.id, shape.series, shape.description]
         if result := results.get(shape.id):
-            verdict = result.verdict or result.outcome
-            cells += [verdict, f"{result.seconds:.0f} s", ", ".join(result.failed), ", ".join(result.undecided)]
+            cells += _format_gate_cells(result)
         else:
             cells += [NOT_RUN, "", "", ""]
         yield f"| {' | '.join(cells)} |"
+
+
+def _format_sound_edits(results: Mapping[str, Result]) -> Iterator[str]:
+    """Yield the whole gates of the sound cases that differ from the reference, with a row for each run."""
+    cases = [case for case in (*HARMLESS, *PUBLIC_STACKS) if isinstance(case, Harmless) and not case.is_control]
+    stored = [results[case.id] for case in cases if is_measured(case, results.get(case.id))]
+    whole_gates = [result for result in stored if result.verdict]
+    passed = [result for result in whole_gates if result.outcome == judging.PASSED_GATE]
+    yield f"{len(passed)} of the {len(cases)} sound edits of the reference have passed the whole gate."
+    if len(whole_gates) < len(cases):
+        yield f"{len(cases) - len(whole_gates)} have no verdict of a whole gate."
+    if not whole_gates:
+        return
+
+    ids_by_run: dict[tuple[str, ...], list[str]] = {}
+    for result in whole_gates:
+        run = (result.shared_stack or result.change, *_format_gate_cells(result))
+        ids_by_run.setdefault(run, []).append(result.change)
+    yield "\n| cases on one stack | verdict | time | failed | undecided |"
+    yield "|---|---|---|---|---|"
+    for (_stack, *cells), case_ids in ids_by_run.items():
+        yield f"| {', '.join(case_ids)} | {' | '.join(cells)} |"
+
+
+def _format_gate_cells(result: Result) -> list[str]:
+    verdict = result.verdict or result.outcome
+    return [verdict, f"{result.seconds:.0f} s", ", ".join(result.failed), ", ".join(result.undecided)]
 
 
 def _format_gaps() -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -10,7 +11,9 @@ import pytest
 from tests.mutation import judging, table
 from tests.mutation.judging import Result, judge_mutant, judge_sound
 from tests.mutation.mutants import MUTANTS
+from tests.mutation.provenance import digest_files
 from tests.mutation.public_stacks import PUBLIC_STACKS
+from tests.mutation.run_mutants import CASES
 from tests.support import manifests
 
 IDLE = (
@@ -134,6 +137,28 @@ def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> N
     assert rows["nopreempt-weight"].endswith("| reported | V4 | caught | G7 | right line |  |")
     assert "|  |  | passed |" in rows["two-vips"]
     assert f"|  | {table.NOT_RUN} |" in rows["one-active"]
+
+
+def test_table_counts_a_sound_edit_only_after_a_whole_gate_on_its_present_files(tmp_path):
+    def stored(case_id, outcome=judging.PASSED_GATE, **fields):
+        return Result(case_id, outcome, files_digest=digest_files(CASES[case_id]), **fields)
+
+    page = tmp_path / "README.md"
+    page.write_text(f"{table.BEGIN}\n{table.END}\n")
+    results = [
+        stored("comments", verdict="SAFE", shared_stack="small-edits"),
+        stored("leastconn", verdict="SAFE", shared_stack="small-edits"),
+        stored("control", verdict="SAFE"),
+        stored("chained", judging.FALSE_ALARM, verdict="NOT SAFE", failed=["G6"]),
+        stored("two-vips"),
+        Result("H14", judging.PASSED_GATE, verdict="SAFE", files_digest="of other files"),
+    ]
+
+    table.write(page, {result.change: result for result in results})
+
+    text = page.read_text()
+    assert re.search(r"^2 of the \d+ sound edits", text, re.MULTILINE)
+    assert "| comments, leastconn | SAFE | 0 s |  |  |\n| chained | NOT SAFE | 0 s | G6 |  |\n" in text
 
 
 def test_page_without_markers_is_not_changed(tmp_path: Path) -> None:

@@ -68,6 +68,11 @@ class Result:
     undecided: Sequence[str] = ()
     shared_stack: str = ""
 
+    @property
+    def is_partial_pass(self) -> bool:
+        """Return whether a sound case has passed some scenarios, but has no verdict of a whole gate."""
+        return self.outcome == PASSED_GATE and not self.verdict
+
     def as_dict(self) -> dict[str, Any]:
         fields = asdict(self)
         if not self.verdict:

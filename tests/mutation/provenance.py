@@ -35,8 +35,8 @@ def measure(case: CaseT, run: Callable[[CaseT], Result]) -> Result:
 
 
 def is_measured(case: Case, result: Result | None, since: str | None = None) -> bool:
-    """Return whether the result is of the case's present files, and of the commit ``since`` or a later one."""
-    if result is None or result.files_digest != digest_files(case):
+    """Return whether the result is complete, of the case's present files, and of the commit ``since`` or later."""
+    if result is None or result.is_partial_pass or result.files_digest != digest_files(case):
         return False
     if since is None:
         return True

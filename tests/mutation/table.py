@@ -13,7 +13,7 @@ from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS, NOT_FILES
 from tests.mutation.predicting import list_confirmed, predict_case
-from tests.mutation.provenance import Case, is_measured
+from tests.mutation.provenance import Case, digest_files, is_measured
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.shapes import SHAPES
 
@@ -88,7 +88,7 @@ def _format_commits(results: Mapping[str, Result]) -> Iterator[str]:
     yield "The number of results from each [commit](#before-figures-are-published):\n"
     yield from (f"- {commit}: {count}" for commit, count in commits.most_common())
 
-    changed = [case.id for case in stored if not is_measured(case, results[case.id])]
+    changed = [case.id for case in stored if results[case.id].files_digest != digest_files(case)]
     if changed:
         yield f"\nThe files of these cases have changed since they were measured: {', '.join(changed)}."
 
@@ -104,7 +104,7 @@ def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str
     fixes: Counter[str] = Counter()
     for change in changes:
         result = results.get(change.id)
-        outcome = OUTCOMES[result.outcome] if result else NOT_RUN
+        outcome = _name_outcome(result) if result else NOT_RUN
         outcomes[outcome] += 1
         if suspect := _classify_suspect(change, result):
             suspects[suspect] += 1
@@ -117,6 +117,10 @@ def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str
     if fixes:
         summary += f" Fix: {_format_fixes(fixes)}."
     return summary
+
+
+def _name_outcome(result: Result) -> str:
+    return "passed in part" if result.is_partial_pass else OUTCOMES[result.outcome]
 
 
 def _format_counts(counts: Counter[str]) -> str:
@@ -142,7 +146,7 @@ def _format_result_cells(change: Change, result: Result | None) -> list[str]:
     if result is None:
         return ["", "", NOT_RUN, "", "", ""]
     preflight = "reported" if result.preflight else ""
-    outcome = OUTCOMES[result.outcome]
+    outcome = _name_outcome(result)
     return [preflight, _format_predictions(change), outcome, result.id, _classify_suspect(change, result), result.fix]
 
 
@@ -161,7 +165,7 @@ def _classify_suspect(change: Change, result: Result | None) -> str:
 
 
 def _format_shapes(results: Mapping[str, Result]) -> Iterator[str]:
-    outcomes = [results[shape.id].outcome for shape in SHAPES if shape.id in results]
+    outcomes = [results[shape.id].outcome for shape in SHAPES if is_measured(shape, results.get(shape.id))]
     yield f"{outcomes.count(judging.PASSED_GATE)} of the {len(SHAPES)} shapes passed the whole gate:\n"
     yield "| shape | RabbitMQ | stack | verdict | time | failed | undecided |"
     yield "|---|---|---|---|---|---|---|"

@@ -22,7 +22,9 @@ from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.run_mutants import with_control
 from tests.mutation.together import SHARED_STACKS, combine
 
-PASSED_CONTROL = Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, files_digest=digest_files(CONTROL))
+PASSED_CONTROL = Result(
+    CONTROL.id, judging.PASSED_GATE, verdict="SAFE", ran=CONTROL.scenarios, files_digest=digest_files(CONTROL)
+)
 RED = Result(CONTROL.id, judging.FALSE_ALARM, "G6", line="BROKEN connections_are_spread: …", ran=CONTROL.scenarios)
 K08, H05 = BY_ID["K08"], BY_ID["H05"]
 
@@ -59,9 +61,10 @@ def test_mutant_has_the_control_of_its_series() -> None:
         (RED, True),
         (replace(PASSED_CONTROL, files_digest="other"), True),
         (replace(PASSED_CONTROL, ran=CONTROL.scenarios[1:]), True),
+        (replace(PASSED_CONTROL, verdict=""), True),
         (PASSED_CONTROL, False),
     ],
-    ids=["never-run", "failed", "other-files", "fewer-scenarios", "passed"],
+    ids=["never-run", "failed", "other-files", "fewer-scenarios", "no-whole-gate", "passed"],
 )
 def test_control_runs_first_until_a_pass_is_stored(kept: Result | None, runs_control: bool) -> None:
     results = {CONTROL.id: kept} if kept else {}
@@ -119,7 +122,8 @@ def test_run_of_missing_results_starts_with_the_control(bench: Any) -> None:
 @pytest.mark.slow
 def test_public_stacks_run_on_request_after_their_control(bench: Any) -> None:
     passed_controls = {
-        control.id: Result(control.id, judging.PASSED_GATE, ran=control.scenarios) for control in CONTROLS.values()
+        control.id: Result(control.id, judging.PASSED_GATE, verdict="SAFE", ran=control.scenarios)
+        for control in CONTROLS.values()
     }
     names = [stack.id for stack in PUBLIC_STACKS]
 

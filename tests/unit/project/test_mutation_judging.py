@@ -135,7 +135,7 @@ def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> N
     }
     assert "First suspect: 1 right file, 1 right line." in text
     assert rows["nopreempt-weight"].endswith("| reported | V4 | caught | G7 | right line |  |")
-    assert "|  |  | passed |" in rows["two-vips"]
+    assert "|  |  | passed in part |" in rows["two-vips"]
     assert f"|  | {table.NOT_RUN} |" in rows["one-active"]
 
 

@@ -39,8 +39,9 @@ def commit(tmp_path, monkeypatch):
 
 
 def run_as_expected(case):
-    outcome = judging.PASSED_GATE if case is CONTROL else judging.CAUGHT
-    return Result(case.id, outcome, ran=case.scenarios)
+    if case is CONTROL:
+        return Result(case.id, judging.PASSED_GATE, verdict="SAFE", ran=case.scenarios)
+    return Result(case.id, judging.CAUGHT, ran=case.scenarios)
 
 
 def test_digest_ignores_the_wording_of_a_case_and_its_generated_key():

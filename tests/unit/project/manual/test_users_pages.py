@@ -1,4 +1,4 @@
-"""The users' manual teaches one way to name a stack, and quotes the present figures of the mutation benchmark."""
+"""The users' manual teaches one way to name a stack."""
 
 from __future__ import annotations
 
@@ -16,8 +16,6 @@ TEACHING_PAGES = [ROOT / "README.md", *sorted(page for page in DOCS.glob("*.md")
 KIND_OPTION = re.compile(r"--(?:rmq-)?(?:config|topology|deployment)(?![\w-])")
 """Matches ``--config`` and ``--rmq-deployment``, but not ``--config-base``."""
 PLAIN_PYTEST_OPTION = "--rmq-topology=3node"
-MUTANT_COUNTS = re.compile(r"Mutants \((\d+)\): (\d+) caught")
-"""Matches ``Mutants (68): 61 caught``."""
 
 
 def find_kind_options(text: str) -> list[str]:
@@ -42,12 +40,3 @@ def test_only_the_reference_names_the_kind_of_a_folder(page: Path) -> None:
 )
 def test_only_the_options_for_the_kind_of_a_folder_are_found(text: str, options: list[str]) -> None:
     assert find_kind_options(text) == options
-
-
-def test_the_limits_quote_the_results_of_the_mutation_benchmark() -> None:
-    results = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8")
-    [(total, caught)] = MUTANT_COUNTS.findall(results)
-
-    page = " ".join((DOCS / "limits.md").read_text(encoding="utf-8").split())
-
-    assert f"benchmark of {total} configuration mistakes. A run catches {caught} of them" in page

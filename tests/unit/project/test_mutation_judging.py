@@ -78,10 +78,11 @@ def test_refused_configuration_is_reported_as_refused(stored_manifest: dict[str,
         ("passed", ["N1"], ["N1"], judging.PASSED_GATE),
         ("failed", ["N1"], ["N1"], judging.FALSE_ALARM),
         ("undecided", ["N1"], ["N1"], judging.NO_VERDICT),
+        ("harness", ["N1"], ["N1"], judging.NO_VERDICT),
         ("passed", ["N1", "N2"], ["N1"], judging.NO_VERDICT),
         ("passed", ["N1"], ["N1", "G6"], judging.NO_VERDICT),
     ],
-    ids=["safe", "not-safe", "undecided", "part-of-the-gate", "required-scenario-left-out"],
+    ids=["safe", "not-safe", "undecided", "harness-error", "part-of-the-gate", "required-scenario-left-out"],
 )
 def test_sound_case_passes_only_with_a_safe_gate(outcome, promises, required, expected):
     stored = manifests.manifest("run", manifests.scenario("a::b", outcome), promises=promises)

@@ -54,11 +54,12 @@ def test_pinned_publisher_and_its_consumer_do_not_count_as_vip_clients(partition
     assert isolation.through_the_vip.gaps == gaps[2:]
 
 
-@pytest.mark.parametrize(("tick_time", "held"), [(8, 30), (60, 95), (120, 170)])
+@pytest.mark.parametrize(("tick_time", "held", "patience"), [(8, 30, 20), (60, 95, 85), (120, 170, 160)])
 def test_a_silent_cut_is_held_for_as_long_as_the_brokers_need_to_notice_it(
-    partitions: Any, tick_time: float, held: float
+    partitions: Any, tick_time: float, held: float, patience: float
 ) -> None:
     assert partitions.detection_budget(tick_time).seconds == held
+    assert partitions.confirm_timeout(tick_time) == patience
     earliest, latest = 0.75 * tick_time, 1.25 * tick_time
     assert earliest + partitions.recovery_budget(tick_time).seconds >= latest + 25, (
         "the brokers do not notice it together"

@@ -135,7 +135,9 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage, rmq_budget, rmq_diagnose):
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
     require_no_lasting_split(rmq_stage)
-    *others, victim = rmq_stage.cluster.nodes  # spare the first node: G1's idle clients need 90 s without a fault
+    # Spare the first node if possible: G1's idle clients need 90 s without a fault.
+    victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
+    others = rmq_stage.cluster.others(victim)
     workload = rmq_stage.workload_led_by(victim)
 
     with workload.running(), rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim)):

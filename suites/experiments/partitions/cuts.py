@@ -69,7 +69,8 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
     that the demonstration of P3 covers.
     """
     require_no_lasting_split(stage)
-    keeper, victim, *others = stage.cluster.nodes
+    victim = stage.choose_broker_with_clients(stage.cluster.nodes[1])
+    keeper, *others = stage.cluster.others(victim)
     tick_time = stage.cluster.tick_time()
     workload = stage.workload_led_by(keeper, patience=confirm_timeout(tick_time))
     pinned_queue = stage.replicated("ha.pinned", home=victim)

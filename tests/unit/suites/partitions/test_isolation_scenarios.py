@@ -50,6 +50,7 @@ def make_stage(world, output, version="3.10"):
     stage.events = [SimpleNamespace(kind=kind, at=-100.0, data={}) for kind in ("fault.injected", "fault.healed")]
     stage.workload.return_value = stage.workload_led_by.return_value = workload
     stage.chaos.inject = lambda fault: contextlib.nullcontext(stage.injected.append(fault.title))
+    stage.choose_broker_with_clients = lambda preferred: preferred
     return stage
 
 
@@ -78,6 +79,28 @@ def test_whole_majority_must_answer_in_a_silent_isolation(suite, world, monkeypa
     assert not cuts.isolate_broker_silently(stage).others_answered
 
 
+def test_clean_isolation_cuts_off_the_only_broker_with_clients(chapter, world, monkeypatch):
+    monkeypatch.setattr(chapter, "await_pause", lambda *_: 3.0)
+    stage = make_stage(world, "60")
+    stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]
+    world.apis[0].mute = True
+
+    chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage, BUDGET, no_diagnosis)
+
+    assert stage.injected == ["rmq1 cleanly cut off from its peers"]
+
+
+def test_silent_isolation_cuts_off_the_only_broker_with_clients(suite, world, monkeypatch):
+    cuts, stage = suite("experiments.partitions.cuts"), make_stage(world, "60")
+    monkeypatch.setattr(cuts, "await_pause", lambda *_: 3.0)
+    stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]
+    world.apis[0].mute = True
+
+    assert cuts.isolate_broker_silently(stage).others_answered
+    assert stage.injected == ["rmq1 silently cut off from its peers"]
+    assert stage.workload_led_by.call_args.args == (world.nodes[1],)
+
+
 def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, monkeypatch):
     stage, paused = make_stage(world, "pause_minority"), {"rmq2", "rmq3"}
     monkeypatch.setattr(chapter, "await_pair_paused", lambda _cluster: frozenset(paused))
@@ -95,7 +118,6 @@ def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monke
     module = suite("experiments.partitions.isolated_backend")
     monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
     stage = make_stage(world, "{rabbitmq_metadata,rabbit@host2}", "4.3")
-    stage.choose_broker_with_clients = lambda preferred: preferred
 
     assert module.isolate_backend(stage, role, silently=silently).victim == victim
     assert stage.injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]

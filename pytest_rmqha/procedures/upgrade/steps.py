@@ -10,9 +10,9 @@ from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.series import KHEPRI, MNESIA, Series
 from pytest_rmqha.model.expectations.upgrades import find_upgrade_path
 
-# Typical seconds on two cores, for the plan.
-SECONDS_PER_RESTART = 30
-SECONDS_PER_STEP = 15
+# Typical seconds on two slow cores, for the plan.
+SECONDS_PER_RESTART = 50
+SECONDS_PER_STEP = 45
 SECONDS_PER_INSPECTION = 30
 
 

@@ -13,8 +13,10 @@ BRING_UP = 32.0
 BY_PROFILE: Mapping[str, float] = {"gate": 40, "nightly": 75, "weekly": 100}
 """The seconds of an experiment that declares no duration."""
 SHORTEST_SECONDS = 1.0
-FACTOR_FROM_4 = 0.75
-"""The shipped durations were measured on 3.10. From 4.0 on, brokers boot and rejoin sooner."""
+
+# These fit the shipped durations to whole runs on two slow cores. From 4.0 on, brokers boot and rejoin sooner.
+FACTOR_BEFORE_4 = 1.2
+FACTOR_FROM_4 = 1.0
 
 # The sources of an estimate that was not measured.
 REQUESTED = "requested"
@@ -46,7 +48,7 @@ class Estimates:
 
     def __init__(self, manifests: Sequence[Manifest], *, topology: str, version: str) -> None:
         self._runs = [run for run in manifests if run.subject == topology and run.setting("version") == version]
-        self._factor = 1.0 if releases.FASTER_BOOT.is_missing_from(version) else FACTOR_FROM_4
+        self._factor = FACTOR_BEFORE_4 if releases.FASTER_BOOT.is_missing_from(version) else FACTOR_FROM_4
 
     def of(self, nodeids: Sequence[str], fallback: Estimate) -> Estimate:
         """Return the duration of an experiment in the newest run in which its tests passed, or else ``fallback``."""

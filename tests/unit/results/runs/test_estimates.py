@@ -44,7 +44,8 @@ def test_failed_experiments_and_other_stacks_are_ignored() -> None:
 
 
 def test_bring_up_is_measured_or_from_the_table() -> None:
-    assert Estimates([], topology="3node", version="3.10").bring_up() == Estimate(BRING_UP, "default")
+    assert Estimates([], topology="3node", version="4.3").bring_up() == Estimate(BRING_UP, "default")
+    assert Estimates([], topology="3node", version="3.10").bring_up() == Estimate(1.2 * BRING_UP, "default")
     runs = [manifest("up", bring_up_seconds=31.0)]
     assert Estimates([parse(document) for document in runs], topology="3node", version="3.10").bring_up() == Estimate(
         31, "measured in up"
@@ -67,10 +68,10 @@ def test_minutes_are_formatted_consistently() -> None:
     assert [minutes(33), minutes(541)] == ["0.6 min", "9.0 min"]
 
 
-def test_only_shipped_durations_are_shorter_from_4_0_on():
+def test_only_shipped_durations_are_longer_before_4_0():
     declared = estimate_without_history(40, "gate")
     estimates_3_13, estimates_4_3 = (Estimates([], topology="3node", version=version) for version in ("3.13", "4.3"))
 
-    assert estimates_3_13.of(["suites/test_1.py::test_a"], declared).seconds == 40
-    assert estimates_4_3.of(["suites/test_1.py::test_a"], declared).seconds == 30
-    assert estimates_4_3.of(["tests/test_mine.py::test_a"], declared).seconds == 40
+    assert estimates_3_13.of(["suites/test_1.py::test_a"], declared).seconds == 48
+    assert estimates_4_3.of(["suites/test_1.py::test_a"], declared).seconds == 40
+    assert estimates_3_13.of(["tests/test_mine.py::test_a"], declared).seconds == 40

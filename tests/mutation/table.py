@@ -145,9 +145,15 @@ def _format_table(results: Mapping[str, Result]) -> Iterator[str]:
 def _format_result_cells(change: Change, result: Result | None) -> list[str]:
     if result is None:
         return ["", "", NOT_RUN, "", "", ""]
-    preflight = "reported" if result.preflight else ""
+    preflight = _format_preflight(result)
     outcome = _name_outcome(result)
     return [preflight, _format_predictions(change), outcome, result.id, _classify_suspect(change, result), result.fix]
+
+
+def _format_preflight(result: Result) -> str:
+    if not result.preflight:
+        return ""
+    return "reported for its shared stack" if result.shared_stack else "reported"
 
 
 def _format_predictions(change: Change) -> str:
@@ -202,6 +208,8 @@ def _format_sound_edits(results: Mapping[str, Result]) -> Iterator[str]:
 
 def _format_gate_cells(result: Result) -> list[str]:
     verdict = result.verdict or result.outcome
+    if verdict == "SAFE" and result.outcome != judging.PASSED_GATE:
+        verdict = f"SAFE, but {result.line}"
     return [verdict, f"{result.seconds:.0f} s", ", ".join(result.failed), ", ".join(result.undecided)]
 
 

@@ -162,6 +162,26 @@ def test_table_counts_a_sound_edit_only_after_a_whole_gate_on_its_present_files(
     assert "| comments, leastconn | SAFE | 0 s |  |  |\n| chained | NOT SAFE | 0 s | G6 |  |\n" in text
 
 
+def write_table_of(result, folder):
+    page = folder / "README.md"
+    page.write_text(f"{table.BEGIN}\n{table.END}\n")
+    table.write(page, {result.change: result})
+    return page.read_text()
+
+
+def test_warning_on_a_shared_stack_is_not_attributed_to_each_of_its_cases(tmp_path):
+    result = Result("comments", judging.PASSED_GATE, verdict="SAFE", preflight=True, shared_stack="small-edits")
+
+    assert "| comments and white space | reported for its shared stack |" in write_table_of(result, tmp_path)
+
+
+def test_safe_gate_that_lacks_a_required_scenario_is_not_shown_as_a_pass(tmp_path):
+    digest = digest_files(CASES["chained"])
+    result = Result("chained", judging.NO_VERDICT, line="did not run: G7", verdict="SAFE", files_digest=digest)
+
+    assert "| chained | SAFE, but did not run: G7 |" in write_table_of(result, tmp_path)
+
+
 def test_page_without_markers_is_not_changed(tmp_path: Path) -> None:
     page = tmp_path / "README.md"
     page.write_text("nothing\n")

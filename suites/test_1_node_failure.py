@@ -100,7 +100,7 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
 @experiment(seconds=18, faults=[stopped], under_load=True)
 def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_budget, rmq_diagnose):
     """The leaders' node gets SIGTERM under load. A synchronised mirror and a quorum queue follower must take over."""
-    victim = rmq_stage.cluster.nodes[-1]
+    victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
     workload = rmq_stage.workload_led_by(victim)
     in_sync = rmq_stage.cluster.replicas("ha.load").in_sync
 

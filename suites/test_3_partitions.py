@@ -7,7 +7,7 @@ the *keeper* one that stays in the majority. A time of infinity means that the a
 import dataclasses
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import pytest
@@ -21,6 +21,7 @@ from experiments.partitions.cuts import (
     detection_budget,
     find_injection_time,
     isolate_broker_silently,
+    place_clients_on,
     predict_partial_partition,
     recovery_budget,
     require_no_lasting_split,
@@ -140,12 +141,16 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
     others = rmq_stage.cluster.others(victim)
     workload = rmq_stage.workload_led_by(victim)
 
-    with workload.running(), rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim)):
-        no_pause = rule_out_pause(rmq_stage.cluster, victim)
-        paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, no_pause)
-        if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
-            workload.await_progress(within=seconds(15))
-        others_answered = all(node.answers() for node in others)
+    with workload.running():
+        clients = place_clients_on(rmq_stage, workload, victim)
+        with rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim)):
+            no_pause = rule_out_pause(rmq_stage.cluster, victim)
+            paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, no_pause)
+            if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
+                workload.await_progress(within=seconds(15))
+            if math.isfinite(paused_after):
+                workload.await_progress(within=seconds(15), deliveries=False, streams=clients)
+            others_answered = all(node.answers() for node in others)
 
     judge_minority_pause(paused_after, others_answered, rmq_budget.of(CLEAN_PARTITION, "noticed"), rmq_diagnose)
 
@@ -285,11 +290,18 @@ def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Dia
     return check_time("served_again", stall, limit, "the slowest client", action, diagnosis=diagnosis, history=history)
 
 
-def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, diagnose: Diagnoser) -> None:
-    """Cut the link between the second and third brokers. Both or neither must pause, as the strategy prescribes."""
+def run_partial_partition(
+    stage: Stage, build_workload: Callable[[Node], Workload], budget: Budgets, diagnose: Diagnoser
+) -> None:
+    """Cut the link between two followers, one with clients. Both or neither must pause, as the strategy prescribes.
+
+    ``build_workload`` takes the broker that is to lead its queues.
+    """
     require_no_lasting_split(stage)
     cluster = stage.cluster
-    leader, second, third, *_ = cluster.nodes
+    third = stage.choose_broker_with_clients(cluster.nodes[2])
+    leader, second, *_ = cluster.others(third)
+    workload = build_workload(leader)
     keeps_serving, expectation = predict_partial_partition(stage, leader)
 
     with workload.running():
@@ -330,9 +342,11 @@ def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diag
     Only a quorum queue is loaded: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
     # The same race can stop an idle, empty mirrored queue.
     rmq_stage.tolerate_stopped_mirrors()
-    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=rmq_stage.cluster.nodes[0]))
 
-    run_partial_partition(rmq_stage, workload, rmq_budget, rmq_diagnose)
+    def build_workload(leader: Node) -> Workload:
+        return rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
+
+    run_partial_partition(rmq_stage, build_workload, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_scenario("P7")
@@ -342,9 +356,7 @@ def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diag
 def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_stage, rmq_budget, rmq_diagnose):
     """The connections between two mirrors' nodes (``ha-mode: all``) are closed; both still reach the leader's node.
     Those two, and no other, must pause, and clients must be served in time once the link is restored."""
-    workload = rmq_stage.workload_led_by(rmq_stage.cluster.nodes[0])
-
-    run_partial_partition(rmq_stage, workload, rmq_budget, rmq_diagnose)
+    run_partial_partition(rmq_stage, rmq_stage.workload_led_by, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_scenario(

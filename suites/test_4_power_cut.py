@@ -60,7 +60,8 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
     """The host that leads the user's queues loses power under load. It must boot and rejoin by itself."""
     with user_queues(rmq_stage) as declared:
         kinds = choose_kinds(rmq_stage, declared, rmq_note)
-        victim, led_by_victim = choose_victim(rmq_stage, kinds)
+        with_clients = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
+        victim, led_by_victim = choose_victim(rmq_stage, kinds, preferred=with_clients)
         led_elsewhere = []  # one queue of each kind that the victim does not lead
         for kind in kinds:
             if not any(target in kind for target in led_by_victim):

@@ -25,6 +25,7 @@ from pytest_rmqha.testing import (
     Node,
     PortState,
     Stage,
+    Workload,
     await_match,
     clock,
     experiment,
@@ -77,6 +78,7 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
 
     with workload.running():
         workload.pin_publisher(victim, pinned_queue)
+        clients = place_clients_on(stage, workload, victim)
         with stage.chaos.inject(isolated(stage.cluster, stage.links, victim, silently=True)):
             attempted_before, confirmed_before = workload.count_messages()
             no_pause = rule_out_pause(stage.cluster, victim)
@@ -84,6 +86,7 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
             attempted, confirmed = workload.count_messages()
             if math.isfinite(paused_after):
                 _await_drained(stage, victim)
+                workload.await_progress(within=recovery_budget(tick_time), deliveries=False, streams=clients)
             if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
                 workload.await_progress(within=recovery_budget(tick_time))
             answered = all(node.answers() for node in (keeper, *others))
@@ -98,6 +101,16 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
         confirmed_while_cut=confirmed - confirmed_before,
         tick_time=tick_time,
     )
+
+
+def place_clients_on(stage: Stage, workload: Workload, victim: Node) -> tuple[str, ...]:
+    """Return publishers that the entry point has routed to the victim. Those of the workload may all be elsewhere.
+
+    They use the quorum queue, which a new channel on an isolated broker cannot make lose messages.
+    """
+    clients = stage.place_publishers(workload, "quorum.load", victim, patience=workload.patience)
+    require(clients, f"no client of the entry point was routed to {victim}, so none would have had to move")
+    return clients
 
 
 def require_no_lasting_split(stage: Stage) -> None:

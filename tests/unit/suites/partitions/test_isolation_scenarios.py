@@ -8,7 +8,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.workload.history import History
 from tests.mutation.scenarios import SUITES
@@ -99,6 +99,51 @@ def test_silent_isolation_cuts_off_the_only_broker_with_clients(suite, world, mo
     assert cuts.isolate_broker_silently(stage).others_answered
     assert stage.injected == ["rmq1 silently cut off from its peers"]
     assert stage.workload_led_by.call_args.args == (world.nodes[1],)
+
+
+@pytest.fixture(params=["clean", "silent"])
+def isolate(request, suite, chapter, monkeypatch):
+    """Provide a function that runs one of the two isolations of P2 on a stage. The broker pauses."""
+    cuts = suite("experiments.partitions.cuts")
+    for module in (chapter, cuts):
+        monkeypatch.setattr(module, "await_pause", lambda *_: 3.0)
+    if request.param == "silent":
+        return cuts.isolate_broker_silently
+    scenario = chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere
+    return lambda stage: scenario(stage, BUDGET, no_diagnosis)
+
+
+def test_isolation_is_undecided_without_a_client_on_the_broker(isolate, world):
+    stage = make_stage(world, "60")
+    stage.place_publishers.return_value = ()
+
+    with pytest.raises(NoVerdict, match="none would have had to move"):
+        isolate(stage)
+    assert stage.injected == []
+
+
+def test_isolation_fails_if_only_the_clients_of_other_brokers_are_served(isolate, world):
+    def await_progress(*, streams=(), **_options):
+        if "elsewhere.1" in streams:
+            raise InvariantNotUpheld("clients are not served")
+
+    stage = make_stage(world, "60")
+    stage.place_publishers.return_value = ("elsewhere.1",)
+    stage.workload_led_by.return_value.await_progress = await_progress
+
+    with pytest.raises(InvariantNotUpheld, match="clients are not served"):
+        isolate(stage)
+
+
+def test_partial_partition_affects_the_only_broker_with_clients(chapter, world, monkeypatch):
+    stage = make_stage(world, "pause_minority")
+    stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]
+    monkeypatch.setattr(chapter, "await_pair_paused", lambda _cluster: frozenset({"rmq1", "rmq3"}))
+
+    chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
+
+    assert stage.injected == ["link rmq3–rmq1 cleanly cut"]
+    stage.quorum.assert_called_once_with("quorum.load", home=world.nodes[1])
 
 
 def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, monkeypatch):

@@ -1,0 +1,47 @@
+"""Scenarios that report the outage of one broker's failure choose a broker that clients reach."""
+
+import importlib
+from unittest.mock import MagicMock
+
+import pytest
+
+from tests.mutation.scenarios import SUITES
+from tests.support.doubles.fakes import World
+
+
+class FaultReached(Exception):
+    """Ends a scenario at its fault, with the title of that fault."""
+
+
+def stop_at(fault):
+    raise FaultReached(fault.title)
+
+
+@pytest.fixture
+def stage(monkeypatch):
+    """Provide a stage whose clients all reach the first broker."""
+    monkeypatch.syspath_prepend(str(SUITES))
+    world = World()
+    stage = MagicMock(cluster=world.cluster)
+    stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]
+    stage.chaos.inject = stop_at
+    return stage
+
+
+def test_stopped_leader_is_the_broker_with_clients(stage, monkeypatch):
+    chapter = importlib.import_module("test_1_node_failure")
+    monkeypatch.setattr(type(stage.cluster), "replicas", MagicMock())
+
+    with pytest.raises(FaultReached, match="rmq1 stopped"):
+        chapter.test_stopping_the_leader_hands_its_queues_over_without_loss(stage, None, None)
+
+
+def test_power_cut_prefers_the_broker_with_clients(stage, monkeypatch):
+    chapter = importlib.import_module("test_4_power_cut")
+    monkeypatch.setattr(chapter, "user_queues", MagicMock())
+    monkeypatch.setattr(chapter, "choose_kinds", lambda *_: [])
+    monkeypatch.setattr(chapter, "choose_victim", lambda *_, preferred: (preferred, ["a queue"]))
+    monkeypatch.setattr(chapter, "power_cut", lambda _cluster, node: stop_at(MagicMock(title=str(node))))
+
+    with pytest.raises(FaultReached, match="rmq1"):
+        chapter.test_power_cut_on_a_leaders_host_loses_no_confirmed_message(stage, None, None, None)

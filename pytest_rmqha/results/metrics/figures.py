@@ -10,6 +10,7 @@ import statistics
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import product
 from typing import Any
 
 from pytest_rmqha.base.timeline import Event
@@ -101,15 +102,27 @@ def _measure_total_stall(history: History, kind: TrafficKind) -> float | None:
 
 
 def _has_client(history: History, kind: TrafficKind) -> bool:
-    """Return whether the workload ran, and a client of this kind left any trace."""
+    """Return whether the workload ran, and a client of this kind could have recorded a stall."""
     start, end = history.window
     if end <= start:
         return False
-    if history.rates.get(kind) or any(gap.kind == kind for gap in history.gaps):
+    if any(gap.kind == kind for gap in history.gaps):
+        return True
+    if _has_missed_every_fault(history, kind):
+        return False
+    if history.rates.get(kind):
         return True
     if kind is TrafficKind.PUBLISH:
         return any(stream.attempted for stream in history.streams)
     return any(stream.delivered.count() for stream in history.streams)
+
+
+def _has_missed_every_fault(history: History, kind: TrafficKind) -> bool:
+    """Return whether the clients of this kind ran only before and after the faults, as when a queue is filled first."""
+    spans = [span for span in history.activity if span.kind == kind]
+    if not spans or not history.faults:
+        return False
+    return not any(span.start < fault.end and span.end > fault.start for span, fault in product(spans, history.faults))
 
 
 def properties(history: History, events: Sequence[Event]) -> list[tuple[str, str]]:

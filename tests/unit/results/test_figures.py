@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 
 import pytest
 
@@ -221,3 +222,16 @@ def test_time_starts_at_the_first_event_if_there_is_no_begin_event() -> None:
     assert began_at(make_history(), [event(99, "note")]) == 99
     assert began_at(make_history(), []) == 100
     assert began_at(History(()), []) == 0
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "outage"), [(100, 110, None), (150, 160, None), (100, 130, 0.0), (100, 160, 0.0)]
+)
+def test_absence_of_an_outage_needs_a_client_during_a_fault(start, end, outage):
+    history = replace(
+        make_history(),
+        activity=(Interval("p.q", "publish", start, end),),
+        faults=(Interval(KILL, "fault", 120, 140),),
+    )
+
+    assert figures(history, KILLED).longest_outage == outage

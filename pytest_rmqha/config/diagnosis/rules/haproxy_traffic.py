@@ -357,7 +357,7 @@ rule(
     rank=2,
     symptoms=[Symptom.SESSIONS],
     predicts=Prediction(
-        "N5", confirmed_on=(), when=certainty.refuses_clients_for_long, limit=BROKER_KILL, is_race=True
+        "N5", confirmed_on=("4.3",), when=certainty.refuses_clients_for_long, limit=BROKER_KILL, is_race=True
     ),
     races=(Race("N5", ("clients_of_the_killed_node_reconnect", WAITS)), Race("N2", (WAITS,))),
     severity=Severity.OUTAGE,

@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
+from pytest_rmqha.config.diagnosis.rule import Rule
 from tests.support.inputs.fix_folders import (
     EXAMPLES,
     PREDICTING_RULES,
@@ -68,8 +69,18 @@ def test_fix_begins_with_the_confirmed_edits_and_drafts_the_decision(tmp_path):
     plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
 
     edited = {judged.repair.rule.id for judged in plan.repairs}
-    assert TYPICAL_DEFECTS.keys() - edited == {"haproxy.read-only-check", "haproxy.no-redispatch"}  # it is unconfirmed
+    assert TYPICAL_DEFECTS.keys() - edited == {"haproxy.read-only-check"}
     assert [decision.rule.id for decision in plan.decisions] == ["haproxy.read-only-check"]
+
+
+@pytest.mark.slow
+def test_fix_makes_no_edit_for_a_prediction_that_no_run_has_confirmed(tmp_path, monkeypatch):
+    monkeypatch.setattr(Rule, "is_confirmed_for", lambda rule, _series: rule.id != "haproxy.no-redispatch")
+
+    plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
+
+    edited = {judged.repair.rule.id for judged in plan.repairs}
+    assert TYPICAL_DEFECTS.keys() - edited == {"haproxy.read-only-check", "haproxy.no-redispatch"}
 
 
 @pytest.mark.slow

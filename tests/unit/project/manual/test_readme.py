@@ -55,6 +55,13 @@ def test_sound_stacks_that_passed_a_whole_gate() -> None:
     assert f"Of {total} sound stacks of different shapes, {passed} passed the whole gate." in README
 
 
+def test_sound_edits_that_passed_a_whole_gate() -> None:
+    [(passed, total)] = re.findall(r"(\d+) of the (\d+) sound edits", BENCHMARK)
+    rows = BENCHMARK.partition("| cases on one stack |")[2].count("\n| ")
+
+    assert f"{passed} of {total} sound edits of the shipped stack, which were combined into {rows} runs." in README
+
+
 def test_the_code_is_a_whole_test_of_the_example_project() -> None:
     example = (ROOT / "examples/own-client/tests/test_orders.py").read_text(encoding="utf-8")
     definitions = example.strip().split("\n\n\n")

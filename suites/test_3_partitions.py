@@ -344,7 +344,8 @@ def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diag
     rmq_stage.tolerate_stopped_mirrors()
 
     def build_workload(leader: Node) -> Workload:
-        return rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
+        workload: Workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
+        return workload
 
     run_partial_partition(rmq_stage, build_workload, rmq_budget, rmq_diagnose)
 

@@ -57,7 +57,7 @@ def test_balancers_get_the_same_edits_on_every_series(series, tmp_path):
     plan = plan_fix(open_workspace(tmp_path / "other", TYPICAL_PAIR, "--version", series), series)
 
     assert list_edited(plan) == list_edited(confirmed)
-    assert len(plan.repairs) == 7
+    assert len(plan.repairs) == 8
 
 
 @pytest.mark.slow

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.model.protocols import ServiceState
@@ -41,9 +43,31 @@ def drained(node: Node) -> Fault:
     )
 
 
+def revived_unless_stopped(node: Node, stop: Fault) -> Fault:
+    """Return the stop of a drained broker, with a heal that also revives the broker if the stop was never confirmed.
+
+    Without a boot, it would stay in maintenance mode, and the stack would be blamed for not recovering.
+    """
+    was_confirmed = False
+
+    def in_effect() -> bool:
+        nonlocal was_confirmed
+        is_stopped = stop.in_effect()
+        was_confirmed = was_confirmed or is_stopped
+        return is_stopped
+
+    def heal() -> None:
+        if not was_confirmed and node.state() == ServiceState.RUNNING:
+            with contextlib.suppress(HarnessError):  # it may be stopping after all
+                drained(node).heal()
+        stop.heal()
+
+    return replace(stop, in_effect=in_effect, heal=heal)
+
+
 def drained_and_stopped(cluster: Cluster, node: Node) -> Fault:
     """Drain the broker, if it is serving, and stop it. It leaves maintenance mode when it boots."""
-    stop = stopped(cluster, node)
+    stop = revived_unless_stopped(node, stopped(cluster, node))
 
     def inject() -> None:
         if node.answers():

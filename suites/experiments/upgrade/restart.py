@@ -10,6 +10,7 @@ from experiments.upgrade.application import WatchedApplication
 from experiments.upgrade.failed_boot import remove_cause
 from experiments.upgrade.record import StepRecord
 from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.faults.maintenance import revived_unless_stopped
 from pytest_rmqha.faults.upgrade import upgraded_and_booted
 from pytest_rmqha.testing import Fault, InvariantNotUpheld, Node, Stage, Workload, drained, require, seconds, stopped
 
@@ -39,10 +40,12 @@ class BrokerRestart:
         cluster = self.stage.cluster
         node = self.node
         if self.is_upgrade:
-            fault = upgraded_and_booted(cluster, node, lambda _node: self.install())
-            self._fault = replace(fault, title=f"{node} drained and upgraded")
+            stop = upgraded_and_booted(cluster, node, lambda _node: self.install())
+            title = f"{node} drained and upgraded"
         else:
-            self._fault = replace(stopped(cluster, node), title=f"{node} drained and backed up")
+            stop = stopped(cluster, node)
+            title = f"{node} drained and backed up"
+        self._fault = replace(revived_unless_stopped(node, stop), title=title)
 
     def stop(self, broker: str) -> None:
         node = self.node

@@ -9,6 +9,7 @@ import pytest
 
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import NoVerdict, ToolFailed
+from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.procedures.upgrade.corrections import Replacement
 from pytest_rmqha.testing import Outcome
 from pytest_rmqha.workload.history import History, Stream
@@ -100,6 +101,19 @@ def test_only_the_announced_and_drained_broker_is_stopped(make_restart, broker, 
     with pytest.raises(NoVerdict, match="did not drain"):
         restart.stop(broker)
     restart.stage.chaos.inject.assert_not_called()
+
+
+@pytest.mark.parametrize("is_upgrade", [False, True])
+def test_broker_that_did_not_stop_is_revived(make_restart, is_upgrade):
+    restart = make_restart(is_upgrade=is_upgrade)
+    restart.node.state.return_value = ServiceState.RUNNING
+    restart.node.evaluate.return_value = "true"
+    restart.stop("mq1")
+    (fault,) = restart.stage.chaos.inject.call_args.args
+
+    fault.heal()
+
+    restart.node.evaluate.assert_called_with("rabbit_maintenance:revive().")
 
 
 def test_broker_is_not_started_without_its_new_version(make_restart):

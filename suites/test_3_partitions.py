@@ -17,6 +17,7 @@ from experiments.partitions.cuts import (
     await_any_pause,
     await_pair_paused,
     await_pause,
+    await_service_during_cut,
     confirm_timeout,
     detection_budget,
     find_injection_time,
@@ -147,7 +148,7 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
             no_pause = rule_out_pause(rmq_stage.cluster, victim)
             paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, no_pause)
             if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
-                workload.await_progress(within=seconds(15))
+                await_service_during_cut(workload, paused_after, within=seconds(15))
             if math.isfinite(paused_after):
                 workload.await_progress(within=seconds(15), deliveries=False, streams=clients)
             others_answered = all(node.answers() for node in others)
@@ -185,9 +186,9 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     require(pinned.confirmed.count(), "the publisher on the isolated broker received no confirm")
 
     lost = count_lost(pinned)
-    during = (
-        f"the isolated leader confirmed {isolation.confirmed_while_cut} of {isolation.attempted_while_cut} publishes"
-    )
+    # Some of these confirms may be for earlier publishes, so they are no share of those.
+    confirms = format_count(isolation.confirmed_while_cut, "confirm")
+    during = f"while isolated, the leader was sent {isolation.attempted_while_cut} messages and gave {confirms}"
     reason = f"{format_count(lost, 'confirmed message')} lost (limit 0); {during}"
     diagnosis = diagnose(Symptom.PARTITION)
     return check("what_a_minority_confirms_survives", not lost, reason, diagnosis, Count(lost, "messages"))

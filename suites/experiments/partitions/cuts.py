@@ -11,6 +11,7 @@ from experiments.waits import note_early_end, time_match
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
+from pytest_rmqha.model.expectations.problems import blaming
 from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.stack.dead_ends import explain_ignored_partitions, has_noticed_isolation
 from pytest_rmqha.stack.node import read_partition_strategy
@@ -25,6 +26,7 @@ from pytest_rmqha.testing import (
     Node,
     PortState,
     Stage,
+    Symptom,
     Workload,
     await_match,
     clock,
@@ -88,7 +90,7 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
                 _await_drained(stage, victim)
                 workload.await_progress(within=recovery_budget(tick_time), deliveries=False, streams=clients)
             if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
-                workload.await_progress(within=recovery_budget(tick_time))
+                await_service_during_cut(workload, paused_after, within=recovery_budget(tick_time))
             answered = all(node.answers() for node in (keeper, *others))
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
@@ -111,6 +113,13 @@ def place_clients_on(stage: Stage, workload: Workload, victim: Node) -> tuple[st
     clients = stage.place_publishers(workload, "quorum.load", victim, patience=workload.patience)
     require(clients, f"no client of the entry point was routed to {victim}, so none would have had to move")
     return clients
+
+
+def await_service_during_cut(workload: Workload, paused_after: float, *, within: Budget) -> None:
+    """Wait for progress on every queue. A broker that has not paused keeps its clients, so its strategy is suspect."""
+    symptoms = [] if math.isfinite(paused_after) else [Symptom.PARTITION]
+    with blaming(symptoms):
+        workload.await_progress(within=within)
 
 
 def require_no_lasting_split(stage: Stage) -> None:

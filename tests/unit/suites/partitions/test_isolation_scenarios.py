@@ -2,6 +2,7 @@
 
 import contextlib
 import importlib
+import math
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
@@ -9,6 +10,7 @@ import pytest
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.workload.history import History
 from tests.mutation.scenarios import SUITES
@@ -133,6 +135,21 @@ def test_isolation_fails_if_only_the_clients_of_other_brokers_are_served(isolate
 
     with pytest.raises(InvariantNotUpheld, match="clients are not served"):
         isolate(stage)
+
+
+@pytest.mark.parametrize(("paused_after", "symptoms"), [(math.inf, (Symptom.PARTITION,)), (3.0, ())])
+def test_strategy_is_suspected_of_stalled_clients_only_without_a_pause(
+    isolate, suite, chapter, world, monkeypatch, paused_after, symptoms
+):
+    for module in (chapter, suite("experiments.partitions.cuts")):
+        monkeypatch.setattr(module, "await_pause", lambda *_: paused_after)
+    stage = make_stage(world, "60")
+    stage.workload_led_by.return_value.await_progress.side_effect = InvariantNotUpheld("clients are not served")
+
+    with pytest.raises(InvariantNotUpheld, match="clients are not served") as caught:
+        isolate(stage)
+
+    assert caught.value.symptoms == symptoms
 
 
 def test_partial_partition_affects_the_only_broker_with_clients(chapter, world, monkeypatch):

@@ -44,25 +44,24 @@ def drained(node: Node) -> Fault:
 
 
 def revived_unless_stopped(node: Node, stop: Fault) -> Fault:
-    """Return the stop of a drained broker, with a heal that also revives the broker if the stop was never confirmed.
+    """Return the stop of a drained broker, with a heal that also revives the broker if it has not stopped.
 
     Without a boot, it would stay in maintenance mode, and the stack would be blamed for not recovering.
     """
-    was_confirmed = False
-
-    def in_effect() -> bool:
-        nonlocal was_confirmed
-        is_stopped = stop.in_effect()
-        was_confirmed = was_confirmed or is_stopped
-        return is_stopped
+    has_stopped = False
 
     def heal() -> None:
-        if not was_confirmed and node.state() == ServiceState.RUNNING:
+        nonlocal has_stopped
+        has_stopped = has_stopped or node.state() != ServiceState.RUNNING
+        if not has_stopped:
             with contextlib.suppress(HarnessError):  # it may be stopping after all
                 drained(node).heal()
         stop.heal()
 
-    return replace(stop, in_effect=in_effect, heal=heal)
+    def is_undone() -> bool:
+        return stop.undone() and (has_stopped or drained(node).undone())
+
+    return replace(stop, heal=heal, undone=is_undone)
 
 
 def drained_and_stopped(cluster: Cluster, node: Node) -> Fault:

@@ -1,10 +1,9 @@
 """The heal of a drained broker's stop ends maintenance mode, whatever became of the stop."""
 
-from unittest.mock import MagicMock, Mock
+from unittest.mock import MagicMock
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.maintenance import drained_and_stopped, revived_unless_stopped
+from pytest_rmqha.faults.maintenance import drained_and_stopped
 from pytest_rmqha.model.protocols import ServiceState
 
 
@@ -20,6 +19,17 @@ def test_broker_that_still_runs_is_revived():
     node.evaluate.assert_called_with("rabbit_maintenance:revive().")
 
 
+def test_stack_is_not_to_blame_until_maintenance_mode_has_ended():
+    node = MagicMock()
+    node.state.return_value = ServiceState.RUNNING
+    fault = drained_and_stopped(MagicMock(), node)
+
+    node.evaluate.return_value = "true"
+    assert not fault.undone()
+    node.evaluate.return_value = "false"
+    assert fault.undone()
+
+
 def test_broker_that_stopped_too_late_is_started():
     node = MagicMock()
     node.state.side_effect = [ServiceState.RUNNING, ServiceState.STOPPED]
@@ -30,14 +40,14 @@ def test_broker_that_stopped_too_late_is_started():
     node.start.assert_called_once()
 
 
-def test_broker_that_may_be_booting_is_not_revived():
+def test_broker_that_was_started_is_left_to_its_boot():
     node = MagicMock()
-    node.state.return_value = ServiceState.RUNNING
-    stop = Fault(title="stop", inject=Mock(), heal=Mock(), in_effect=Mock(side_effect=[True, False]), is_gone=Mock())
-    fault = revived_unless_stopped(node, stop)
+    node.state.return_value = ServiceState.STOPPED
+    fault = drained_and_stopped(MagicMock(), node)
 
-    assert [fault.in_effect(), fault.in_effect()] == [True, False]
+    fault.heal()
+    node.state.return_value = ServiceState.RUNNING
     fault.heal()
 
+    assert fault.undone()
     node.evaluate.assert_not_called()
-    stop.heal.assert_called_once()

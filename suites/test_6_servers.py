@@ -244,7 +244,23 @@ def read_recovery(stage: Stage, units: list[tuple[str, str]]) -> HostRecovery:
     stopped_units = describe_stopped_units(stage, units)
     if stopped_units:
         return HostRecovery(stopped_units, problems=[])
-    return HostRecovery(stopped_units=[], problems=[problem.text for problem in stage.stack.steady.problems()])
+
+    # A check of the whole stack sends dozens of commands and requests, which would slow the boot that is being timed.
+    problems = describe_silent_brokers(stage, {service for service, _program in units})
+    if not problems:
+        problems = [problem.text for problem in stage.stack.steady.problems()]
+    return HostRecovery(stopped_units=[], problems=problems)
+
+
+def describe_silent_brokers(stage: Stage, services: set[str]) -> list[str]:
+    descriptions = []
+    for node in stage.cluster.nodes:
+        if node.service in services:
+            try:
+                node.view()
+            except (HarnessError, KeyError) as error:
+                descriptions.append(f"{node} does not answer: {error}")
+    return descriptions
 
 
 def check_serves_again(stage: Stage, services: tuple[str, ...], limit: Budget, event: str, remedy: str) -> Verdict:

@@ -59,6 +59,21 @@ def test_host_must_serve_again_by_itself(suite, stage, state, problems, outcome,
     assert not stage.manager.start_program.called and not stage.manager.start_stopped_units.called
 
 
+def test_whole_stack_is_checked_only_once_the_broker_has_booted(suite, stage):
+    broker = Mock(service="mq1")
+    broker.view.side_effect = [ToolFailed("connection refused"), {}]
+    stage.cluster.nodes = (broker,)
+    stage.manager.describe_unit.return_value = ("rabbitmq-server.service", "start", 1)
+    stage.stack.steady.problems.return_value = [Problem("mq1 is DOWN")]
+
+    booting = suite.read_recovery(stage, [("mq1", "rabbitmq")])
+    booted = suite.read_recovery(stage, [("mq1", "rabbitmq")])
+
+    assert booting.problems == [f"{broker} does not answer: connection refused"]
+    assert booted.problems == ["mq1 is DOWN"]
+    stage.stack.steady.problems.assert_called_once()
+
+
 @pytest.mark.parametrize(
     ("answer", "outcome"), [("open", Outcome.HELD), ("silent", Outcome.BROKEN), ("refused", Outcome.BROKEN)]
 )

@@ -1,0 +1,81 @@
+"""S12 names RabbitMQ's stalled hand-over only if the queue's present leader has logged that it drops itself."""
+
+import importlib
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_rmqha.base.waiting import await_match, is_timeout, seconds
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from tests.mutation.scenarios import SUITES
+
+
+@pytest.fixture
+def fail_to_follow_policy(monkeypatch):
+    """Return a function that lets the wait for the queue "orders" time out, and returns the failure."""
+    monkeypatch.syspath_prepend(str(SUITES))
+    module = importlib.import_module("test_2_mirror_synchronisation")
+
+    def time_out(*_arguments, limit):
+        await_match(lambda: False, bool, what="the replicas", within=seconds(0.01), error=InvariantNotUpheld)
+
+    monkeypatch.setattr(module, "await_replicas", time_out)
+
+    def run(stage):
+        with pytest.raises(InvariantNotUpheld, match="the replicas") as raised:
+            module.await_policy(stage, "nodes without the leader", "orders", bool)
+        return raised.value
+
+    return run
+
+
+def make_stage(line, leader_name="rabbit@rmq1"):
+    stage = MagicMock()
+    stage.cluster.vhost = "shop"
+    leader = stage.cluster.leader_of.return_value
+    leader.name = leader_name
+    leader.read_log.return_value = (line,)
+    return stage
+
+
+def format_drop(node, queue="orders", vhost="shop"):
+    return f"[info] <0.1898.0> Mirrored queue '{queue}' in vhost '{vhost}': Dropping queue mirror on node {node}"
+
+
+@pytest.mark.parametrize(
+    ("line", "leader_name"),
+    [
+        pytest.param(format_drop("rabbit@rmq1"), "rabbit@rmq1", id="plain"),
+        pytest.param(format_drop("rabbit@rmq1") + "\x1b[0m", "rabbit@rmq1", id="coloured"),
+        pytest.param(format_drop("'rabbit@mq-1.test'"), "rabbit@mq-1.test", id="quoted"),
+    ],
+)
+def test_leader_that_has_dropped_itself_is_a_known_bug(fail_to_follow_policy, line, leader_name):
+    failure = fail_to_follow_policy(make_stage(line, leader_name))
+
+    [defect] = failure.known_defects
+    assert "stalled while a policy moved its leader" in defect
+
+
+def test_stall_remains_a_timeout_that_a_starved_machine_can_excuse(fail_to_follow_policy):
+    assert is_timeout(fail_to_follow_policy(make_stage(format_drop("rabbit@rmq1"))))
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        pytest.param(format_drop("rabbit@rmq10"), id="another node"),
+        pytest.param(format_drop("rabbit@rmq1", queue="payments"), id="another queue"),
+        pytest.param(format_drop("rabbit@rmq1", vhost="/"), id="another vhost"),
+        pytest.param("", id="nothing"),
+    ],
+)
+def test_other_timeout_is_not_blamed_on_rabbitmq(fail_to_follow_policy, line):
+    assert fail_to_follow_policy(make_stage(line)).known_defects == ()
+
+
+def test_scenario_still_fails_if_the_leader_is_unknown(fail_to_follow_policy):
+    stage = make_stage(format_drop("rabbit@rmq1"))
+    stage.cluster.leader_of.side_effect = ToolFailed("queue orders has no leader")
+
+    assert fail_to_follow_policy(stage).known_defects == ()

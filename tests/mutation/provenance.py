@@ -19,10 +19,8 @@ CaseT = TypeVar("CaseT", bound=Case)
 CHECKOUT = Path(__file__).resolve().parents[2]
 EXCEPT_OWN_OUTPUT = (":!tests/mutation/results.json", ":!tests/mutation/README.md")
 
-# The values of ``Result.commit_note``.
 UNCOMMITTED_CHANGES = "with uncommitted changes"
-FROM_HISTORY = "from Git history"
-"""The run did not record its commit. The result has the one that added it to results.json, which came later."""
+"""The ``Result.commit_note`` of a run in a checkout that differed from its commit."""
 
 
 def measure(case: CaseT, run: Callable[[CaseT], Result]) -> Result:

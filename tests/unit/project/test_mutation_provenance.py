@@ -73,7 +73,6 @@ def test_result_counts_since_its_own_commit_and_earlier_ones(commit):
     [
         {"commit": ""},
         {"commit": "0" * 12},
-        {"commit_note": provenance.FROM_HISTORY},
         {"commit_note": provenance.UNCOMMITTED_CHANGES},
     ],
 )

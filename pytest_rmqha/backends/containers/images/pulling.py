@@ -21,6 +21,7 @@ from pytest_rmqha.errors import ToolFailed, UserInputError
 
 Log = Callable[[str], None]
 STALL_TIMEOUT = 20.0
+QUOTED_CHARACTERS = 160
 _failed_registries: dict[str, str] = {}
 DEFAULT_REGISTRY = "docker.io"
 IMAGE_ERRORS = (
@@ -80,7 +81,11 @@ def _advise(name: str, error: str) -> str:
 
 
 def _shorten(error: str) -> str:
-    return " ".join(error.split())[-160:]
+    """Keep the end of a long error, where the engine states the cause."""
+    line = " ".join(error.split())
+    if len(line) <= QUOTED_CHARACTERS:
+        return line
+    return f"[...]{line[-QUOTED_CHARACTERS:]}"
 
 
 def is_exact(image: str) -> bool:

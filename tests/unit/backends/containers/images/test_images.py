@@ -273,6 +273,17 @@ def test_pull_errors_are_classified(refusal: str, alone: bool) -> None:
     assert is_image_error(refusal) is alone
 
 
+@pytest.mark.parametrize(("wrappers", "is_cut"), [(1, False), (20, True)])
+def test_pull_error_says_whether_its_start_is_left_out(wrappers: int, is_cut: bool) -> None:
+    puller = ScriptedPuller(None, {"debian:trixie-slim": "failed to do request: " * wrappers + "connection refused"})
+
+    puller.pull("debian:trixie-slim")
+
+    [message] = puller.messages
+    assert ("[...]" in message) is is_cut
+    assert message.endswith("connection refused)")
+
+
 def test_unreachable_registry_is_tried_once() -> None:
     puller = ScriptedPuller(None, {"debian:bullseye-slim": NO_HOST})
     assert [puller.pull(f"debian:{suite}-slim") for suite in ("bullseye", "bookworm", "trixie")] == [None] * 3

@@ -58,10 +58,15 @@ def revived_unless_stopped(node: Node, stop: Fault) -> Fault:
                 drained(node).heal()
         stop.heal()
 
-    def is_undone() -> bool:
-        return stop.undone() and (has_stopped or drained(node).undone())
+    def is_drain_undone() -> bool:
+        return has_stopped or drained(node).undone()
 
-    return replace(stop, heal=heal, undone=is_undone)
+    return replace(
+        stop,
+        heal=heal,
+        is_gone=lambda: stop.is_gone() and is_drain_undone(),
+        undone=lambda: stop.undone() and is_drain_undone(),
+    )
 
 
 def drained_and_stopped(cluster: Cluster, node: Node) -> Fault:

@@ -3,7 +3,8 @@
 from unittest.mock import MagicMock
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.faults.maintenance import drained_and_stopped
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.maintenance import drained_and_stopped, revived_unless_stopped
 from pytest_rmqha.model.protocols import ServiceState
 
 
@@ -28,6 +29,17 @@ def test_stack_is_not_to_blame_until_maintenance_mode_has_ended():
     assert not fault.undone()
     node.evaluate.return_value = "false"
     assert fault.undone()
+
+
+def test_broker_that_answers_in_maintenance_mode_has_not_recovered():
+    node = MagicMock()
+    stop = Fault(title="stop", inject=MagicMock(), heal=MagicMock(), in_effect=lambda: False, is_gone=lambda: True)
+    fault = revived_unless_stopped(node, stop)
+
+    node.evaluate.return_value = "true"
+    assert not fault.is_gone()
+    node.evaluate.return_value = "false"
+    assert fault.is_gone()
 
 
 def test_broker_that_stopped_too_late_is_started():

@@ -322,12 +322,12 @@ def _describe_failure(manifest: Manifest, failed: Sequence[ScenarioRecord]) -> l
     blamed = [record for record in failed if not _get_known_defects(record)]
     if not blamed:
         reason = _format_reason("; ".join(_get_known_defects(failed[0])))
-        return [f"{summary} because of a bug in this RabbitMQ version, not the configuration{reason}."]
+        sentences = [f"{summary} because of a bug in this RabbitMQ version, not the configuration{reason}."]
+        if lossy_experiments := _list_lossy_experiments(manifest, failed):  # the bug may not explain a loss
+            sentences.append(f"In addition, {_describe_loss(failed, lossy_experiments)}.")
+        return sentences
 
-    impact = Impact.of(manifest.scenarios)
-    lossy_experiments = [
-        experiment for experiment in impact.experiments if experiment.lost and _select_tests(blamed, experiment)
-    ]
+    lossy_experiments = _list_lossy_experiments(manifest, blamed)
     cause = _find_main_cause(manifest, blamed, lossy_experiments)
     if lossy_experiments:
         text = f"{summary}: {_describe_loss(blamed, lossy_experiments)}."
@@ -349,6 +349,12 @@ def _describe_failure(manifest: Manifest, failed: Sequence[ScenarioRecord]) -> l
 
 def _get_known_defects(record: ScenarioRecord) -> tuple[str, ...]:
     return record.exception.known_defects if record.exception else ()
+
+
+def _list_lossy_experiments(manifest: Manifest, records: Sequence[ScenarioRecord]) -> list[Experiment]:
+    """Return the experiments of these records in which messages were lost."""
+    impact = Impact.of(manifest.scenarios)
+    return [experiment for experiment in impact.experiments if experiment.lost and _select_tests(records, experiment)]
 
 
 def _select_tests(records: Sequence[ScenarioRecord], experiment: Experiment) -> list[ScenarioRecord]:

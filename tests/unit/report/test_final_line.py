@@ -95,6 +95,14 @@ def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
     )
 
 
+def test_known_broker_defect_does_not_hide_a_loss() -> None:
+    text = "InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. Seen: rmq1 is away"
+
+    assert render_final_lines(record("N1", FAILED, error=text, lost=3, experiment="kill")).endswith(
+        "its boot hangs. In addition, 3 confirmed messages were lost (queue leader killed)."
+    )
+
+
 def test_stack_that_never_started_is_reported_once() -> None:
     text = f"InvariantNotUpheld: {NOT_UP}: 2 holders; see lb1/keepalived.conf:22: virtual_router_id differs"
     failures = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]

@@ -1,6 +1,5 @@
 """Chapter 2, mirror synchronisation. Scenarios that do not depend on mirroring also cover quorum queues."""
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -9,16 +8,14 @@ import pytest
 from experiments.node_failure import unacknowledged_messages as unsettled
 from experiments.node_failure.failover import await_replicas
 from experiments.node_failure.leader_killed import kill_leader_node
+from experiments.node_failure.stalled_leader import explaining_stalled_leader
 from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
 from experiments.waits import count_delivered
 
-from pytest_rmqha.execution.failure_causes import blame_version
 from pytest_rmqha.testing import (
     BROKER_KILL,
     EventKind,
-    HarnessError,
     History,
-    InvariantNotUpheld,
     Node,
     Replicas,
     Stage,
@@ -247,12 +244,6 @@ POLICY = "replicas"
 OLDER_QUEUE = "mirrored.later"  # declared before any policy
 NEWER_QUEUE = "mirrored.from-birth"  # declared under the first policy
 FRESH_QUEUE = "mirrored.born-under"  # the prefix of the queues that are declared after each change of the policy
-# Mirrored queue 'orders' in vhost '/': Dropping queue mirror on node rabbit@rmq1
-# Erlang quotes a node name that has a hyphen or a dot.
-DROPPED_REPLICA = re.compile(r"queue '([^']+)' in vhost '([^']+)': Dropping queue mirror on node '?([\w@.-]+)")
-STALLED_HAND_OVER = (
-    "a mirrored queue stalled while a policy moved its leader (seen on 3.10.8; mirrored queues were removed in 4.0)"
-)
 
 
 @pytest.mark.rmq_scenario(
@@ -362,27 +353,8 @@ def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replica
         return wanted(replicas) and replicas.leader in replicas.members and replicas.in_sync >= replicas.members
 
     what = f"synchronised replicas of {queue} that match the policy ({title})"
-    with stage.timeline.waiting("the replicas to match the policy"):
-        try:
-            return await_replicas(stage.cluster, queue, is_applied, what, limit=20)
-        except InvariantNotUpheld as error:
-            if leader := find_stalled_leader(stage, queue):
-                raise blame_version(error, (f"{leader}: {STALLED_HAND_OVER}",)) from error
-            raise
-
-
-def find_stalled_leader(stage: Stage, queue: str) -> Node | None:
-    """Return the node that still leads the queue, although it has logged that it drops its own replica.
-
-    The log alone does not prove the stall, because a successful hand-over begins with the same line.
-    """
-    try:
-        leader = stage.cluster.leader_of(queue)
-        lines = leader.read_log(stage.started)
-    except (HarnessError, KeyError):  # the scenario fails in any case
-        return None
-    dropped_replicas = DROPPED_REPLICA.findall("\n".join(lines))
-    return leader if (queue, stage.cluster.vhost, leader.name) in dropped_replicas else None
+    with stage.timeline.waiting("the replicas to match the policy"), explaining_stalled_leader(stage, queue):
+        return await_replicas(stage.cluster, queue, is_applied, what, limit=20)
 
 
 @pytest.mark.rmq_scenario(

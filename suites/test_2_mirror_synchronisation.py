@@ -327,6 +327,8 @@ def list_policy_changes(nodes: Sequence[Node]) -> tuple[PolicyChange, ...]:
         PolicyChange("all", {"ha_mode": "all"}, lambda replicas: len(replicas.members) == len(nodes)),
         PolicyChange("exactly 2", {"ha_mode": "exactly", "ha_params": 2}, has_two_members),
         place_on("nodes with the leader", home.name, third.name),
+        # A change that both adds a mirror and removes the leader often stalls the queue (docs/known-behaviour.md).
+        place_on("nodes with one more", home.name, second.name, third.name),
         place_on("nodes without the leader", second.name, third.name),
         PolicyChange("removed", None, lambda replicas: replicas.members == {replicas.leader}),
     )

@@ -1,6 +1,7 @@
-"""S12 names RabbitMQ's stalled hand-over only if the queue's present leader has logged that it drops itself."""
+"""S12 avoids RabbitMQ's stalled hand-over, and names it only if the present leader has logged that it drops itself."""
 
 import importlib
+from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
@@ -11,10 +12,14 @@ from tests.mutation.scenarios import SUITES
 
 
 @pytest.fixture
-def fail_to_follow_policy(monkeypatch):
-    """Return a function that lets the wait for the queue "orders" time out, and returns the failure."""
+def module(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
-    module = importlib.import_module("test_2_mirror_synchronisation")
+    return importlib.import_module("test_2_mirror_synchronisation")
+
+
+@pytest.fixture
+def fail_to_follow_policy(module, monkeypatch):
+    """Return a function that lets the wait for the queue "orders" time out, and returns the failure."""
 
     def time_out(*_arguments, limit):
         await_match(lambda: False, bool, what="the replicas", within=seconds(0.01), error=InvariantNotUpheld)
@@ -79,3 +84,11 @@ def test_scenario_still_fails_if_the_leader_is_unknown(fail_to_follow_policy):
     stage.cluster.leader_of.side_effect = ToolFailed("queue orders has no leader")
 
     assert fail_to_follow_policy(stage).known_defects == ()
+
+
+def test_change_that_removes_the_leader_adds_no_mirror(module):
+    nodes = [SimpleNamespace(name=name) for name in ("leader", "second", "third")]
+
+    *_, before, after, _removal = module.list_policy_changes(nodes)
+
+    assert set(after.definition["ha_params"]) == set(before.definition["ha_params"]) - {"leader"}

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from pytest_rmqha.base.waiting import Budget
-from pytest_rmqha.checkers.outages import Outage, convert_gap, find_connection_outages, get_end_time
+from pytest_rmqha.checkers.outages import Outage, convert_gap, find_connection_outages, get_end_time, is_ended_by_stop
 from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.model.notes import format_count
@@ -148,9 +148,12 @@ def _check_stalls(history: History, traffic: _TrafficTerms, name: str, budget: B
     if not end > start:
         return Verdict(Outcome.UNDECIDED, name, "not measured: the workload ran for 0 s")
 
-    outages = [convert_gap(gap, end) for gap in gaps_under_load(history, traffic.gap_kind)]
+    gaps = gaps_under_load(history, traffic.gap_kind)
+    outages = [convert_gap(gap, end) for gap in gaps]
     messages = format_count(message_count, "message")
     longest = _format_longest(outages, budget)
+    if gaps and is_ended_by_stop(history, max(gaps, key=lambda gap: gap.seconds)):
+        longest += ", and had not ended when the publisher was stopped"
     reason = f"the longest wait for a {traffic.noun} was {longest}; {messages} {traffic.verb} in {end - start:.1f} s"
     verdict = _check_outages(history, outages, budget, name=name, reason=reason, measure=traffic.measure)
     if verdict.outcome is Outcome.HELD and len(history.gaps) >= MOST_GAPS:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.model.notes import format_count
-from pytest_rmqha.workload.history import Connect, History, TrafficGap
+from pytest_rmqha.workload.history import Connect, History, TrafficGap, TrafficKind
 
 STABLE_SECONDS = 5.0
 """Seconds without a failed attempt after which a client counts as served again."""
@@ -41,6 +41,17 @@ def convert_gap(gap: TrafficGap, window_end: float) -> Outage:
     """Return a gap in traffic as an outage. A gap without an end lasts until the workload ends."""
     end = gap.end if math.isfinite(gap.end) else window_end
     return Outage(role=gap.role, start=gap.start, end=end, is_open=end >= window_end)
+
+
+def is_ended_by_stop(history: History, gap: TrafficGap) -> bool:
+    """Return whether a publisher's gap ended because it was stopped, and not because it got a confirm.
+
+    This says nothing about a consumer, which may have had nothing to receive.
+    """
+    if gap.kind != TrafficKind.PUBLISH:
+        return False
+    spans = [span for span in history.activity if (span.name, span.kind) == (gap.role, gap.kind)]
+    return any(span.end == gap.end for span in spans)  # the client records one time for both
 
 
 def find_connection_outages(history: History) -> list[Outage]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
@@ -36,6 +37,8 @@ class Cause:
     def size(self) -> float:
         """The messages that were lost or the seconds that were measured, to compare causes of one severity."""
         problem = self.problem
+        if isinstance(problem, Check) and problem.needed_repair:
+            return math.inf
         if isinstance(problem, Check) and (problem.counts_lost or problem.unit == "s"):
             return problem.value or 0.0
         return 0.0

@@ -57,6 +57,14 @@ class Experiment:
         return max(outages, default=None)
 
     @property
+    def needed_repair(self) -> bool:
+        """Whether clients did not recover until a fault was repaired, so that ``outage`` is no recovery time."""
+        for record in self.records:
+            if record.measured.needed_repair or any(check.needed_repair for check in record.checks):
+                return True
+        return False
+
+    @property
     def lost(self) -> int | None:
         """The confirmed messages that were lost, or None if they were not counted."""
         return _sum_known(_count_lost(records) for records in self._group_workloads())

@@ -50,6 +50,8 @@ SAFETY_CHECKS = frozenset({"nothing_confirmed_is_lost", "nothing_comes_from_nowh
 """The lease makes these for every scenario. Nothing that happens after a run can excuse a failure of one."""
 STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_at_most"})
 """The client records no stall below 0.25 s, so a value of 0 means "less than that"."""
+NO_RECOVERY = "no recovery until the fault was repaired"
+"""What reports say in place of the length of an outage that has ``needed_repair`` set."""
 IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False, "upgrade_first": False}
 """How the runs behaved that were stored before these settings existed."""
 DERIVED_LISTS = ("problems", "untested", "known_failures")
@@ -111,6 +113,8 @@ class Check:
     """What the check covers, if that is more than one thing."""
     blames_machine: bool = False
     """Whether it is undecided because the machine was starved, or its clock stepped."""
+    needed_repair: bool = False
+    """Whether ``value`` is the length of an outage that only the repair of the fault ended."""
 
     @property
     def name(self) -> str:
@@ -196,6 +200,8 @@ class Measured:
     """What was achieved of the agreement's load."""
     rate: int = 0
     """The messages per second that the scenario's own publishers typically had confirmed, or 0 if it is not known."""
+    needed_repair: bool = False
+    """Whether clients did not recover from a fault until it was repaired, so that ``outage`` is no recovery time."""
 
     @property
     def experiment(self) -> str:
@@ -472,6 +478,10 @@ class FaultOutage:
     """The seconds until the fault was healed, if it was."""
     is_combined: bool = False
     """Whether the fault consists of several failures."""
+    waited_until_repair: Number | None = None
+    """The seconds of the fault for which a client that was not served again had waited, or 0. Older runs lack it."""
+    needed_repair: bool = False
+    """Whether clients did not recover until the fault was repaired, so that ``seconds`` is no recovery time."""
 
     @property
     def longest(self) -> Phase:

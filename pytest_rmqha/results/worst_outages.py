@@ -5,6 +5,7 @@ An experiment counts as a single failure unless its records show otherwise, so t
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -14,7 +15,7 @@ from itertools import pairwise
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.layout import find_layout
 from pytest_rmqha.results.metrics.phases import PhaseKind
-from pytest_rmqha.results.model import FaultOutage, Manifest
+from pytest_rmqha.results.model import FaultOutage, Manifest, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, WHOLE_CLUSTER, Trait
 
 CLUSTER_STOPPED = frozenset({PhaseKind.BROKERS_DOWN, PhaseKind.BROKERS_START})
@@ -37,6 +38,11 @@ class WorstOutage:
     disruption: Disruption
     experiment: Experiment
 
+    @property
+    def seconds_to_recover(self) -> float:
+        """The time that the stack takes by itself, which is infinite if it needed the repair."""
+        return math.inf if self.experiment.needed_repair else self.seconds
+
 
 @dataclass(frozen=True)
 class WorstOutages:
@@ -52,11 +58,11 @@ def find_worst_outages(manifest: Manifest) -> WorstOutages:
     for experiment in Impact.of(manifest.scenarios).experiments:
         if experiment.outage is not None:
             outages.append(WorstOutage(experiment.outage, classify(experiment, manifest), experiment))
-    outages.sort(key=lambda outage: outage.seconds, reverse=True)
+    outages.sort(key=lambda outage: outage.seconds_to_recover, reverse=True)
 
     single = next((outage for outage in outages if outage.disruption is Disruption.SINGLE_FAILURE), None)
-    seconds_to_exceed = single.seconds if single else 0.0
-    longer = next((outage for outage in outages if outage.seconds > seconds_to_exceed), None)
+    seconds_to_exceed = single.seconds_to_recover if single else 0.0
+    longer = next((outage for outage in outages if outage.seconds_to_recover > seconds_to_exceed), None)
     return WorstOutages(single, longer)
 
 
@@ -80,7 +86,12 @@ def _stops_cluster(experiment: Experiment, faults: Sequence[FaultOutage]) -> boo
     for fault in faults:
         if any(phase.label in CLUSTER_STOPPED for phase in fault.phases):
             return True
-    scenarios = [CATALOGUE[name] for name in list_ids(experiment.records) if name in CATALOGUE]
+    return is_cluster_restart(experiment.records)
+
+
+def is_cluster_restart(records: Sequence[ScenarioRecord]) -> bool:
+    """Return whether the catalogue says that one of these tests stops the whole cluster."""
+    scenarios = [CATALOGUE[name] for name in list_ids(records) if name in CATALOGUE]
     return any(scenario.chapter == WHOLE_CLUSTER or Trait.RESTARTS_CLUSTER in scenario.traits for scenario in scenarios)
 
 

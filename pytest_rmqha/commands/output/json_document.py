@@ -147,6 +147,7 @@ def _describe_experiment(experiment: Experiment) -> Document:
         "lost": experiment.lost,
         "unverified": experiment.undecided,
         "outage": experiment.outage,
+        "needed_repair": experiment.needed_repair,
     }
 
 

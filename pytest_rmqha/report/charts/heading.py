@@ -9,7 +9,7 @@ from pytest_rmqha.report.charts import svg
 from pytest_rmqha.results.metrics.figures import Figures
 from pytest_rmqha.results.metrics.gaps import format_stall
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, RANKS, LatencyWindow, Percentiles, milliseconds
-from pytest_rmqha.results.metrics.phases import OutageMilestones, worst
+from pytest_rmqha.results.metrics.phases import OutageMilestones, describe_wait_until_repair, worst
 from pytest_rmqha.workload.history import TrafficKind
 
 # All sizes are in pixels.
@@ -124,8 +124,10 @@ def format_phases(outages: Sequence[OutageMilestones]) -> list[str]:
     outage = worst(outages)
     if outage is None:
         return []
-    phases = [str(phase) for phase in outage.phases]
-    return _add_label(f"longest outage {outage.seconds:.2f} s", phases)
+    parts = [str(phase) for phase in outage.phases]
+    if outage.waited_until_repair:
+        parts.insert(0, describe_wait_until_repair(outage))
+    return _add_label(f"longest outage {outage.seconds:.2f} s", parts)
 
 
 def format_latencies(kind: TrafficKind, windows: Mapping[LatencyWindow, Percentiles]) -> list[str]:

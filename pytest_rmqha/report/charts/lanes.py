@@ -393,6 +393,8 @@ def _find_edges(outage: OutageMilestones, axis: svg.Axis) -> tuple[float, float]
 
 
 def _format_outage_label(outage: OutageMilestones) -> str:
+    if outage.waited_until_repair:
+        return f"{outage.seconds:.1f} s, not served before the repair"
     longest = outage.dominating
     return f"{outage.seconds:.1f} s, longest: {longest}" if longest else ""
 

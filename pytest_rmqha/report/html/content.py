@@ -206,6 +206,8 @@ def format_value(words: Words, check: Check) -> str:
     """Return the measured value of a check with its limit."""
     is_below_resolution = check.name in STALL_CHECKS and not check.value
     value = words.outage(0) if is_below_resolution else _format_number(check.value, check.unit)
+    if check.needed_repair:
+        value = words("no_recovery")
     if check.total is not None:
         value = words("n_of_m", n=value, m=f"{check.total:,}")
     limit = _format_number(check.limit, check.unit)

@@ -146,11 +146,11 @@ def _build_outage_figure(doc: Document, outage: WorstOutage) -> Figure:
     detail = ""
     if outage.seconds:
         faults = doc.manifest.outages.get(experiment, ())
-        worst_fault = max(faults, key=lambda fault: fault.seconds, default=None)
+        worst_fault = max(faults, key=lambda fault: (fault.needed_repair, fault.seconds), default=None)
         cause = worst_fault.fault if worst_fault and worst_fault.seconds else outage.experiment.title
         detail = f"{list_ids(records)[0]}: {cause}"
     return Figure(
-        value=doc.words.outage(outage.seconds),
+        value=doc.words.outage(outage.seconds, needed_repair=outage.experiment.needed_repair),
         label=doc.words(f"outage_{outage.disruption}"),
         detail=detail,
         plot=doc.find_plot(experiment),

@@ -153,6 +153,8 @@ TEXTS: Mapping[str, str] = {
     "fix": "Fix: {text}",
     "same_suspects": "Same suspect lines as above ({ids}): {positions}",
     "no_suspect": "No line of the configuration was identified as the cause.",
+    "no_recovery": "no recovery until the fault was repaired",
+    "no_recovery_from": "{fault}: no recovery until the fault was repaired.",
     "outage_was": "The outage lasted {outage}. Its longest phase: {phase}, {part}.",
     "harness": "The test harness failed, which says nothing about the stack. Repeat the test.",
     "what_was_done": "Injected faults",

@@ -147,6 +147,8 @@ TEXTS: Mapping[str, str] = {
     "fix": "修复：{text}",
     "same_suspects": "可疑的配置行同上（{ids}）：{positions}",
     "no_suspect": "没有发现可疑的配置行。",
+    "no_recovery": "故障修复前未恢复",
+    "no_recovery_from": "{fault}：故障修复前未恢复。",
     "outage_was": "中断持续 {outage}。最长的阶段：{phase}，{part}。",
     "harness": "检验工具自身出错：这不能说明系统的好坏，需要重新运行。",
     "what_was_done": "注入的故障",

@@ -36,8 +36,10 @@ class Words:
     def seconds(self, value: float) -> str:
         return self("seconds", n=f"{value:.1f}")
 
-    def outage(self, seconds: float | None) -> str:
+    def outage(self, seconds: float | None, *, needed_repair: bool = False) -> str:
         """Format an outage. Clients record no stall below 0.25 s, so 0 means less than that."""
+        if needed_repair:
+            return self("no_recovery")
         if seconds is None:
             return self("not_measured")
         return self.seconds(seconds) if seconds else self("seconds", n="< 0.25")

@@ -13,7 +13,7 @@ from pytest_rmqha.results.compare.comparison import Comparison, ResultChange, Ru
 from pytest_rmqha.results.compare.matrix import Column, Matrix
 from pytest_rmqha.results.compare.outcomes import NOT_RUN, Result
 from pytest_rmqha.results.compare.times import RULE
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED
+from pytest_rmqha.results.model import ACCEPTED, FAILED, NO_RECOVERY, PASSED, UNDECIDED
 from pytest_rmqha.results.runs.identity import MAX_NAMED_FILES
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 
@@ -98,7 +98,9 @@ def _list_times(comparison: Comparison) -> Iterator[str]:
         if time.limit_now != time.limit_before:
             limits += f", now {time.limit_now:g} s"
         ids = " ".join(time.ids)
-        yield f"{ENGLISH.check(time.name)}: {time.before:.1f} s, now {time.now:.1f} s, {limits} ({ids})"
+        before = NO_RECOVERY if time.needed_repair_before else ENGLISH.seconds(time.before)
+        now = NO_RECOVERY if time.needed_repair_now else ENGLISH.seconds(time.now)
+        yield f"{ENGLISH.check(time.name)}: {before}, now {now}, {limits} ({ids})"
         for phase in phases:
             yield f"    {phase.fault}: {ENGLISH.phase(phase.label)} {phase.before:.1f} s, now {phase.now:.1f} s"
 

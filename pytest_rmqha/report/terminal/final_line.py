@@ -130,7 +130,7 @@ def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
 
     failed = [record for record in manifest.scenarios if record.kind == PROMISE and record.outcome == FAILED]
     if failed:
-        return _describe_failure(manifest, failed)
+        return [*_describe_failure(manifest, failed), *_describe_missing_recovery(manifest)]
     if result.failed:
         earlier_runs = [test.run for test in manifest.left_out if test.has_failed]
         return [f"{_format_ids(result.failed)} already failed in {earlier_runs[0]}, and a failure is never retried."]
@@ -294,9 +294,17 @@ def _describe_impact(manifest: Manifest, excuse: str = "which no promise forbids
     return sentences
 
 
+def _describe_missing_recovery(manifest: Manifest) -> list[str]:
+    """Return the sentence about the worst outage of a failed run, if only the repair ended it."""
+    outages = find_worst_outages(manifest)
+    worst = outages.longer or outages.single
+    return [_describe_outage(worst)] if worst and worst.experiment.needed_repair else []
+
+
 def _describe_outage(outage: WorstOutage) -> str:
     label = ENGLISH(f"outage_{outage.disruption}").capitalize()
-    return f"{label}: {ENGLISH.outage(outage.seconds)} ({outage.experiment.title})."
+    length = ENGLISH.outage(outage.seconds, needed_repair=outage.experiment.needed_repair)
+    return f"{label}: {length} ({outage.experiment.title})."
 
 
 def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:

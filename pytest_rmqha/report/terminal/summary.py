@@ -29,6 +29,7 @@ from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
+    NO_RECOVERY,
     PASSED,
     SUCCESSFUL,
     UNDECIDED,
@@ -147,7 +148,10 @@ def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
         first_line, *more_lines = _format_title(experiment, title_width)
         rows.append([first_line, *cells])
         rows += [[line, "", "", ""] for line in more_lines]
-    return format_table(rows, right=NUMBER_COLUMNS)
+    lines = format_table(rows, right=NUMBER_COLUMNS)
+    if any(experiment.needed_repair for experiment in combined):
+        lines.append(f"* {NO_RECOVERY}")
+    return lines
 
 
 def _combine_faultless(experiments: Sequence[Experiment]) -> list[Experiment]:
@@ -177,7 +181,8 @@ def _format_figures(experiment: Experiment) -> list[str]:
     result = name_outcome(experiment.outcome)
     if experiment.outcome not in SUCCESSFUL:
         result = result.upper()
-    return [_format_lost(experiment), format_outage(experiment.outage), result]
+    outage = "no recovery*" if experiment.needed_repair else format_outage(experiment.outage)
+    return [_format_lost(experiment), outage, result]
 
 
 def _format_lost(experiment: Experiment) -> str:
@@ -307,7 +312,9 @@ def _format_measurements(experiments: Sequence[Experiment], width: int) -> list[
         duplicated = max(record.measured.duplicated for record in experiment.records)
         unconfirmed = max(record.measured.unknown for record in experiment.records)
         text = f"{experiment.title}: {duplicated} duplicated, {unconfirmed} unconfirmed"
-        if experiment.dominating:
+        if experiment.needed_repair:
+            text += f", {NO_RECOVERY}"
+        elif experiment.dominating:
             text += f", {experiment.dominating}"
         lines += wrap(text, width)
     return lines

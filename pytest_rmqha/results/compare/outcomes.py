@@ -7,10 +7,12 @@ from dataclasses import dataclass
 
 from pytest_rmqha.results.model import (
     FAILED,
+    NO_RECOVERY,
     PASSED,
     UNDECIDED,
     WORST_FIRST,
     Check,
+    Error,
     Manifest,
     ScenarioRecord,
     name_outcome,
@@ -82,8 +84,15 @@ def _describe_main_problem(record: ScenarioRecord) -> str:
     for problem in record.problems:
         is_accepted = isinstance(problem, Check) and problem.accepted
         if not is_accepted:
-            return problem.summary
-    return record.problems[0].summary if record.problems else ""
+            return _describe_with_outage(problem, record)
+    return _describe_with_outage(record.problems[0], record) if record.problems else ""
+
+
+def _describe_with_outage(problem: Check | Error, record: ScenarioRecord) -> str:
+    is_in_message = isinstance(problem, Check) and problem.needed_repair
+    if record.measured.needed_repair and not is_in_message:
+        return f"{problem.summary}; {NO_RECOVERY}"
+    return problem.summary
 
 
 def _add_deselected(results: dict[str, Result], manifest: Manifest, kind: str) -> None:

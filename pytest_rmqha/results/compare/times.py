@@ -52,9 +52,13 @@ class Time:
     limit_before: float
     limit_now: float
     experiment: str = ""
+    needed_repair_before: bool = False
+    needed_repair_now: bool = False
 
     @property
     def is_change(self) -> bool:
+        if self.needed_repair_before or self.needed_repair_now:  # such a time says only how long the run waited
+            return self.needed_repair_before != self.needed_repair_now
         limit = min(self.limit_before, self.limit_now)
         has_moved = abs(self.now - self.before) > max(NOISE_SECONDS, NOISE_SHARE * limit)
         is_near_limit = max(self.before, self.now) >= NEAR_LIMIT * limit
@@ -68,6 +72,7 @@ class _TimedCheck:
     name: str
     seconds: float
     limit: float
+    needed_repair: bool
 
 
 def pair_times(earlier: Manifest, later: Manifest) -> list[Time]:
@@ -94,6 +99,8 @@ def _pair_checks(earlier: ScenarioRecord, later: ScenarioRecord) -> Iterator[Tim
                 limit_before=before.limit,
                 limit_now=now.limit,
                 experiment=later.measured.experiment,
+                needed_repair_before=before.needed_repair,
+                needed_repair_now=now.needed_repair,
             )
 
 
@@ -103,7 +110,9 @@ def _index_timed_checks(record: ScenarioRecord) -> dict[tuple[str, int], _TimedC
     occurrences: Counter[str] = Counter()
     for check in record.checks:
         if check.unit == "s" and check.value is not None and check.limit and not check.is_minimum:
-            checks[check.name, occurrences[check.name]] = _TimedCheck(check.name, check.value, check.limit)
+            checks[check.name, occurrences[check.name]] = _TimedCheck(
+                name=check.name, seconds=check.value, limit=check.limit, needed_repair=check.needed_repair
+            )
             occurrences[check.name] += 1
     return checks
 

@@ -6,6 +6,8 @@ import math
 from dataclasses import replace
 
 from pytest_rmqha.checkers.availability import IN_FLIGHT_SECONDS, gaps_under_load
+from pytest_rmqha.checkers.outages import is_ended_by_stop
+from pytest_rmqha.workload.fault_intervals import FaultInterval
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 BUCKET = 0.2
@@ -14,6 +16,10 @@ MOST_HELD = 500
 """For each stream. A consumer prefetches 200 messages, and a preempting balancer leaves two dead connections."""
 SAME_MOMENT = 0.001
 """Times that differ by no more than this many seconds count as equal."""
+SHORTEST_WAIT_FOR_REPAIR = 5.0
+"""In seconds. A stall that began later than this before a repair may be an ordinary failover, or due to the repair."""
+PINNED_CLIENTS = ("pinned", "c.pinned")
+"""The publisher that a scenario keeps on one broker on purpose, and the consumer of its queue."""
 
 
 def closed_gaps(history: History, kind: str) -> tuple[TrafficGap, ...]:
@@ -77,15 +83,35 @@ def worst_gap(history: History, kind: str) -> TrafficGap | None:
 
 
 def is_open(history: History, gap: TrafficGap) -> bool:
-    """Return whether the client was still waiting when the workload ended.
+    """Return whether the client was still waiting when it was stopped, or the workload ended.
 
     The window can end with the last delivery. A gap which that delivery closed ends there too, but its client ran on.
     """
+    if is_ended_by_stop(history, gap):
+        return True
     _, workload_end = history.window
     if gap.end < workload_end:
         return False
     spans = [span for span in history.activity if (span.name, span.kind) == (gap.role, gap.kind)]
     return not any(span.end > gap.end + SAME_MOMENT for span in spans)
+
+
+def measure_wait_until_repair(history: History, fault: FaultInterval) -> float:
+    """Return the longest time of the fault for which a client waited without being served before the repair, or 0.
+
+    Only a confirm or a delivery is service, so a publisher whose messages were refused until it was stopped counts.
+    Nothing can serve a pinned client or the clients of a stopped cluster, so those do not.
+    """
+    if fault.stops_cluster or not math.isfinite(fault.healed):
+        return 0.0
+
+    longest = 0.0
+    for gap in closed_gaps(history, TrafficKind.PUBLISH) + closed_gaps(history, TrafficKind.DELIVER):
+        is_unserved = gap.end >= fault.healed or is_ended_by_stop(history, gap)
+        if is_unserved and gap.role not in PINNED_CLIENTS:
+            waited = min(gap.end, fault.healed) - max(gap.start, fault.injected)
+            longest = max(longest, waited)
+    return longest if longest >= SHORTEST_WAIT_FOR_REPAIR else 0.0
 
 
 def format_stall(seconds: float | None) -> str:

@@ -131,6 +131,8 @@ class OutageMilestones:
     stall: StallInterval | None = None
     restart: RestartTimes | None = None
     is_combined: bool = False
+    waited_until_repair: float = 0.0
+    """The seconds of the fault for which a client that was not served again had waited, or 0."""
 
     @property
     def phases(self) -> tuple[OutagePhase, ...]:
@@ -183,6 +185,11 @@ def worst(outages: Sequence[OutageMilestones]) -> OutageMilestones | None:
     """Return the longest outage, or None if no client stalled."""
     with_stall = [outage for outage in outages if outage.stall]
     return max(with_stall, key=lambda outage: outage.seconds, default=None)
+
+
+def describe_wait_until_repair(outage: OutageMilestones) -> str:
+    """Return what was observed, for the plot and the ledger. They are written before any check has judged it."""
+    return f"a client waited {outage.waited_until_repair:.1f} s and was not served before the repair"
 
 
 def describe_longest_phase(outages: Sequence[OutageMilestones]) -> str:

@@ -20,7 +20,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results import former_names, late_waits, legacy
+from pytest_rmqha.results import former_names, late_waits, legacy, repairs
 from pytest_rmqha.results.known.comparison import ComparedFailure, compare_run
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, RunProblem, ScenarioRecord, Untested
 from pytest_rmqha.results.problems import collect_problems
@@ -105,7 +105,7 @@ def build(
     }
     if exit_status is None:
         fields["unfinished"] = True
-    return Manifest.model_validate(fields)
+    return repairs.mark_run(Manifest.model_validate(fields))
 
 
 def _format_utc(seconds: float) -> str:
@@ -205,7 +205,8 @@ def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manif
     manifest = legacy.upgrade(data, folder) if is_legacy else Manifest.model_validate(data)
     manifest = legacy.fail_unjudged_losses(manifest)
     manifest = late_waits.remove_late_waits(manifest)
-    return legacy.rate_problems(former_names.rename(manifest))
+    manifest = legacy.rate_problems(former_names.rename(manifest))
+    return repairs.mark_run(manifest)
 
 
 def read_unaltered(folder: Path, *, asked_by: str) -> Manifest:

@@ -17,6 +17,7 @@ from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.upgrade import STEP_HEADS, format_step_row
 from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport, name_outcome
 from pytest_rmqha.results.problems import collect_test_problems
+from pytest_rmqha.results.repairs import mark_faults
 from pytest_rmqha.results.upgrade import JudgedStep, list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS
 from pytest_rmqha.session.markers import MARKS
@@ -96,7 +97,7 @@ def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: S
         content=content,
         record=record,
         scenarios=[(name, title, manual.build_url(name)) for name, title in titles.items()],
-        faults=faults,
+        faults=mark_faults(faults, [record]),
         step_heads=STEP_HEADS,
         step_row=step_row,
         list_problems=collect_test_problems,

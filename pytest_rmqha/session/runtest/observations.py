@@ -15,6 +15,7 @@ from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.presentation import list_performance_rows, list_properties, present
 from pytest_rmqha.execution.stated_load import judge_load
 from pytest_rmqha.report import allure
+from pytest_rmqha.results.repairs import add_waits
 from pytest_rmqha.session.stash import MEASURED, RUN
 
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
@@ -27,7 +28,8 @@ def report_observation(item: pytest.Item, observed: Observed) -> None:
     try:
         achieved = observed.load.achieved if observed.load else None
         item.stash[MEASURED] = replace(present(observed, run.folder), play=observed.name, load=achieved)
-        run.facts.setdefault("outages", {})[observed.name] = to_fault_outages(find_outages(observed))
+        faults = to_fault_outages(find_outages(observed))
+        run.facts.setdefault("outages", {})[observed.name] = add_waits(faults, observed.histories, observed.events)
         item.user_properties += list_properties(observed)
         allure.write_performance(
             item.config.getoption("allure_report_dir", None), observed.name, list_performance_rows(observed)

@@ -40,6 +40,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     worst,
 )
+from pytest_rmqha.results.repairs import mark_faults, mark_test
 from pytest_rmqha.results.runs import manifest
 from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.session.agreement import accept_deviations, compares_failures
@@ -274,7 +275,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
     """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
     phases = phases or item.stash[PHASES]
     marks = item.stash[MARKS]
-    return ScenarioRecord(
+    record = ScenarioRecord(
         ids=marks.ids,
         nodeid=item.nodeid,
         kind=marks.kind,
@@ -293,6 +294,8 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         campaign=item.stash.get(CAMPAIGN, None),
         former_nodeid=find_former_nodeid(item.nodeid),
     )
+    faults = item.config.stash[RUN].facts.get("outages", {}).get(record.measured.experiment, ())
+    return mark_test(record, mark_faults(faults, [record]))
 
 
 def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
@@ -303,6 +306,8 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
         rows.append(("rmq.former_nodeid", record.former_nodeid))
     if record.measured.outage is not None:
         rows.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
+    if record.measured.needed_repair:
+        rows.append(("rmq.outage.needed_repair", "true"))
     rows += [(f"rmq.{name}", getattr(record.measured, name)) for name in ("lost", "undecided", "duplicated", "unknown")]
     if record.upgrade:
         rows += list_step_properties(record.upgrade)

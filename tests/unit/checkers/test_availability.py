@@ -302,3 +302,11 @@ def test_connections_count_only_if_one_was_tried_during_the_fault(at, outcome) -
     load = add_fault(history(connects=(Connect("prober", at, 0.1, True),)))
 
     assert new_connections_are_served_within(seconds(5))(load).outcome is outcome
+
+
+def test_wait_of_a_publisher_that_was_stopped_is_not_reported_as_ended() -> None:
+    refused = dataclasses.replace(history(publish(10, 17)), activity=(Interval("p.q", "publish", 0, 17),))
+
+    verdict = publishing_stalls_for_at_most(seconds(15))(refused)
+
+    assert "7.0 s (limit 15 s), and had not ended when the publisher was stopped" in verdict.reason

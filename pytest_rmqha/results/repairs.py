@@ -1,0 +1,133 @@
+"""Finds the outages that only the repair of a fault ended. Their length says how long the run waited, and no more.
+
+That takes two pieces of evidence. A client was still waiting when the fault was repaired (see ``metrics.gaps``), and a
+promise failed because the stack had used up its time by then. The first alone is also seen on a sound stack, if a fault
+is repaired in the middle of a failover, or if a scenario expects no service. No outcome or figure is changed here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.results.metrics.gaps import SHORTEST_WAIT_FOR_REPAIR
+from pytest_rmqha.results.metrics.milestones import outages
+from pytest_rmqha.results.metrics.phases import PhaseKind
+from pytest_rmqha.results.model import FAILED, NO_RECOVERY, STALL_CHECKS, Check, FaultOutage, Manifest, ScenarioRecord
+from pytest_rmqha.results.worst_outages import is_cluster_restart
+from pytest_rmqha.scenarios.catalogue import PROMISE
+from pytest_rmqha.workload.history import History
+
+SAME_STALL = 1.0
+"""Seconds by which the figures of two clients may differ for one outage."""
+
+
+def add_waits(
+    faults: Sequence[FaultOutage], histories: Sequence[History], events: Sequence[Event]
+) -> list[FaultOutage]:
+    """Return the faults of an experiment, each with the longest wait until its repair in any of the workloads."""
+    waits = [0.0] * len(faults)
+    for history in histories:
+        for index, outage in enumerate(outages(history, events)[: len(faults)]):
+            waits[index] = max(waits[index], outage.waited_until_repair)
+    return [replace(fault, waited_until_repair=round(wait, 3)) for fault, wait in zip(faults, waits, strict=True)]
+
+
+def mark_run(manifest: Manifest) -> Manifest:
+    """Return the manifest with ``needed_repair`` set on its faults, tests and checks."""
+    faults_by_experiment = {}
+    for experiment, faults in manifest.outages.items():
+        tests = [record for record in manifest.scenarios if record.measured.experiment == experiment]
+        faults_by_experiment[experiment] = mark_faults(faults, tests)
+    if not any(find_unrecovered(faults) for faults in faults_by_experiment.values()):
+        return manifest
+
+    records = []
+    for record in manifest.scenarios:
+        records.append(mark_test(record, faults_by_experiment.get(record.measured.experiment, ())))
+    return manifest.model_copy(update={"scenarios": records, "outages": faults_by_experiment})
+
+
+def mark_faults(faults: Sequence[FaultOutage], tests: Sequence[ScenarioRecord]) -> list[FaultOutage]:
+    """Return the faults of an experiment with ``needed_repair`` set, given the tests that have judged it."""
+    # A campaign stores the faults of one episode, but the checks of all.
+    promises = [test for test in tests if test.kind == PROMISE and not test.campaign]
+    return [replace(fault, needed_repair=True) if _needed_repair(fault, promises) else fault for fault in faults]
+
+
+def mark_test(record: ScenarioRecord, faults: Sequence[FaultOutage]) -> ScenarioRecord:
+    """Return the record with ``needed_repair`` set, given the marked faults of its experiment."""
+    unrecovered = find_unrecovered(faults)
+    if not unrecovered:
+        return record
+    checks = tuple(_mark_check(check, unrecovered) for check in record.checks)
+    return replace(record, checks=checks, measured=replace(record.measured, needed_repair=True))
+
+
+def find_unrecovered(faults: Sequence[FaultOutage]) -> list[FaultOutage]:
+    return [fault for fault in faults if fault.needed_repair]
+
+
+def _mark_check(check: Check, unrecovered: Sequence[FaultOutage]) -> Check:
+    if check.needed_repair or not any(_quotes_outage(check, fault) for fault in unrecovered):
+        return check
+    return replace(check, needed_repair=True, message=f"{NO_RECOVERY}: {check.message}")
+
+
+def _quotes_outage(check: Check, fault: FaultOutage) -> bool:
+    """Return whether the value of the check is a client's wait for the repair of this fault."""
+    is_wait = check.name in STALL_CHECKS or (check.metric == "connecting" and check.outcome == FAILED)
+    if not is_wait or check.value is None:
+        return False
+    return _read_wait(fault) - SAME_STALL <= check.value <= fault.seconds + SAME_STALL
+
+
+def _needed_repair(fault: FaultOutage, promises: Sequence[ScenarioRecord]) -> bool:
+    waited = _read_wait(fault)
+    if waited < SHORTEST_WAIT_FOR_REPAIR or is_cluster_restart(promises):
+        return False
+
+    checks: list[Check] = []
+    for promise in promises:
+        checks.extend(promise.checks)
+    if fault.waited_until_repair is None and _is_unjudged_stall(fault, checks):
+        return False
+    return any(_has_run_out(check, waited) for check in checks) or any(map(_has_given_up, promises))
+
+
+def _read_wait(fault: FaultOutage) -> float:
+    """Return the seconds for which a client had waited at the repair. For an older run, the phases show them."""
+    if fault.waited_until_repair is not None:
+        return fault.waited_until_repair
+    waited = 0.0
+    for phase in fault.phases:
+        waited += phase.seconds
+        if phase.label == PhaseKind.FAULT_LASTS:
+            return waited
+    return 0.0
+
+
+def _is_unjudged_stall(fault: FaultOutage, checks: Sequence[Check]) -> bool:
+    """Return whether the checks of stalls left this one out. In an older run, only that shows a pinned client."""
+    stall_checks = [check for check in checks if check.name in STALL_CHECKS]
+    return bool(stall_checks) and not any(_quotes_outage(check, fault) for check in stall_checks)
+
+
+def _has_run_out(check: Check, waited: float) -> bool:
+    """Return whether the check failed on a time limit for service that was over after ``waited`` seconds."""
+    is_time_limit = check.unit == "s" and not check.is_minimum and not check.is_about_recovery_point
+    if check.outcome != FAILED or not is_time_limit or check.severity not in (None, Severity.OUTAGE):
+        return False
+    if check.value is None:  # the scenario gave up, which it does before the limit if waiting cannot help
+        return True
+    return check.limit is not None and waited >= check.limit
+
+
+def _has_given_up(record: ScenarioRecord) -> bool:
+    """Return whether a wait of the scenario itself ran out, as opposed to a check or an audit that failed."""
+    error = record.exception
+    if error is None or error.check or error.repeats_check:
+        return False
+    return error.type == "InvariantNotUpheld"

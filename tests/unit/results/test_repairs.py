@@ -1,0 +1,166 @@
+"""An outage that only the repair ended is not reported as a time, and nothing else is reported like it."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.execution.measurement import to_fault_outages
+from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.report.charts.plot import plot
+from pytest_rmqha.report.ci.markdown import format_markdown
+from pytest_rmqha.report.html import page
+from pytest_rmqha.report.html.cover import build_cover
+from pytest_rmqha.report.terminal.comparison import format_comparison, format_matrix
+from pytest_rmqha.report.terminal.ledger import format_ledger
+from pytest_rmqha.results.compare.comparison import RunFolder, compare
+from pytest_rmqha.results.compare.matrix import matrix
+from pytest_rmqha.results.metrics.milestones import outages
+from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Phase, ScenarioRecord
+from pytest_rmqha.results.repairs import add_waits, mark_faults
+from pytest_rmqha.results.runs.manifest import parse_manifest, serialise
+from pytest_rmqha.session.output.allure_view import render_scenario
+from pytest_rmqha.session.runtest.recorder import properties
+from pytest_rmqha.workload.history import History, Interval, TrafficGap
+from tests.support.summaries import make_failed_record, make_record, summarise
+
+NO_RECOVERY = "no recovery until the fault was repaired"
+FREEZE = FaultOutage("haproxy frozen", 11.9, lasted=11.6, waited_until_repair=11.6)
+TAKEOVER = Check("the_vip_is_taken_over", "failed", "lbb did not take over", math.inf, "s", 10)
+STALL = Check("publishing_stalls_for_at_most(10 s)", "failed", "the longest wait was 11.8 s", 11.8, "s", 10)
+FAILED_TEST = make_failed_record("G7", TAKEOVER, STALL, play="freeze", outage=11.9)
+
+
+def make_events(*, stops_cluster: bool = False) -> list[Event]:
+    return [
+        Event(0.0, "scenario.begin", "x"),
+        Event(10.0, "fault.injected", "frozen"),
+        Event(10.5, "fault.seen", "frozen", data={"stops_cluster": stops_cluster}),
+        Event(22.0, "fault.healed", "frozen"),
+        Event(23.0, "fault.gone", "frozen"),
+    ]
+
+
+def make_history(start: float, end: float, *, role: str = "p", stopped: float = 90.0) -> History:
+    gap = TrafficGap(role, "publish", start, end)
+    return History((), gaps=(gap,), activity=(Interval(role, "publish", 1.0, stopped),), window=(1.0, 90.0))
+
+
+def make_run(record: ScenarioRecord = FAILED_TEST, fault: FaultOutage = FREEZE) -> Manifest:
+    records = [make_record("P2", play="cut", outage=85.0), record]
+    faults = {"freeze": [FaultOutage("host killed", 4.0), fault]}
+    return parse_manifest(serialise(Manifest(run="r", settings={}, scenarios=records, left_out=[], outages=faults)))
+
+
+@pytest.mark.parametrize(
+    ("history", "expected"),
+    [
+        pytest.param(make_history(10, 22.3), 12, id="served after the repair"),
+        pytest.param(make_history(10, 17, stopped=17), 7, id="refused until it was stopped"),
+        pytest.param(make_history(10, 21.9), 0, id="served before the repair"),
+        pytest.param(make_history(21.9, 70), 0, id="caused by the repair"),
+        pytest.param(make_history(10, 22.3, role="pinned"), 0, id="pinned"),
+    ],
+)
+def test_wait_until_the_repair_is_measured_in_every_workload(history: History, expected: float) -> None:
+    other = make_history(30, 80)
+    faults = to_fault_outages(outages(other, make_events()))
+
+    assert add_waits(faults, [history, other], make_events())[0].waited_until_repair == expected
+
+
+def test_stopped_cluster_is_not_expected_to_recover() -> None:
+    assert outages(make_history(10, 30), make_events(stops_cluster=True))[0].waited_until_repair == 0
+    assert not mark_faults([FREEZE], [make_failed_record("B1", STALL)])[0].needed_repair
+
+
+def test_stopping_a_refused_publisher_is_not_its_first_confirm() -> None:
+    (outage,) = outages(make_history(10, 17, stopped=17), make_events())
+
+    assert [phase.kind for phase in outage.phases] == ["not served again"]
+
+
+def test_plot_and_ledger_say_that_a_client_was_still_waiting() -> None:
+    history = make_history(10, 22.3)
+
+    assert "not served before the repair" in plot(history, make_events(), title="x", anchor=datetime.now(UTC))
+    assert "not served before the repair" in format_ledger(history, make_events())
+
+
+@pytest.mark.parametrize(
+    ("check", "expected"),
+    [
+        pytest.param(TAKEOVER, True, id="never happened"),
+        pytest.param(replace(STALL, accepted=True), True, id="accepted"),
+        pytest.param(replace(TAKEOVER, value=None, limit=15), True, id="gave up early"),
+        pytest.param(replace(STALL, outcome="passed", limit=15), False, id="sound"),
+        pytest.param(replace(STALL, outcome="undecided"), False, id="undecided"),
+        pytest.param(replace(STALL, value=47, limit=15), False, id="repaired within the limit"),
+        pytest.param(replace(TAKEOVER, severity=Severity.RISK), False, id="not about service"),
+        pytest.param(replace(STALL, unit="messages"), False, id="not a time"),
+    ],
+)
+def test_stack_must_have_used_up_its_time(check: Check, expected: bool) -> None:
+    assert mark_faults([FREEZE], [make_failed_record("X1", check)])[0].needed_repair is expected
+
+
+@pytest.mark.parametrize(("audit", "expected"), [("", True), ("the_logs_are_clean", False)])
+def test_wait_that_aborts_the_scenario_counts_but_an_audit_does_not(audit: str, expected: bool) -> None:
+    record = make_failed_record("X1", exception=Error("InvariantNotUpheld", "timed out", check=audit))
+
+    assert mark_faults([FREEZE], [record])[0].needed_repair is expected
+
+
+@pytest.mark.parametrize(("judged", "expected"), [(11.8, True), (2.0, False)])
+def test_older_run_is_judged_by_its_phases_unless_the_client_was_pinned(judged: float, expected: bool) -> None:
+    phases = (Phase("client notices", 8.0), Phase("fault lasts", 3.6), Phase("reconnect", 0.3))
+    record = make_failed_record("X1", TAKEOVER, replace(STALL, value=judged))
+
+    assert mark_faults([FaultOutage("frozen", 11.9, phases)], [record])[0].needed_repair is expected
+
+
+def test_figures_are_kept_and_reading_again_changes_nothing() -> None:
+    run = make_run()
+    record = run.scenarios[1]
+
+    assert record.checks[1] == replace(STALL, needed_repair=True, message=f"{NO_RECOVERY}: {STALL.message}")
+    assert {("rmq.outage.seconds", 11.9), ("rmq.outage.needed_repair", "true")} <= set(properties(record))
+    assert parse_manifest(serialise(run)).scenarios == run.scenarios
+
+
+def test_terminal_shows_no_time() -> None:
+    lines = summarise(*make_run().scenarios, width=80)
+
+    assert f"* {NO_RECOVERY}" in lines
+    assert not any("11.9 s" in line for line in lines)
+    assert f"single failure: {NO_RECOVERY}" in lines[-1]
+
+
+@pytest.mark.parametrize(("language", "text"), [("en", NO_RECOVERY), ("zh", "故障修复前未恢复")])
+def test_it_outranks_a_longer_outage_in_the_document(tmp_path: Path, language: str, text: str) -> None:
+    doc = page.write(make_run(), tmp_path, lang=language)
+    headline, _loss = build_cover(doc).figures
+
+    assert (headline.value, headline.detail) == (text, "G7: haproxy frozen")
+    assert doc.words.seconds(11.9) not in (tmp_path / "verdict.html").read_text(encoding="utf-8")
+    assert f"single failure: {NO_RECOVERY}" in format_markdown(doc)
+
+
+def test_allure_shows_no_time() -> None:
+    markup = render_scenario(make_run().scenarios[1], {"G7": "title"}, [FREEZE], "")
+
+    assert f"haproxy frozen: {NO_RECOVERY}" in markup
+    assert "11.9 s" not in markup
+
+
+def test_comparison_reports_it_although_the_seconds_are_equal(tmp_path: Path) -> None:
+    before = RunFolder(folder=tmp_path, manifest=make_run(fault=replace(FREEZE, waited_until_repair=0.0)))
+    now = RunFolder(folder=tmp_path, manifest=make_run())
+
+    assert f"11.8 s, now {NO_RECOVERY}" in "\n".join(format_comparison(compare(before, now)))
+    assert NO_RECOVERY in "\n".join(format_matrix(matrix([now])))

@@ -423,6 +423,11 @@ class RunProblem:
     """The queues, balancers, ports or faults for which the check has failed, if it names them."""
 
     @property
+    def is_undecided_part(self) -> bool:
+        """Whether it is an undecided check of a promise that has failed for another reason."""
+        return self.result == FAILED and self.kind == PROMISE and self.severity is Severity.UNDECIDED
+
+    @property
     def summary(self) -> str:
         message = f"{self.message}. {self.fix.rstrip('.')}" if self.fix else self.message
         return "; ".join((message, *self.findings))

@@ -269,12 +269,17 @@ def _format_suspects(suspects: DividedSuspects, width: int, verbose: bool) -> li
 def _list_headings(tests: Sequence[RunProblem], result: str, manifest: Manifest) -> Iterator[str]:
     """Yield a heading for each scenario or, if there are many, one for all."""
     ids = list_ids(tests)
+    is_undecided_part = all(test.is_undecided_part for test in tests)
     if len(ids) > MAX_TITLES:
         predicate = "are undecided" if result == UNDECIDED else result
+        if is_undecided_part:
+            predicate = "have an undecided check"
         yield f"{len(ids)} scenarios {predicate}: {' '.join(ids)}"
         return
 
     predicate = "is undecided" if result == UNDECIDED else result
+    if is_undecided_part:
+        predicate = "has an undecided check"
     for name in ids:
         first_test = next(test for test in tests if name in test.ids)
         kind = " (demonstration)" if first_test.kind == DEMONSTRATION else ""

@@ -47,7 +47,7 @@ def attach_causes(report: pytest.TestReport, record: ScenarioRecord) -> None:
             details.append(f"see {problem.locations[0]}")
         cause = _PrintedCause(
             ids=label_test(record),
-            outcome=problem.result,
+            outcome="has an undecided check" if problem.is_undecided_part else problem.result,
             message=clean(problem.message),
             details=[clean(detail) for detail in details],
         )

@@ -86,3 +86,9 @@ def test_the_markdown_summary_shows_the_fix(tmp_path: Path) -> None:
     assert "\n1. **G4**: remove it `my stack/topology.json:21`\n" in format_markdown(
         build_document(manifest, tmp_path, "en")
     )
+
+
+def test_undecided_check_of_a_failed_test_is_not_headed_as_a_failure() -> None:
+    lines = summarise(make_failed_record("V12", LOSS, Check("connecting", "undecided", "not judged")), width=200)
+
+    assert lines[lines.index("  not judged") - 1].startswith("V12 has an undecided check: ")

@@ -186,9 +186,9 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     require(pinned.confirmed.count(), "the publisher on the isolated broker received no confirm")
 
     lost = count_lost(pinned)
-    # Some of these confirms may be for earlier publishes, so they are no share of those.
+    # Some of these confirms may be for earlier publishes, so the number of publishes is not comparable.
     confirms = format_count(isolation.confirmed_while_cut, "confirm")
-    during = f"while isolated, the leader was sent {isolation.attempted_while_cut} messages and gave {confirms}"
+    during = f"while isolated, the leader gave {confirms}"
     reason = f"{format_count(lost, 'confirmed message')} lost (limit 0); {during}"
     diagnosis = diagnose(Symptom.PARTITION)
     return check("what_a_minority_confirms_survives", not lost, reason, diagnosis, Count(lost, "messages"))

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from experiments.baseline.queue_leader_killed import LED_WITHIN, SYNCED_WITHIN, Round
 from experiments.workloads.queue_load import Messages
-from experiments.workloads.queue_loss import IF_INTENDED, SHOWN, QueueLoss
+from experiments.workloads.queue_loss import IF_INTENDED, SHOWN, QueueLoss, describe_represented
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
@@ -69,8 +69,11 @@ def _cannot_reject(queue: Queue) -> bool:
 def _add_kinds(kill: Round, queues: Iterable[Queue]) -> list[Queue]:
     """Return the queues, and those for which they stood in this round."""
     given = dict.fromkeys(queues)
-    targets = [messages.target for messages in kill.messages if messages.target.queue in given]
-    return [*given, *list_represented(targets)]
+    return [*given, *list_represented(_find_targets(kill, given))]
+
+
+def _find_targets(kill: Round, queues: Collection[Queue]) -> list[Target]:
+    return [messages.target for messages in kill.messages if messages.target.queue in queues]
 
 
 @dataclass(frozen=True)
@@ -108,6 +111,7 @@ class QueueChecks:
         limit = with_grace(LED_WITHIN)
         if kill.leaderless:
             reason = f"{format_list(kill.leaderless)} had no leader within {limit} after {kill.victim} was killed"
+            reason += describe_represented(_find_targets(kill, kill.leaderless))
         else:
             slowest = max(delay or 0.0 for delay in kill.led_after.values())
             queues = format_count(len(kill.led_after), "queue")
@@ -130,6 +134,7 @@ class QueueChecks:
         late = format_list([f"{queue} {state}" for queue, state in kill.behind.items()], SHOWN, "; ")
         when = f"{SYNCED_WITHIN} after {kill.victim} returned"
         reason = f"not synchronised {when}: {late}" if late else f"every replica was synchronised at most {when}"
+        reason += describe_represented(_find_targets(kill, kill.behind))
         return mark_time_limit(
             check("in_sync_after_the_return", not late, reason, diagnosis, severity=Severity.RISK, risks_loss=True),
             SYNCED_WITHIN,

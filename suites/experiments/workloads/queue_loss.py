@@ -150,6 +150,15 @@ class QueueLoss:
         return locate_settings(self.stack.configuration.definitions, queue, keys, why, fix)
 
 
+def describe_represented(failed: Sequence[Target]) -> str:
+    """Return a clause that names the other queues for which the failure of these targets counts, or ""."""
+    tested = {target.queue for target in failed}
+    others = [queue for queue in list_represented(failed) if queue not in tested]
+    if not others:
+        return ""
+    return f"; this result also counts for {format_list(others, SHOWN)}, of the same kind"
+
+
 def name_losing_queues(verdict: Verdict, streams: Sequence[tuple[Target, Stream]]) -> Verdict:
     """Return a verdict on lost messages with the user's queues as its subjects."""
     losing = [target for target, stream in streams if stream.lost.count()]
@@ -158,6 +167,7 @@ def name_losing_queues(verdict: Verdict, streams: Sequence[tuple[Target, Stream]
     paired = {(stream.name, stream.queue) for _, stream in streams}
     other_losses = [f"queue {queue}" for _, queue in sorted(verdict.lost_streams - paired)]
     failed = [*list_represented(losing), *other_losses]
+    verdict = replace(verdict, reason=verdict.reason + describe_represented(losing))
     return verdict.about(failed, list_represented(judged), undecided=list_represented(unread))
 
 

@@ -32,6 +32,8 @@ def test_loss_is_about_every_queue_of_the_kind_whichever_was_loaded(monkeypatch,
 
     assert verdict.subjects.failed == ("queue a in vhost /", "queue b in vhost /")
     assert verdict.subjects.passed == ("queue c in vhost /",)
+    represented = "b" if loaded == "a" else "a"
+    assert f"also counts for queue {represented} in vhost /, of the same kind" in verdict.reason
 
 
 def test_lease_reports_a_loss_in_another_queue_than_the_test_did():

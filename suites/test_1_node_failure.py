@@ -7,6 +7,7 @@ it is declared. The standard workload uses two queues, ``ha.load`` and ``quorum.
 from collections.abc import Sequence
 
 import pytest
+from experiments.events import require_graceful_stops
 from experiments.node_failure.failover import await_failover, check_new_leaders
 from experiments.node_failure.follower_killed import MESSAGES, a_followers_node_is_killed
 from experiments.node_failure.leader_killed import PLAIN_PERSISTENT, kill_leader_node
@@ -110,6 +111,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
 
     judge(*check_new_leaders(failover, rmq_stage.series, ends="shutdown"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    require_graceful_stops(rmq_stage.events)
 
 
 @pytest.mark.rmq_scenario(
@@ -524,6 +526,7 @@ def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage
 
     judge(*check_only_persistent_messages_survive(unreplicated, rmq_stage.series))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    require_graceful_stops(rmq_stage.events)
 
 
 @pytest.mark.rmq_scenario(

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 import pytest
+from experiments.events import require_graceful_stops
 from experiments.restart.durability import KEPT, Durability, Objects, kept_by, restart_with_both_kinds
 from experiments.restart.whole_cluster import PERSISTENT, TRANSIENT
 
@@ -88,6 +89,7 @@ def run_restart(
 
     judge(*check_durability(restart, kept_by(stage.series)))
     verify(restart.history, *build_checkers(budget, COLD_START, diagnose))
+    require_graceful_stops(stage.events)
 
 
 def check_durability(restart: Durability, durable: Objects = KEPT) -> tuple[Verdict, ...]:

@@ -33,6 +33,8 @@ class EventKind(StrEnum):
     FAULT_HEALED = "fault.healed"
     FAULT_GONE = "fault.gone"
     """A probe has confirmed the recovery."""
+    FORCED_STOP = "forced_stop"
+    """A broker was killed because it did not shut down. The event lasts from SIGTERM to SIGKILL."""
     LEADER = "leader"
     """A queue has a new leader."""
     PEER = "peer"

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from pytest_rmqha.base.waiting import Budget
+from pytest_rmqha.checkers.forced_stops import deduct_grace_periods
 from pytest_rmqha.checkers.outages import Outage, convert_gap, find_connection_outages, get_end_time, is_ended_by_stop
 from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
@@ -98,7 +99,7 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
             last_error = last_attempt.error or "unknown"
             return Verdict(Outcome.UNDECIDED, name, f"no connection succeeded in {attempts}; last error: {last_error}")
 
-        outages = find_connection_outages(history)
+        outages = [deduct_grace_periods(outage, history) for outage in find_connection_outages(history)]
         reason = f"connecting took {_format_longest(outages, budget)}; {len(successes)} of {attempts} succeeded"
         verdict = _check_outages(history, outages, budget, name=name, reason=reason, measure="connecting")
         verdict = excuse_timers(verdict, _measure_without_timers(history, outages, budget, "connecting"))
@@ -150,6 +151,7 @@ def _check_stalls(history: History, traffic: _TrafficTerms, name: str, budget: B
 
     gaps = gaps_under_load(history, traffic.gap_kind)
     outages = [convert_gap(gap, end) for gap in gaps]
+    outages = [deduct_grace_periods(outage, history) for outage in outages]
     messages = format_count(message_count, "message")
     longest = _format_longest(outages, budget)
     if gaps and is_ended_by_stop(history, max(gaps, key=lambda gap: gap.seconds)):

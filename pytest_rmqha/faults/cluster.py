@@ -33,7 +33,7 @@ def stopped_whole(cluster: Cluster, *, stop: Sequence[Node], start: Sequence[Nod
 
     def inject() -> None:
         for node in stop:
-            node.stop_by_itself()
+            node.stop()
             await_match(
                 node.state, lambda state: state == ServiceState.STOPPED, what=f"{node} to stop", within=seconds(40)
             )
@@ -51,7 +51,7 @@ def stopped_at_once(cluster: Cluster) -> Fault:
     return replace(
         killed_whole(cluster),
         title="every broker stopped at once",
-        inject=lambda: cluster.at_once(Node.stop_by_itself),
+        inject=lambda: cluster.at_once(Node.stop),
         within=seconds(40),
     )
 

@@ -131,9 +131,7 @@ def host_killed(cluster: Cluster, node: Node) -> Fault:
 def stopped(cluster: Cluster, node: Node) -> Fault:
     """Stop the broker with SIGTERM, as a service manager does. It closes its connections and hands its queues over."""
     title = f"{node} stopped (SIGTERM)"
-    return _make_fault(
-        cluster, node, title, inject=node.stop_by_itself, in_effect=lambda: _is_down(cluster, node), within=30
-    )
+    return _make_fault(cluster, node, title, inject=node.stop, in_effect=lambda: _is_down(cluster, node), within=30)
 
 
 def app_stopped(cluster: Cluster, node: Node) -> Fault:
@@ -168,4 +166,4 @@ def frozen(cluster: Cluster, node: Node) -> Fault:
 def restarted(cluster: Cluster, node: Node) -> Fault:
     """Stop the broker with SIGTERM without waiting for its peers to notice. The heal starts it again."""
     title = f"{node} restarted"
-    return _make_fault(cluster, node, title, inject=node.stop_by_itself, in_effect=lambda: has_exited(node), within=30)
+    return _make_fault(cluster, node, title, inject=node.stop, in_effect=lambda: has_exited(node), within=30)

@@ -13,10 +13,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from pytest_rmqha.base.clock import now
+from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
 from pytest_rmqha.model.expectations.series import Series, find_series
-from pytest_rmqha.model.protocols import BrokerApi, Disks, Hosts, ServiceControl
+from pytest_rmqha.model.protocols import BrokerApi, Disks, Hosts, ServiceControl, ServiceState
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, Services
 from pytest_rmqha.stack.member import HostedMember
 
@@ -100,6 +102,8 @@ class Node(HostedMember):
     disks: Disks | None = field(default=None, repr=False, compare=False)
     epmd_port: int = field(default=EPMD, repr=False, compare=False)
     distribution_port: int = field(default=DISTRIBUTION, repr=False, compare=False)
+    timeline: Timeline = field(default_factory=Timeline, repr=False, compare=False)
+    """Where it records that it had to be killed."""
 
     @property
     def name(self) -> str:
@@ -142,8 +146,18 @@ class Node(HostedMember):
         self.service_control.kill(self.service)
 
     def stop(self) -> None:
-        """Send SIGTERM, then SIGKILL after 30 s (120 s before Erlang 25), as a service manager does."""
-        self.service_control.stop(self.service, grace=self._choose_grace_period())
+        """Send SIGTERM, then SIGKILL after 30 s (120 s before Erlang 25), as a service manager does.
+
+        A kill is recorded on the timeline, from which the reports take it. A broker on a server is not killed: it is
+        left to its unit, and ToolFailed is raised.
+        """
+        was_stopped = self.state() == ServiceState.STOPPED  # its exit code is then that of an earlier fault
+        grace = self._choose_grace_period()
+        began = now()
+        self.service_control.stop(self.service, grace=grace)
+        if not was_stopped and self.service_control.exit_code(self.service) == KILLED:
+            text = f"did not shut down within {grace} s of SIGTERM and had to be killed"
+            self.timeline.add(EventKind.FORCED_STOP, self.service, text, at=began, took=now() - began)
 
     def _choose_grace_period(self) -> int:
         try:
@@ -155,10 +169,11 @@ class Node(HostedMember):
 
     def stop_by_itself(self) -> None:
         """Stop the node like ``stop``, but raise ToolFailed if it had to be killed, which is a different fault."""
-        grace = self._choose_grace_period()
-        self.service_control.stop(self.service, grace=grace)
-        if self.service_control.exit_code(self.service) == KILLED:
-            raise ToolFailed(f"{self} did not shut down within {grace} s of SIGTERM and had to be killed")
+        began = now()
+        self.stop()
+        forced_stop = self.timeline.last(EventKind.FORCED_STOP, self.service)
+        if forced_stop is not None and forced_stop.at >= began:
+            raise ToolFailed(f"{self} {forced_stop.text}")
 
     def runs_start_script(self) -> bool:
         """Return whether the user's start script is still at work. It may yet stop the broker in order to join it."""

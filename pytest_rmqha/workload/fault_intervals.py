@@ -62,6 +62,20 @@ def list_faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, 
     return tuple(later_intervals or intervals)
 
 
+def list_grace_periods(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
+    """Return the waits for brokers that had to be killed, in the stops of the whole cluster since ``start``.
+
+    Other stops are left out, because the remaining brokers must serve the clients while one hangs.
+    """
+    cluster_stops = [fault for fault in find_fault_intervals(events, start) if fault.stops_cluster]
+    forced_stops = [event for event in events if event.kind == EventKind.FORCED_STOP]
+    periods = []
+    for event in forced_stops:
+        if any(fault.injected <= event.at < fault.healed for fault in cluster_stops):
+            periods.append(Interval(name=event.subject, kind="fault", start=event.at, end=event.ended))
+    return tuple(periods)
+
+
 def _build_interval(injection: Event, later_events: Sequence[Event], end: float) -> FaultInterval:
     of_same_fault = (event for event in later_events if event.subject == injection.subject)
     of_this_injection = list(takewhile(lambda event: event.kind != EventKind.FAULT_INJECTED, of_same_fault))

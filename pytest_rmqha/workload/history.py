@@ -170,6 +170,8 @@ class History:
     activity: tuple[Interval, ...] = ()
     faults: tuple[Interval, ...] = ()
     """The faults during which this workload must have been active for its stalls to be meaningful."""
+    grace_periods: tuple[Interval, ...] = ()
+    """When a stop of the whole cluster waited for a broker that it then killed. Time limits do not count these."""
 
     @property
     def why_undecided(self) -> str:

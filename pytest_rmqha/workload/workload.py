@@ -19,7 +19,7 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.protocols import Addressable, ClientWire
 from pytest_rmqha.model.topology import ServiceEndpoint
 from pytest_rmqha.workload.failed_connections import find_unserved_clients
-from pytest_rmqha.workload.fault_intervals import list_faults_since
+from pytest_rmqha.workload.fault_intervals import list_faults_since, list_grace_periods
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History
 from pytest_rmqha.workload.outstanding import ANSWER_MARGIN, Queues, await_outstanding, sweep
 
@@ -476,7 +476,9 @@ class Workload:
         self._batch.uncollected_vhost_by_stream.clear()
 
         history = History.from_dump(self.ledger()).with_more_in(undrained)
-        return dataclasses.replace(history, faults=list_faults_since(self._batch.began, self.timeline.events))
+        faults = list_faults_since(self._batch.began, self.timeline.events)
+        grace_periods = list_grace_periods(self._batch.began, self.timeline.events)
+        return dataclasses.replace(history, faults=faults, grace_periods=grace_periods)
 
 
 def _describe_stalled(streams: Sequence[str], before: Counters, current: Counters, *, deliveries: bool) -> str:

@@ -14,6 +14,7 @@ from queue_checks import QueueChecks
 from experiments.application import check_recovery, finish_checks
 from experiments.workloads.queue_load import QueueLoad, choose_lasting, list_coverage, to_target
 from experiments.workloads.user_queues import collect_affected_queues, load_access, user_queues
+from pytest_rmqha.checkers.forced_stops import list_forced_stop_notes
 from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode
 from pytest_rmqha.faults.node import all_nodes_joined
@@ -91,6 +92,8 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
             _await_recovery(stage, load, _get_cold_start_limit(stage, budgets))
             episode.verdicts += _check_messages(stage, load)
             raise
+        finally:
+            episode.notes += list_forced_stop_notes(stage.events)
 
         if leaves_service(episode.schedule.steps, repertoire):
             limit = _get_rejoin_limit(stage, budgets)

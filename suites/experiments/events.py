@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pytest_rmqha.testing import Event, EventKind
+from pytest_rmqha.testing import Event, EventKind, NoVerdict
 
 
 def list_events(events: Iterable[Event], kind: str) -> list[Event]:
@@ -25,3 +25,10 @@ def find_last_event(events: Iterable[Event], kind: str) -> Event:
 def find_last_injection(events: Iterable[Event]) -> Event:
     """Return the injection of the latest fault."""
     return find_last_event(events, EventKind.FAULT_INJECTED)
+
+
+def require_graceful_stops(events: Iterable[Event]) -> None:
+    """Raise NoVerdict if a broker had to be killed. Call this after the checks, so that it hides no failure."""
+    if forced_stops := list_events(events, EventKind.FORCED_STOP):
+        first = forced_stops[0]
+        raise NoVerdict(f"a graceful stop was not tested: {first.subject} {first.text}. See its log for the cause")

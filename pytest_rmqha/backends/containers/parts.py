@@ -265,6 +265,7 @@ class Parts(RunningStack):
             services=services,
             has_start_script=self.composition.has_start_script(spec.service),
             disks=self.disks,
+            timeline=self.timeline,
         )
 
     def _make_balancer(self, spec: BalancerSpec) -> Balancer:

@@ -66,12 +66,20 @@ class ServerServices:
         self._exit_codes[service] = KILLED
 
     def stop(self, service: str, grace: float = 30) -> None:
-        """Stop the broker cleanly, and kill it if that fails or takes longer than ``grace`` seconds."""
+        """Stop the broker cleanly. Raise ToolFailed if that fails or takes longer than ``grace`` seconds.
+
+        The broker is then left to its unit, whose ``TimeoutStopSec`` decides whether it is killed.
+        """
         try:
             self.manager.get_target(service, RABBITMQ).stop(within=grace)
             self._exit_codes[service] = 0
-        except ToolFailed:
-            self.kill(service)
+        except ToolFailed as error:
+            # A heal skips a unit that is still stopping. systemd runs this start once the stop has ended.
+            self.start(service)
+            raise ToolFailed(
+                f"{service} was not stopped within {grace:g} s, and is left to its unit, which will start it again. "
+                f"See the broker's log for the cause: {error}"
+            ) from error
 
     def start(self, service: str) -> None:
         for program in self.programs[service]:

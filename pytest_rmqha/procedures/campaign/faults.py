@@ -112,9 +112,7 @@ class StepFaults:
             case "kill-host":
                 fault = replace(broker_faults.host_killed(cluster, node), in_effect=make_exit_probe(PortState.SILENT))
             case "stop":
-                # A broker that cannot reach its peers may hang in its shutdown. A service manager then kills it too.
-                clean_stop = broker_faults.stopped(cluster, node)
-                fault = replace(clean_stop, inject=node.stop, in_effect=make_exit_probe(PortState.REFUSED))
+                fault = replace(broker_faults.stopped(cluster, node), in_effect=make_exit_probe(PortState.REFUSED))
             case "freeze":
                 fault = broker_faults.frozen(cluster, node)
             case "power-cut":

@@ -22,6 +22,7 @@ ERROR = "error.txt"
 LOGS = "-log.txt"
 FAULT_STEPS: dict[str, str] = {
     EventKind.FAULT_INJECTED: "injected",
+    EventKind.FORCED_STOP: "killed, because it did not shut down",
     EventKind.FAULT_SEEN: "in effect",
     EventKind.FAULT_HEALED: "healed",
     EventKind.FAULT_GONE: "recovered",

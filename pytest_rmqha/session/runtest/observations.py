@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.checkers.forced_stops import list_forced_stop_notes
 from pytest_rmqha.errors import FaultWithheld, NoVerdict
 from pytest_rmqha.execution.measurement import find_outages, to_fault_outages
 from pytest_rmqha.execution.observation import Observed
@@ -16,6 +17,7 @@ from pytest_rmqha.execution.presentation import list_performance_rows, list_prop
 from pytest_rmqha.execution.stated_load import judge_load
 from pytest_rmqha.report import allure
 from pytest_rmqha.results.repairs import add_waits
+from pytest_rmqha.session.runtest.notes import add_notes
 from pytest_rmqha.session.stash import MEASURED, RUN
 
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
@@ -23,7 +25,10 @@ OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
 
 
 def report_observation(item: pytest.Item, observed: Observed) -> None:
-    """Add an experiment's chart, ledger and figures to the test's reports."""
+    """Add an experiment's chart, ledger, figures and forced stops to the test's reports."""
+    own_events = [event for event in observed.events if event.at >= observed.began]
+    add_notes(item, *list_forced_stop_notes(own_events))
+
     run = item.config.stash[RUN]
     try:
         achieved = observed.load.achieved if observed.load else None

@@ -258,7 +258,15 @@ class World:
 
     def _make_node(self, number: int) -> Node:
         api = self.apis[number - 1]
-        return Node(f"rmq{number}", f"host{number}", f"192.0.2.{number}", api, self.containers, self.hosts)
+        return Node(
+            f"rmq{number}",
+            f"host{number}",
+            f"192.0.2.{number}",
+            api,
+            self.containers,
+            self.hosts,
+            timeline=self.timeline,
+        )
 
     def _make_link(self, source: Node, target: Node) -> Link:
         return Link(source, target, (f"{source}>{target}:epmd", f"{source}>{target}:dist"), self.proxies)

@@ -37,16 +37,6 @@ def test_a_healthy_broker_has_no_fault(world: World, victim: Node, make_fault: C
     assert fault.targets == ("rmq1",)
 
 
-@pytest.mark.parametrize("make_fault", [node.stopped, node.restarted])
-def test_stop_is_not_confirmed_if_the_broker_had_to_be_killed(
-    world: World, victim: Node, make_fault: Callable[..., Fault]
-) -> None:
-    world.containers.deaf.add("rmq1")
-
-    with pytest.raises(ToolFailed, match=r"rmq1 did not shut down within 30 s of SIGTERM and had to be killed"):
-        make_fault(world.cluster, victim).inject()
-
-
 @pytest.mark.parametrize(("erlang", "grace"), [("23.2.6", 120), ("24", 120), ("25.2.3", 30), ("R16B", 30)])
 def test_erlang_gets_longer_to_exit_while_it_unloads_modules(
     world: World, victim: Node, erlang: str, grace: int
@@ -55,7 +45,7 @@ def test_erlang_gets_longer_to_exit_while_it_unloads_modules(
     world.containers.deaf.add("rmq1")
 
     with pytest.raises(ToolFailed, match=f"did not shut down within {grace} s"):
-        node.stopped(world.cluster, victim).inject()
+        victim.stop_by_itself()
     assert world.containers.graces == {"rmq1": grace}
 
 

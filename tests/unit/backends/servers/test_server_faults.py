@@ -183,3 +183,14 @@ def test_declined_reboot_is_refused_even_without_a_fault(server):
     with pytest.raises(ToolFailed, match="--no-reboot"):
         SystemdManager({"mq1": server}, {"mq1": ("rabbitmq",)}, may_reboot=False).reboot("mq1")
     assert server.ssh.commands == []
+
+
+def test_broker_that_does_not_stop_is_left_to_its_unit(server):
+    services = ServerServices(SystemdManager({"mq1": server}, {"mq1": ("rabbitmq",)}), {}, None)
+    server.ssh.answers[server.format(actions.STOP, "rabbitmq")] = ToolFailed("timed out")
+
+    with pytest.raises(ToolFailed, match="left to its unit"):
+        services.stop("mq1")
+
+    assert server.format(actions.KILL, "rabbitmq") not in server.ssh.commands
+    assert server.format(actions.START, "rabbitmq") in server.ssh.changes

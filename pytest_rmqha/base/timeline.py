@@ -28,6 +28,7 @@ class EventKind(StrEnum):
     SCENARIO_BEGIN = "scenario.begin"
     SCENARIO_END = "scenario.end"
     FAULT_INJECTED = "fault.injected"
+    """An injection has begun. It may have failed, so this is no evidence that the fault took effect."""
     FAULT_SEEN = "fault.seen"
     """A probe has confirmed that the fault is in effect."""
     FAULT_HEALED = "fault.healed"

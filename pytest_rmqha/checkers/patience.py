@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.vip import UNANSWERED
 from pytest_rmqha.model.severity import Severity
 
 IDLE_CHECK = "idle_client_survives"
@@ -28,7 +29,7 @@ MARGIN_AFTER_FAULT = 15.0
 GAVE_UP = "given up by the client itself"
 """The value of ``why`` that ``client.patience`` writes when the client closes the connection itself."""
 ExcusedPeriod = tuple[float, float]
-"""The start and end of a fault or of a rebuild of the stack, either of which excuses a disconnection."""
+"""The start and end of a fault, a fail-back or a rebuild of the stack, each of which excuses a disconnection."""
 
 
 @dataclass(frozen=True)
@@ -54,18 +55,53 @@ class Wait:
 
 
 def find_excused_periods(events: Iterable[Event]) -> tuple[ExcusedPeriod, ...]:
-    """Return (start, end) of every fault and stack rebuild. The end is infinite until the fault is confirmed gone."""
+    """Return (start, end) of every fault, rebuild of the stack and fail-back of a VIP.
+
+    The end of a fault is infinite until it is confirmed gone, or the stack is rebuilt.
+    """
+    ordered = sorted(events, key=lambda event: event.at)
     begun: dict[str, float] = {}
     periods: list[ExcusedPeriod] = []
-    for event in sorted(events, key=lambda event: event.at):
+    for event in ordered:
         if event.kind == EventKind.FAULT_INJECTED:
-            begun[event.subject] = event.at
+            begun.setdefault(event.subject, event.at)
         elif event.kind == EventKind.FAULT_GONE and event.subject in begun:
             periods.append((begun.pop(event.subject), event.at))
-        elif event.kind == EventKind.NOTE and event.subject == "stack":  # a rebuild
-            periods.append((event.at, event.at))
+        elif _is_rebuild(event):
+            periods.append((min(begun.values(), default=event.at), event.at))
+            begun.clear()
     periods.extend((start, math.inf) for start in begun.values())
+    periods.extend((at, at) for at in _find_fail_backs(ordered))
     return tuple(periods)
+
+
+def _is_rebuild(event: Event) -> bool:
+    return event.kind == EventKind.NOTE and event.subject == "stack"
+
+
+def _find_fail_backs(events: Sequence[Event]) -> list[float]:
+    """Return when each standby first took a VIP after a fault or a start of the stack.
+
+    With ``preempt_delay``, that can be minutes later. A balancer that takes it again is flapping, which is no excuse.
+    """
+    standbys: set[tuple[str, object]] = set()
+    have_taken_over: set[tuple[str, object]] = set()
+    times = []
+    for event in events:
+        if event.kind == EventKind.FAULT_GONE or _is_rebuild(event):
+            have_taken_over.clear()
+        if event.kind != EventKind.VIP or event.text == UNANSWERED:
+            continue
+
+        vip_and_balancer = (event.subject, event.data.get("member"))
+        if not event.data.get("held"):
+            standbys.add(vip_and_balancer)
+        elif vip_and_balancer in standbys:
+            standbys.remove(vip_and_balancer)
+            if vip_and_balancer not in have_taken_over:
+                have_taken_over.add(vip_and_balancer)
+                times.append(event.at)
+    return times
 
 
 def idle_client_survives(waits: Sequence[Wait], faults: Sequence[ExcusedPeriod], now: float, budget: Budget) -> Verdict:

@@ -3,6 +3,9 @@
 Injection, confirmation, heal and recovery are recorded on the timeline. ``fault.injected`` and ``fault.healed`` carry
 the time at which the action began, and its duration as ``data['took']``. If ``inject`` returns a time, that is used
 instead.
+
+An injection that raises may have struck some members already, so it is recorded too, with ``data['is_partial']``.
+``fault.injected`` therefore only says that the stack may be disturbed. The evidence of a fault is ``fault.seen``.
 """
 
 from __future__ import annotations
@@ -213,8 +216,7 @@ class Chaos:
         began = self._clock()
         try:
             with self._on_step("inject", fault.title):
-                reported_at = fault.inject()
-                self._record_injection(fault, began, reported_at)
+                self._inject_and_record(fault, began)
                 self._await_effect(fault)
         except Exception as error:
             self._refused.append(fault)
@@ -231,8 +233,15 @@ class Chaos:
             is_combined=fault.is_combined,
         )
 
-    def _record_injection(self, fault: Fault, began: float, reported_at: object) -> None:
-        """Record the injection at the time that ``fault.inject`` returned, or else at the start of that call."""
+    def _inject_and_record(self, fault: Fault, began: float) -> None:
+        """Call ``fault.inject``, and record that at the time which it returns, or else at the start of the call."""
+        try:
+            reported_at = fault.inject()
+        except BaseException:
+            took = self._clock() - began
+            self._record(EventKind.FAULT_INJECTED, fault, at=began, took=took, called=0.0, is_partial=True)
+            raise
+
         ended = self._clock()
         at = began
         # A time outside the call is from another machine's clock, and cannot be used.

@@ -23,6 +23,8 @@ class FaultInterval:
     """Whether a probe confirmed that the fault had stopped the cluster."""
     is_combined: bool = False
     """Whether the fault consists of several failures."""
+    is_partial: bool = False
+    """Whether the injection failed. It may have disturbed the stack, but not as the title says."""
 
 
 def began_at(history: History, events: Sequence[Event]) -> float:
@@ -88,6 +90,7 @@ def _build_interval(injection: Event, later_events: Sequence[Event], end: float)
         gone=gone,
         stops_cluster=any(event.data.get("stops_cluster") for event in of_this_injection),
         is_combined=any(event.data.get("is_combined") for event in of_this_injection),
+        is_partial=bool(injection.data.get("is_partial")),
     )
 
 

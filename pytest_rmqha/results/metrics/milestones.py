@@ -75,6 +75,8 @@ def outages(history: History, events: Sequence[Event]) -> tuple[OutageMilestones
 
     fault_outages = []
     for fault, next_fault in zip_longest(faults, faults[1:]):
+        if fault.is_partial:  # a figure would claim that this fault was tested
+            continue
         finder = _MilestoneFinder(
             history=history,
             events=recent_events,

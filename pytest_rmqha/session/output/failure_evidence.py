@@ -40,7 +40,8 @@ def describe_faults_and_logs(folder: Path, name: str, events: Sequence[Event], b
     lines = []
     for event in events:
         if event.kind in FAULT_STEPS and event.at >= began:
-            lines.append(f"{event.at - began:6.1f} s  {FAULT_STEPS[event.kind]}: {event.subject}")
+            step = "injection failed" if event.data.get("is_partial") else FAULT_STEPS[event.kind]
+            lines.append(f"{event.at - began:6.1f} s  {step}: {event.subject}")
     if not lines:
         lines.append("no fault was injected")
 

@@ -34,7 +34,26 @@ def test_a_fault_lasts_from_its_injection_until_it_is_gone() -> None:
         Event(30, "note", "stack", "taken down to be built anew"),
     ]
 
-    assert find_excused_periods(events) == ((10, 15), (30, 30), (20, float("inf")))
+    assert find_excused_periods(events[:3]) == ((10, 15), (20, float("inf")))
+    assert find_excused_periods(events) == ((10, 15), (20, 30))
+    assert find_excused_periods(events[3:]) == ((30, 30),)
+
+
+def vip_event(at: float, state: str) -> Event:
+    return Event(at, "vip", "198.18.0.9", state, {"member": "lb1", "held": state == "held"})
+
+
+def test_one_late_fail_back_is_excused_after_each_fault() -> None:
+    events = [Event(10, "fault.injected", "a"), vip_event(11, "not held"), Event(15, "fault.gone", "a")]
+    events += [vip_event(100, "held"), vip_event(200, "not held"), vip_event(210, "held")]
+    events += [Event(300, "fault.injected", "a"), vip_event(301, "not held"), Event(305, "fault.gone", "a")]
+    events += [vip_event(400, "held")]
+
+    assert sorted(find_excused_periods(events)) == [(10, 15), (100, 100), (300, 305), (400, 400)]
+
+
+def test_holder_that_answers_again_is_no_fail_back() -> None:
+    assert find_excused_periods([vip_event(0, "held"), vip_event(50, "unanswered"), vip_event(55, "held")]) == ()
 
 
 @pytest.mark.parametrize(

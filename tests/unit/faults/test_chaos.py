@@ -142,7 +142,7 @@ def test_any_injection_failure_is_a_harness_error(world: World, error: Exception
 
     assert caught.value.__cause__ is error
     assert world.done == ["heal cut"]
-    assert "fault.injected" not in world.kinds()
+    assert "fault.seen" not in world.kinds()
 
 
 def test_probe_error_counts_as_not_yet_confirmed(world: World) -> None:

@@ -26,7 +26,6 @@ from experiments.application import (
 from experiments.partitions.isolated_backend import give_metadata_leadership
 
 from pytest_rmqha.testing import (
-    ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
     BROKER_KILL,
     COLD_START,
@@ -158,7 +157,6 @@ def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note)
     runs_with="clients",
 )
 @pytest.mark.rmq_requires("all_disc")
-@ALLOW_FAILED_BOOT
 @experiment(seconds=35, faults=[stopped_at_once])
 def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note):
     """All brokers get SIGTERM at once under the user's application, and are started together 3 s after they exit.
@@ -220,7 +218,6 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     runs_with="clients",
 )
 @pytest.mark.rmq_requires("all_disc")
-@ALLOW_FAILED_BOOT
 @experiment(seconds=45, faults=[stopped_at_once])
 def test_application_can_start_while_the_brokers_are_down(rmq_stage, rmq_note):
     """A first instance shows what the application does. A second starts while all brokers are stopped (SIGTERM).

@@ -8,7 +8,6 @@ from experiments.node_failure.rejoin import time_rejoin
 from experiments.partitions.cuts import detection_budget, recovery_budget
 
 from pytest_rmqha.testing import (
-    ALLOW_FAILED_BOOT,
     COLD_START,
     REJOIN,
     SILENT_PARTITION,
@@ -47,7 +46,6 @@ ENOUGH_ATTEMPTS = 100  # with fewer publishes, the absence of confirms proves no
 WATCH_ON_MNESIA = seconds(8)  # a resumed node that has not rejoined by then is restarted
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario(
     "N13",

@@ -15,7 +15,6 @@ from experiments.workloads.queue_load import to_target
 from experiments.workloads.user_queues import user_queues
 
 from pytest_rmqha.testing import (
-    ALLOW_FAILED_BOOT,
     COLD_START,
     INTEGRITY_CHECKERS,
     NOT_TESTED,
@@ -43,7 +42,6 @@ from pytest_rmqha.testing import (
 pytestmark = [
     pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("disks", "two_nodes", "all_disc"),
-    ALLOW_FAILED_BOOT,
 ]
 
 

@@ -30,7 +30,6 @@ from experiments.restart.whole_cluster import (
 from experiments.waits import read_counter
 
 from pytest_rmqha.testing import (
-    ALLOW_FAILED_BOOT,
     BROKER_KILL,
     COLD_START,
     REJOIN,
@@ -112,7 +111,6 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
     verify(load.restart.history, *build_safety_checkers())
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "B4",
     title="brokers started in stop order serve no clients until the last one is up",
@@ -145,7 +143,6 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
     verify(load.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "B8",
     kind="demonstration",
@@ -221,7 +218,6 @@ def interrupt_boot(
     return replace(killed(cluster, node), title=title, inject=inject)
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "B10",
     title="a broker killed while booting joins the cluster on its next start",
@@ -297,7 +293,6 @@ def is_reachable(_node: Node, _since: float) -> bool:
     return True
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "B9",
     title="the cluster boots after forgetting a lost broker, and a blank node replaces it",
@@ -329,7 +324,6 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
     )
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "S11",
     title="a stopped mirror takes over with all messages after forget_cluster_node --offline",

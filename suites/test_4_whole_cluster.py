@@ -19,7 +19,6 @@ from experiments.restart.whole_cluster import (
 )
 
 from pytest_rmqha.testing import (
-    ALLOW_FAILED_BOOT,
     COLD_START,
     Cluster,
     Symptom,
@@ -39,7 +38,6 @@ from pytest_rmqha.testing import (
 pytestmark = [
     pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("majority", "quorum", "all_disc"),
-    ALLOW_FAILED_BOOT,
 ]
 
 

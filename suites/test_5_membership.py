@@ -14,7 +14,6 @@ from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_re
 from experiments.waits import await_counter, read_counter
 
 from pytest_rmqha.testing import (
-    ALLOW_FAILED_BOOT,
     BROKER_KILL,
     FAULT_ELSEWHERE,
     LOAD_USER,
@@ -99,7 +98,6 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "C14",
     title="the cluster name is the same on every node and through the entry point after a restart",

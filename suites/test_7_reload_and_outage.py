@@ -9,7 +9,6 @@ from experiments.maintenance.rolling_upgrade import await_healthy
 from experiments.waits import count_confirmed, time_match
 
 from pytest_rmqha.testing import (
-    ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
     NOT_TESTED,
     Balancer,
@@ -79,7 +78,6 @@ def check_sessions(reload: Reload, diagnose: Diagnoser) -> Verdict:
     return check("sessions_survive_a_reload", not ended, reason, diagnosis, Count(len(ended), "clients"), timed=True)
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "V17",
     title="clients return without message loss when one proxy starts after all were down",

@@ -3,7 +3,7 @@
 import pytest
 from experiments.campaign import create_episodes, list_campaign_numbers, replay_schedule, run_campaign
 
-from pytest_rmqha.testing import ALLOW_FAILED_BOOT, experiment
+from pytest_rmqha.testing import experiment
 
 pytestmark = pytest.mark.rmq_safety_checks
 
@@ -25,7 +25,6 @@ def episodes(request, rmq_stack):
     return create_episodes(request.node, rmq_stack)
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "L8",
     title="random combinations of faults lose no confirmed message, and the stack recovers from each",
@@ -40,7 +39,6 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
     run_campaign(episodes, stream, rmq_settings.campaign, rmq_random, stops_at_failure=stops_at_failure)
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario(
     "L11",
     title="a schedule of faults loses no confirmed message, and the stack recovers",

@@ -94,9 +94,6 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
     title="a full disk loses no confirmed message, and its broker rejoins once it is freed and restarted",
     situation="disk full for 15 s",
 )
-@pytest.mark.rmq_allows_log(
-    r"the broker ended with \d+ by itself|[Cc]rash dump is being written", reason="a broker may crash on a full disk"
-)
 @experiment(seconds=65, faults=[disk_filled, killed])
 def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Another program fills a leader's disk for 15 s under load, so that writes fail with ENOSPC. Then it is freed.

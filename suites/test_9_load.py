@@ -9,7 +9,6 @@ from experiments.clients import storm
 from experiments.waits import count_confirmed, time_match
 
 from pytest_rmqha.testing import (
-    ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
     COLD_START,
     REJOIN,
@@ -42,7 +41,6 @@ LIVE = "live"  # a publisher that runs throughout
 LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')  # {<<"Last Log Index">>,102003}
 
 
-@ALLOW_FAILED_BOOT
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario(
     "L10",

@@ -185,6 +185,21 @@ class AllowedLog:
     reason: str
 
 
+# the broker ended with 1 by itself (boot failed: mnesia_check, time 1)
+BOOT_RACE = AllowedLog(
+    re.compile(
+        r"(the broker ended with 1 by itself|Crash dump is being written).*"
+        r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)"
+    ),
+    "a broker that boots at the same moment as its peers can fail once in this way; its service manager restarts it",
+)
+# the broker ended with 1 by itself
+FULL_DISK_CRASH = AllowedLog(
+    re.compile(r"the broker ended with \d+ by itself|[Cc]rash dump is being written"),
+    "a broker may crash on a full disk",
+)
+
+
 @dataclass(frozen=True)
 class _KnownExit:
     """An unrequested exit of the broker for one of ``CAUSES``."""

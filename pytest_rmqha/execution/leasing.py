@@ -246,7 +246,8 @@ def _check_watchers(stack: ManagedStack, stage: Stage) -> None:
 
 
 def _audit_logs(stack: ManagedStack, stage: Stage) -> None:
-    messages = stack.unexpected_logs(stage.started, stage.allowed_logs)
+    allowed = (*stage.allowed_logs, *stage.chaos.allowed_logs)  # a companion has the injector of its lead
+    messages = stack.unexpected_logs(stage.started, allowed)
     if not messages:
         return
     error = InvariantNotUpheld(

@@ -19,6 +19,7 @@ from functools import partial
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match
+from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed, add_further_error
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.expectations.problems import blaming
@@ -65,6 +66,8 @@ class Chaos:
         """The faults whose heal failed. The stack cannot be reused while there are any."""
         self.stayed_down = False
         """Whether a fault was undone and the stack did not recover."""
+        self.allowed_logs: tuple[AllowedLog, ...] = ()
+        """The log lines that the faults so far are known to cause, including faults that were only partly injected."""
 
         self._permit = permit
         self._extend_recovery = extend_recovery
@@ -119,6 +122,7 @@ class Chaos:
             raise
 
         self._active.append(fault)
+        self.allowed_logs += fault.allowed_logs
         try:
             self._inject_and_confirm(fault)
             yield fault

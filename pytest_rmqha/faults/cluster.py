@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.waiting import Budget, await_match, seconds
+from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.node import all_nodes_joined, has_exited, start_if_stopped
 from pytest_rmqha.model.protocols import ServiceState
@@ -72,6 +73,7 @@ def killed_whole(cluster: Cluster) -> Fault:
         kinds=(FaultKind.BROKER,),
         stops_cluster=True,
         is_combined=len(cluster.nodes) > 1,
+        allowed_logs=(BOOT_RACE,),
     )
 
 

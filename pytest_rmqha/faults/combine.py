@@ -86,6 +86,7 @@ def _combine(
         measures=_merge(fault.measures for fault in faults),
         kinds=_merge(fault.kinds for fault in faults),
         is_combined=len(faults) > 1 or faults[0].is_combined,
+        allowed_logs=_merge(fault.allowed_logs for fault in faults),
     )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.clock import now
+from pytest_rmqha.checkers.logs import FULL_DISK_CRASH
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults.cluster import killed_whole
 from pytest_rmqha.faults.fault import Fault
@@ -101,6 +102,7 @@ def disk_filled(node: Node, *, leave: int = 0) -> Fault:
         is_gone=is_free,
         targets=(service,),
         undone=is_free,
+        allowed_logs=() if leave else (FULL_DISK_CRASH,),
     )
 
 

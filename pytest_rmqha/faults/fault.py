@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.errors import FaultNotInjected
 
 
@@ -59,6 +60,8 @@ class Fault:
     """Returns why ``is_gone`` can no longer become true, or an empty string. A reason ends the wait for it early."""
     is_combined: bool = False
     """Whether it consists of several failures. Reports do not count its outage as that of a single failure."""
+    allowed_logs: tuple[AllowedLog, ...] = ()
+    """The log lines that the fault or its heal is known to cause. They do not fail the scenario that injects it."""
 
     def __str__(self) -> str:
         return self.title

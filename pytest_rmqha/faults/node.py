@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.protocols import ServiceState
@@ -109,6 +110,7 @@ def _make_fault(
         targets=(node.service,),
         undone=lambda: node.state() == ServiceState.RUNNING,
         kinds=(FaultKind.BROKER,),
+        allowed_logs=(BOOT_RACE,),
     )
 
 
@@ -150,7 +152,7 @@ def app_stopped(cluster: Cluster, node: Node) -> Fault:
             node.start_app()
 
     fault = _make_fault(cluster, node, f"{node} stop_app", inject=node.stop_app, in_effect=in_effect, within=20)
-    return replace(fault, heal=heal)
+    return replace(fault, heal=heal, allowed_logs=())
 
 
 def frozen(cluster: Cluster, node: Node) -> Fault:
@@ -160,7 +162,7 @@ def frozen(cluster: Cluster, node: Node) -> Fault:
         return node.state() == ServiceState.FROZEN and not node.answers()
 
     fault = _make_fault(cluster, node, f"{node} frozen", inject=node.pause, in_effect=in_effect, within=10)
-    return replace(fault, heal=node.unpause)
+    return replace(fault, heal=node.unpause, allowed_logs=())
 
 
 def restarted(cluster: Cluster, node: Node) -> Fault:

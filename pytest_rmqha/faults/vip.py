@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
@@ -103,6 +104,7 @@ def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
         is_gone=is_gone,
         gone_within=seconds(90 if balancer.shares_host else 30),  # a broker on the host must boot too
         targets=(balancer.service,),
+        allowed_logs=(BOOT_RACE,) if balancer.shares_host else (),
         undone=lambda: balancer.state() == ServiceState.RUNNING,
     )
 

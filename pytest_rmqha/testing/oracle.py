@@ -17,6 +17,7 @@ from pytest_rmqha.checkers.delivery import (
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
 )
+from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
@@ -27,12 +28,7 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.testing.checks import Diagnoser, attach_diagnosis, report_tick_time_cost, skip_diagnosis
 from pytest_rmqha.workload.history import Stream
 
-ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(
-    r"(the broker ended with 1 by itself|Crash dump is being written).*"
-    r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)",
-    reason="a broker that boots at the same moment as its peers can fail once in this way; "
-    "its service manager restarts it",
-)
+ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(BOOT_RACE.pattern.pattern, reason=BOOT_RACE.reason)
 """Allows a first failed boot, such as "the broker ended with 1 by itself (boot failed: mnesia_check, time 1)"."""
 
 INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, redeliveries_are_flagged, order_is_kept)

@@ -64,7 +64,6 @@ START_SCRIPT_SECONDS = 60
 # Matches the lines of a crash, such as "Crash dump is being written to: erl_crash.dump".
 BROKER_CRASH = re.compile(r"the broker ended with 1 by itself|Crash dump is being written")
 RAM_NODE_WAITS = AllowedLog(BROKER_CRASH, "a RAM node cannot boot without a peer; the service manager restarts it")
-FULL_DISK = AllowedLog(BROKER_CRASH, "a broker may crash on a full disk")
 
 
 class OngoingStep(NamedTuple):
@@ -78,7 +77,7 @@ class OngoingStep(NamedTuple):
 def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     """Run the episode's schedule, and add the observations to it as they are made, so that an abort keeps them."""
     budgets = Budgets(objectives=stage.objectives)
-    _allow_expected_crashes(stage, episode.schedule)
+    _allow_expected_crashes(stage)
     application = stage.start_application() if stage.application_file else None
 
     with _run_load(stage, episode) as (load, leader):
@@ -120,11 +119,9 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
         episode.notes += application.list_notes()
 
 
-def _allow_expected_crashes(stage: Stage, schedule: Schedule) -> None:
+def _allow_expected_crashes(stage: Stage) -> None:
     if any(broker.node_type == "ram" for broker in stage.stack.topology.brokers):
         stage.allow_logs(RAM_NODE_WAITS)
-    if any(step.fault == "fill-disk" for step in schedule.steps):
-        stage.allow_logs(FULL_DISK)
 
 
 def _check_live_traffic(

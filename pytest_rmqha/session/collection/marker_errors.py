@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
+from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.session.collection.capabilities import CAPABILITIES, Lack
@@ -73,6 +74,7 @@ def refuse_conflicting_markers(items: Sequence[pytest.Item]) -> None:
         for item in experiment.items:
             marks = item.stash[MARKS]
             allowed_patterns = frozenset(log.pattern.pattern for log in marks.allowed_logs)
+            allowed_patterns -= {BOOT_RACE.pattern.pattern}  # the shipped faults allow it with or without a marker
             markers.add((marks.fresh_cluster, allowed_patterns))
         if len(markers) > 1:
             error = UserInputError(

@@ -1,11 +1,14 @@
 """A companion has a result only if it has observed the lead's fault, and neither inherits the other's failure."""
 
 import contextlib
+import re
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution import companion as running
@@ -224,3 +227,14 @@ def test_stalled_watcher_is_an_error_of_both_experiments(pair):
         pair.run()
 
     assert "the watcher of lb1 stopped" in str(pair.recorded[0].error)
+
+
+def test_companion_accepts_the_log_lines_of_the_shared_fault():
+    pair = Pair()
+    fault = replace(pair.make_fault(), allowed_logs=(AllowedLog(re.compile("ended with 1"), "the fault causes it"),))
+    pair.make_fault = lambda: fault
+    pair.stack.logged["rmq1"] = ("broker", "start-broker: the broker ended with 1 by itself")
+
+    pair.run()
+
+    assert [observed.error for observed in pair.recorded] == [None]

@@ -29,6 +29,13 @@ def read_recent_log(balancer: Balancer) -> str:
     return balancer.service_control.logs(balancer.service, LOG_LINES)
 
 
+def has_changed_within(balancer: Balancer, duration: float) -> bool:
+    """Return whether keepalived has started, or a check or an instance has changed its state, in the last seconds."""
+    since = balancer.clock.to_utc(clock.now() - duration)
+    log = balancer.service_control.logs(balancer.service, since=since)
+    return STARTED in log or bool(SCRIPT_RESULT.search(log) or INSTANCE_STATE.search(log))
+
+
 def find_obstacle(log: str) -> str:
     """Return the line of the log that shows keepalived not to be ready, or "" if there is none."""
     start = ""  # until an instance has entered a state

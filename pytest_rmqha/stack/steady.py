@@ -109,7 +109,8 @@ class SteadyState:
         before each poll and may raise to end the wait. ``metadata`` is passed to ``problems``, and ``extend`` to
         ``await_match``. Set ``may_end_early`` only if nothing will drain a queue or restart a broker.
 
-        A healthy stack's balancers are then given the time that keepalived needs to be ready for the next fault.
+        A healthy stack's balancers are then given the time that keepalived needs to be ready for the next fault, and
+        to move each VIP to where it will stay.
         """
         problems: list[Problem] = []
         within = extend_for_queues(within, self.queue_count)
@@ -144,6 +145,8 @@ class SteadyState:
                 raise error(f"{summary}: {details}") from None
         if self.vip is not None:
             self.vip.readiness.wait(self.balancers)
+            for vip in (self.vip, *self.other_vips):
+                vip.await_election()
 
     def await_start(
         self, *, within: Budget, what: str, check: Callable[[], None] = lambda: None, queues_grow: bool = False

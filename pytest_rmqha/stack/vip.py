@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_rmqha.base.waiting import Budget, await_match, seconds, truncate, with_grace
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.base.waiting import Budget, await_match, matches_in_time, seconds, truncate, with_grace
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
-from pytest_rmqha.stack.readiness import Readiness
+from pytest_rmqha.stack.readiness import SLACK, Readiness, has_changed_within
 
 VRRP_PROTOCOL = 112
 AH_PROTOCOL = 51
@@ -33,6 +34,8 @@ class Vip:
     balancers: tuple[Balancer, ...]
     router_id: int | None = None
     readiness: Readiness = field(default_factory=Readiness, repr=False, compare=False)
+    election_times: Mapping[str, float] = field(default_factory=dict, repr=False, compare=False)
+    """By service, the seconds for which a standby may still take the address, once it has become ready."""
 
     def __repr__(self) -> str:
         return f"<Vip {self.address}>"
@@ -68,6 +71,30 @@ class Vip:
             ignore=(ToolFailed,),
         )
         return holder
+
+    def await_election(self) -> None:
+        """Wait until the address is where keepalived will leave it, so that no fail-back strikes a later fault.
+
+        A keepalived that never comes to rest is for a promise to judge, so a time-out is no error.
+        """
+        # The holder that loses an election becomes a standby, whose own time begins only then.
+        longest = sum(self.election_times.values()) + SLACK
+        matches_in_time(
+            self._list_contenders,
+            lambda contenders: not contenders,
+            what=f"keepalived to leave the VIP {self.address} in place",
+            within=seconds(longest),
+            ignore=(HarnessError,),
+        )
+
+    def _list_contenders(self) -> list[Balancer]:
+        """Return the balancers that have become ready so recently that they may yet take the address."""
+        contenders = []
+        for balancer in self.balancers:
+            election_time = self.election_times.get(balancer.service)
+            if election_time and has_changed_within(balancer, election_time) and self.holders() != (balancer,):
+                contenders.append(balancer)
+        return contenders
 
     def other(self, balancer: Balancer) -> Balancer:
         """Return the first other balancer. Among three, use ``await_successor`` to see who takes over."""

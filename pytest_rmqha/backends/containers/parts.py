@@ -222,10 +222,8 @@ class Parts(RunningStack):
         self.entry_proxies = tuple(programs)
         self.balancers = tuple(balancer for balancer, program in programs.items() if program == HAPROXY)
         readiness = Readiness(max(self.configuration.rise_time, self.tested.configuration.rise_time))
-        self.vip = Vip(self.topology.vip, self.balancers, readiness=readiness) if self.topology.vip else None
-        self.other_vips = tuple(
-            Vip(address, self.balancers, readiness=readiness) for address in self.configuration.other_vips
-        )
+        self.vip = self._make_vip(self.topology.vip, readiness) if self.topology.vip else None
+        self.other_vips = tuple(self._make_vip(address, readiness) for address in self.configuration.other_vips)
 
         self.proxies = None
         self.links = None
@@ -251,6 +249,10 @@ class Parts(RunningStack):
             open_on_host=self.composition.hosts.open_streams,
         )
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
+
+    def _make_vip(self, address: str, readiness: Readiness) -> Vip:
+        election_times = self.configuration.election_times(address)
+        return Vip(address, self.balancers, readiness=readiness, election_times=election_times)
 
     def _make_node(self, spec: BrokerSpec) -> Node:
         services = self.services

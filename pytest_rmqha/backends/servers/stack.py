@@ -126,8 +126,8 @@ class ServerStack(RunningStack):
         readiness = Readiness(files.rise_time)
         self.vip = None
         if self.topology.vip:
-            self.vip = Vip(self.topology.vip, self.balancers, self.inspection.router_id, readiness)
-        self.other_vips = tuple(Vip(address, self.balancers, readiness=readiness) for address in files.other_vips)
+            self.vip = self._make_vip(self.topology.vip, readiness, self.inspection.router_id)
+        self.other_vips = tuple(self._make_vip(address, readiness) for address in files.other_vips)
         self.links = self._make_links(servers)
         self.steady = SteadyState(
             cluster=self.cluster,
@@ -139,6 +139,10 @@ class ServerStack(RunningStack):
         )
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
         self.logs = MemberLogs(self.topology, engine, self.timeline)
+
+    def _make_vip(self, address: str, readiness: Readiness, router_id: int | None = None) -> Vip:
+        election_times = self.configuration.election_times(address)
+        return Vip(address, self.balancers, router_id, readiness=readiness, election_times=election_times)
 
     def _make_node(self, broker: BrokerSpec, server: Server) -> ServerNode:
         epmd_port, distribution_port = server.survey.broker["cluster_ports"]

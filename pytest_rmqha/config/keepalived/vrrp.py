@@ -115,6 +115,15 @@ class VrrpInstance:
     def ignores_nopreempt(self) -> bool:
         return "nopreempt" in self.values and not self.never_preempts
 
+    @property
+    def healthy_priority(self) -> int:
+        """Return the priority while every check passes, which adds each positive weight."""
+        return self.priority + sum(weight.value for weight in self.tracked.weights.values() if weight.value > 0)
+
+    def preempts(self, holder: VrrpInstance) -> bool:
+        """Return whether it takes the VIP from this holder while both are healthy."""
+        return self.healthy_priority > holder.healthy_priority and not self.never_preempts
+
     def keeps_the_vip(self, partners: Sequence[VrrpInstance]) -> bool:
         """Return whether it keeps the VIP at any priority, because no backup preempts (vrrp_state_backup in vrrp.c).
 

@@ -8,8 +8,9 @@ from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.config.haproxy.check_logins import MEMBER_USER, CheckLogin, find_login
+from pytest_rmqha.config.keepalived.election import compute_election_times
 from pytest_rmqha.config.keepalived.rise_time import read_rise_time
-from pytest_rmqha.config.keepalived.vrrp import find_other_vips
+from pytest_rmqha.config.keepalived.vrrp import find_other_vips, read_balancers
 from pytest_rmqha.config.loading.broker_routes import list_proxy_routes
 from pytest_rmqha.config.loading.endpoints import (
     EntryPort,
@@ -213,6 +214,11 @@ class Configuration:
     def rise_time(self) -> float:
         """The longest time, in seconds, that keepalived's timers keep a recovered balancer from taking a VIP."""
         return max(map(read_rise_time, self.balancers.values()), default=0.0)
+
+    def election_times(self, vip: str) -> dict[str, float]:
+        """Return by balancer the seconds for which it may still take this VIP, once it has become ready."""
+        hosts = {balancer.service: balancer.hostname for balancer in self.topology.balancers}
+        return compute_election_times(read_balancers(self.balancers, hosts), vip)
 
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
         """Return "backend/server" for a balancer's HAProxy servers whose state says nothing about a broker."""

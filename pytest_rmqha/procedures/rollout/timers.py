@@ -6,12 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.config.haproxy.parser import parse_duration, read_balancer_sections
+from pytest_rmqha.config.keepalived.election import MISSED_ADVERTISEMENTS
 from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile, get_member
-
-MISSED_ADVERTISEMENTS = 4
-"""A VRRP backup takes over after three advertisement intervals and a skew of less than one."""
 
 # The defaults of a server's health check (HAProxy manual, 5.2).
 DEFAULT_FALL = 3

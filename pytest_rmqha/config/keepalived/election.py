@@ -1,0 +1,43 @@
+"""Computes how long a standby that has become ready may still take a VIP from its holder."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from pytest_rmqha.config.keepalived.rise_time import NUMBER
+from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance
+
+MISSED_ADVERTISEMENTS = 4
+"""A VRRP backup takes over after three advertisement intervals and a skew of less than one."""
+
+
+def compute_election_times(balancers: Mapping[str, Vrrp], vip: str) -> dict[str, float]:
+    """Return these seconds for each balancer that declares the VIP.
+
+    A balancer with ``nopreempt`` has a time too, because it takes the VIP if it does not hear the holder.
+    """
+    instances = {}
+    for service, vrrp in balancers.items():
+        for instance in vrrp.instances:
+            if vip in instance.vips:
+                instances[service] = instance
+
+    times = {}
+    for service, instance in instances.items():
+        times[service] = MISSED_ADVERTISEMENTS * read_advertisement_interval(instance)
+        if _may_preempt(instance, list(instances.values())):
+            times[service] += _read_seconds(instance, "preempt_delay", default=0.0)
+    return times
+
+
+def read_advertisement_interval(instance: VrrpInstance) -> float:
+    return _read_seconds(instance, "advert_int", default=1.0)
+
+
+def _may_preempt(instance: VrrpInstance, peers: Sequence[VrrpInstance]) -> bool:
+    return any(instance.preempts(peer) for peer in peers)
+
+
+def _read_seconds(instance: VrrpInstance, keyword: str, *, default: float) -> float:
+    value = instance.get_value(keyword)
+    return float(value) if NUMBER.fullmatch(value) else default

@@ -253,6 +253,9 @@ class BackendStates(Protocol):
     def addresses(self) -> Mapping[str, str]:
         """Return each server's ``address:port``, or an empty string if HAProxy reports none."""
 
+    def changing(self) -> frozenset[str]:
+        """Return the servers whose last check contradicts their state, so that they are on their way up or down."""
+
 
 class Addressable(Protocol):
     """A member to which a client can connect directly."""

@@ -131,6 +131,10 @@ class Balancer(HostedMember):
             return frozenset()
         return frozenset(pending & self.in_service().keys())
 
+    def list_changing(self) -> frozenset[str]:
+        """Return the servers that are on their way up or down, except for those of other services."""
+        return self.page.changing() - self.elsewhere
+
     def servers_of(self, broker: Node, port: int | None = None) -> frozenset[str]:
         """Return the "backend/server" names in service at the broker's address, optionally at ``port`` only.
 

@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import csv
 import io
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from http import HTTPStatus
 from http.client import HTTPException
+from typing import TypeVar
 
 from pytest_rmqha.backends.adapters.polled_page import PolledPage
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.balancers import UNRESOLVED
 
+T = TypeVar("T")
+
 IGNORED = ("FRONTEND", "BACKEND")
 COLUMNS = ("pxname", "svname", "status")
 SERVER = "2"  # column "type": 0 frontend, 1 backend, 2 server, 3 listener (HAProxy management guide, 9.1)
+CHANGING = re.compile(r"\w+ \d+/\d+")  # "UP 1/3" is going down, and "DOWN 1/2" is coming up
 
 # The statistics page that the harness adds to each balancer.
 STATS_PORT = 18888
@@ -50,6 +55,15 @@ def parse(text: str, column: str = "status") -> Mapping[str, str]:
     server's name did not resolve. "check_status" is the result of the last health check, without the ``*`` that marks
     one in progress; it is empty without a check. "addr" is ``address:port`` if the page shows legends.
     """
+    return {server: _normalise_state(value) for server, value in _parse_column(text, column).items()}
+
+
+def parse_changing(text: str) -> frozenset[str]:
+    """Return each "backend/server" that is on its way up or down."""
+    return frozenset(server for server, status in _parse_column(text, "status").items() if CHANGING.match(status))
+
+
+def _parse_column(text: str, column: str) -> Mapping[str, str]:
     rows = csv.DictReader(io.StringIO(text.removeprefix("# ")))
     states = {}
     try:
@@ -62,7 +76,7 @@ def parse(text: str, column: str = "status") -> Mapping[str, str]:
             server = f"{row['pxname']}/{row['svname']}"
             if not row["status"]:
                 raise ToolFailed(f"the HAProxy statistics are truncated at {server}")
-            states[server] = _normalise_state(row.get(column) or "")
+            states[server] = row.get(column) or ""
     except csv.Error as error:
         raise ToolFailed(f"expected HAProxy statistics as CSV, got {truncate(text.strip(), 120)!r}: {error}") from error
     return states
@@ -94,12 +108,18 @@ class StatisticsPage:
     def addresses(self) -> Mapping[str, str]:
         return self._read_column("addr")
 
+    def changing(self) -> frozenset[str]:
+        return self._read(parse_changing)
+
     @cached_property
     def _page(self) -> PolledPage:
         login = (self.user, self.password)
         return PolledPage(self.host, self.port, f"{self.uri};csv", login=login, timeout=self.timeout)
 
     def _read_column(self, column: str) -> Mapping[str, str]:
+        return self._read(lambda text: parse(text, column))
+
+    def _read(self, parse_page: Callable[[str], T]) -> T:
         try:
             response = self._page.read()
         except (OSError, HTTPException) as error:
@@ -107,6 +127,6 @@ class StatisticsPage:
         if response.status != HTTPStatus.OK:
             raise ToolFailed(f"statistics page of {self.host}: HTTP {response.status}")
         try:
-            return parse(response.text, column)
+            return parse_page(response.text)
         except ToolFailed as error:
             raise ToolFailed(f"statistics page of {self.host}: {error}") from error

@@ -53,6 +53,9 @@ class StatisticsSocket:
     def addresses(self) -> Mapping[str, str]:
         return self._read_column("addr")
 
+    def changing(self) -> frozenset[str]:
+        return haproxy.parse_changing(self._request(self._path, "show stat", "pxname"))
+
     def read_frontends(self) -> Mapping[str, str]:
         """Return the status of each frontend, such as OPEN."""
         rows = csv.DictReader(io.StringIO(self._request(self._path, "show stat", "pxname")))

@@ -179,6 +179,9 @@ class FakePage:
     def addresses(self) -> Mapping[str, str]:
         return dict.fromkeys(self.states(), "")
 
+    def changing(self) -> frozenset[str]:
+        return frozenset()
+
 
 class FakeRedirect:
     """An in-memory redirection. ``count`` is the number of redirected connections, or None if it is not installed."""

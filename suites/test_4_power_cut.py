@@ -137,15 +137,17 @@ def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):
 def judge_power_cut(stage: Stage, outage: PowerCut, budget: Budgets, diagnose: Diagnoser) -> None:
     """Check that the stack booted by itself, serves publishers again, and has kept its messages and definitions."""
     if outage.problems:
-        stage.abandon_stack()
         reason = f"the stack did not become healthy after its boot: {format_list(outage.problems, separator='; ')}"
-        diagnosis = diagnose_recovery(stage.stack, outage, diagnose)
-        judge(*check_loss(stage, outage), check("whole_again", False, reason, diagnosis, timed=True))
-        raise NoVerdict("the publishers and the definitions were not checked, because the stack did not recover")
-
-    healthy = check_healthy(outage.healthy_after, budget, diagnose)
+        healthy = check("whole_again", False, reason, timed=True)
+    else:
+        healthy = check_healthy(outage.healthy_after, budget, diagnose)
     if healthy.outcome is Outcome.BROKEN:
         healthy = blame(healthy, diagnose_recovery(stage.stack, outage, diagnose))
+
+    if outage.problems and not outage.lacks_only_replicas:
+        stage.abandon_stack()
+        judge(*check_loss(stage, outage), healthy)
+        raise NoVerdict("the publishers and the definitions were not checked, because the stack did not recover")
 
     outcome = "served" if outage.is_served else "not served"
     served = f"publishers were {outcome} within {SERVED_WITHIN} of the stack's recovery"

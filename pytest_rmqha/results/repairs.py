@@ -1,8 +1,9 @@
 """Finds the outages that only the repair of a fault ended. Their length says how long the run waited, and no more.
 
-That takes two pieces of evidence. A client was still waiting when the fault was repaired (see ``metrics.gaps``), and a
-promise failed because the stack had used up its time by then. The first alone is also seen on a sound stack, if a fault
-is repaired in the middle of a failover, or if a scenario expects no service. No outcome or figure is changed here.
+That takes two pieces of evidence. A client was still waiting when the fault was repaired (see ``metrics.gaps``), and
+the stack had used up the time of a promise by then, or had shown that waiting could not help. The first alone is also
+seen on a sound stack, if a fault is repaired in the middle of a failover, or if a scenario expects no service. No
+outcome or figure is changed here.
 """
 
 from __future__ import annotations
@@ -28,11 +29,20 @@ def add_waits(
     faults: Sequence[FaultOutage], histories: Sequence[History], events: Sequence[Event]
 ) -> list[FaultOutage]:
     """Return the faults of an experiment, each with the longest wait until its repair in any of the workloads."""
-    waits = [0.0] * len(faults)
+    updated = [replace(fault, waited_until_repair=0.0) for fault in faults]
     for history in histories:
+        is_hopeless = _is_recovery_ruled_out(history, events)
         for index, outage in enumerate(outages(history, events)[: len(faults)]):
-            waits[index] = max(waits[index], outage.waited_until_repair)
-    return [replace(fault, waited_until_repair=round(wait, 3)) for fault, wait in zip(faults, waits, strict=True)]
+            waited = round(outage.waited_until_repair, 3)
+            if waited > _read_wait(updated[index]):
+                updated[index] = replace(updated[index], waited_until_repair=waited, needed_repair=is_hopeless)
+    return updated
+
+
+def _is_recovery_ruled_out(history: History, events: Sequence[Event]) -> bool:
+    """Return whether a wait ended early during a fault, as for a queue whose only broker is down."""
+    times = [event.at for event in events if event.data.get("rules_out_recovery")]
+    return any(fault.start <= at <= fault.end for fault in history.faults for at in times)
 
 
 def mark_run(manifest: Manifest) -> Manifest:

@@ -67,7 +67,8 @@ def time_match(stage: Stage, ask: Callable[[], T], matches: Callable[[T], bool],
 def note_early_end(stage: Stage, early_end: EarlyEnd[Any], what: str) -> None:
     """Record on the timeline why the wait for ``what`` ended early, if it did."""
     if early_end.reason:
-        stage.timeline.add(EventKind.NOTE, stage.name, f"gave up waiting for {what}: {early_end.describe()}")
+        text = f"gave up waiting for {what}: {early_end.describe()}"
+        stage.timeline.add(EventKind.NOTE, stage.name, text, rules_out_recovery=True)
 
 
 def makes_progress(workload: Workload, within: Budget, **options: Any) -> bool:

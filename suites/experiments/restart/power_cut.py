@@ -33,6 +33,7 @@ from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
     Budget,
     Fault,
+    HarnessError,
     History,
     NoVerdict,
     Stage,
@@ -61,6 +62,7 @@ class PowerCut:
     idle: Sequence[str] = ()  # the queues that confirmed nothing just before the cut
     has_spent_load: bool = False  # whether a publisher ran out of messages, so that its recovery cannot be seen
     problems: Sequence[Problem] = ()  # why the stack did not become healthy
+    lacks_only_replicas: bool = False  # whether they all concern queues that still serve clients
     healthy_after: float  # seconds from the heal until the stack was healthy
     is_served: bool  # whether every publisher then got a confirm
 
@@ -86,11 +88,11 @@ def cut_power_under_load(
 
         problems = _await_healthy(stage, healthy_within)
         healthy_after = seconds_since_heal(stage.events)
-        is_served = False
-        if not problems:
-            is_served = _await_confirms(load)
+        unavailable = _find_unavailable_queues(stage, problems)
+        is_available = not unavailable and all(problem.queue for problem in problems)
+        is_served = is_available and _await_confirms(load)
         has_spent_load = max(take_sample(load).attempted.values()) >= MAX_MESSAGES
-        history = _read_back(load, problems)
+        history = _read_back(load, unavailable)
 
     # Surviving brokers keep the counters rising after the cut. Without any, the last sample is the most exact.
     sample_at_cut = find_sample_after(samples, cut_at + FREEZE_DELAY) if has_survivors else samples[-1]
@@ -102,6 +104,7 @@ def cut_power_under_load(
         has_spent_load=has_spent_load,
         idle=_find_idle_queues(targets_by_stream, samples, cut_at),
         problems=problems,
+        lacks_only_replicas=bool(problems) and is_available,
         healthy_after=healthy_after,
         is_served=is_served,
     )
@@ -163,11 +166,21 @@ def _await_healthy(stage: Stage, limit: Budget) -> Sequence[Problem]:
     return remaining
 
 
-def _read_back(load: QueueLoad, problems: Sequence[Problem]) -> History:
-    """Stop publishing and drain the healthy queues. One that has not come back must not hide what the others lost."""
-    unhealthy_queues = {problem.queue for problem in problems}
+def _find_unavailable_queues(stage: Stage, problems: Sequence[Problem]) -> set[tuple[str, str]]:
+    """Return the vhost and name of each unhealthy queue whose leader does not answer. The others can be read."""
+    unavailable = set()
+    for queue in {problem.queue for problem in problems if problem.queue}:
+        try:
+            stage.cluster.any_answering().api.counts(*queue)
+        except (HarnessError, KeyError):
+            unavailable.add(queue)
+    return unavailable
+
+
+def _read_back(load: QueueLoad, unavailable: Collection[tuple[str, str]]) -> History:
+    """Stop publishing and drain the queues. One that has not come back must not hide what the others lost."""
     load.workload.stop(stream="*")
-    load.readable = [queue for queue in load.readable if (queue.vhost, queue.name) not in unhealthy_queues]
+    load.readable = [queue for queue in load.readable if (queue.vhost, queue.name) not in unavailable]
     history, _ = load.collect()
     return history
 

@@ -14,7 +14,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.checkers.verdict import HOOKS, Outcome, install_hook, judge, recording
 from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
@@ -219,17 +219,28 @@ def make_broker_kill(node):
     )
 
 
-def test_only_healthy_queues_are_read_back(fake_clock):
+@pytest.mark.parametrize("answers", [False, True])
+def test_unhealthy_queue_is_read_back_if_its_leader_answers(fake_clock, answers):
     fake_clock.stride = 5
     # The description of the problem then names both queues, so it must not decide which one is unhealthy.
-    leaderless = f"unlike {TARGETS['orders'].queue}"
+    unhealthy = f"unlike {TARGETS['orders'].queue}"
     world = World()
     world.has_queue("orders", vhost="shop", node=world.names[0], state="running")
-    world.has_queue(leaderless, vhost="shop", state="down")
+    world.has_queue(unhealthy, vhost="shop", node=world.names[0], state="running", slave_nodes=[world.names[1]])
+
+    def count(_vhost, name):
+        if name == unhealthy and not answers:
+            raise ToolFailed("the queue does not answer")
+        return 0, 0
+
+    for api in world.apis:
+        api.counts = count
     stage = make_stage(world=world)
-    targets = make_plan(inventory(queue("orders", "classic"), queue(leaderless, "classic"))).targets
+    targets = make_plan(inventory(queue("orders", "classic"), queue(unhealthy, "classic"))).targets
 
     observation = import_experiment("power_cut").cut_power_under_load(stage, make_broker_kill(world.nodes[1]), targets)
 
-    assert {problem.queue for problem in observation.problems} == {("shop", leaderless)}
-    assert [request["queue"] for request in stage.wire.arguments("consume")] == ["orders"]
+    read = [request["queue"] for request in stage.wire.arguments("consume")]
+    assert {problem.queue for problem in observation.problems} == {("shop", unhealthy)}
+    assert read == (["orders", unhealthy] if answers else ["orders"])
+    assert observation.lacks_only_replicas is answers

@@ -402,14 +402,15 @@ def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queu
 @pytest.mark.rmq_on_servers
 @observes(kill_leaders_of_user_queues)
 def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagnose, queues):
-    """The leader of the user's queues gets SIGKILL. Publishers must get confirms and 24 new clients connect."""
+    """The leader of the user's queues gets SIGKILL, and stays down until the health checks have finished reacting.
+    Publishers must then get confirms, and 24 new clients connect. A queue without a leader is left to G4."""
     kills = rmq_observe(kill_leaders_of_user_queues)
 
     for kill in kills.rounds:
         outcome = "served" if kill.served_again else "not served"
         reason = f"publishers were {outcome} within {with_grace(SERVED_WITHIN)} while {kill.victim} was down"
-        # No balancer can serve the publishers of a queue without a leader.
-        diagnosis = queues.diagnose_replication(kill.leaderless) if kill.leaderless else rmq_diagnose(Symptom.SESSIONS)
+        has_leaders = len(kill.leaderless) < len(kill.led_after)  # without any, no balancer can serve a publisher
+        diagnosis = rmq_diagnose(Symptom.SESSIONS) if has_leaders else queues.diagnose_replication(kill.leaderless)
         publishers = check("survivors_serve_publishers", kill.served_again, reason, diagnosis)
 
         reason = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was down; all are required"
@@ -422,6 +423,8 @@ def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagno
             queues.check_live_messages(kill),
         )
         verify(kill.history, *build_checkers_except_loss(rmq_budget, rmq_diagnose))
+    reason = "the health checks were still reacting when the broker had to return. Shorten their intervals"
+    require_testable(all(kill.has_settled for kill in kills.rounds), reason)
 
 
 def build_checkers_except_loss(budget: Budgets, diagnose: Diagnoser) -> list[Checker]:

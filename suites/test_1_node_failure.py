@@ -7,6 +7,8 @@ it is declared. The standard workload uses two queues, ``ha.load`` and ``quorum.
 from collections.abc import Sequence
 
 import pytest
+from experiments.balancers.detection import check_misrouted, split_off_misrouted
+from experiments.balancers.reaction import await_lasting_service
 from experiments.events import require_graceful_stops
 from experiments.node_failure.failover import await_failover, check_new_leaders
 from experiments.node_failure.follower_killed import MESSAGES, a_followers_node_is_killed
@@ -107,10 +109,11 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
 
     with workload.running(), rmq_stage.chaos.inject(stopped(rmq_stage.cluster, victim)):
         failover = await_failover(rmq_stage.cluster, victim, in_sync)
-        workload.await_progress(within=seconds(15))
+        await_lasting_service(rmq_stage, workload, since=clock.now())
 
+    history, _ = split_off_misrouted(rmq_stage, workload.history)  # N5 judges those attempts
     judge(*check_new_leaders(failover, rmq_stage.series, ends="shutdown"))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
     require_graceful_stops(rmq_stage.events)
 
 
@@ -171,7 +174,10 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     diagnosis = rmq_diagnose(Symptom.SESSIONS)
     clients_reconnect = check("clients_of_the_killed_node_reconnect", not missing, reason, diagnosis, count, timed=True)
 
-    judge(leader_stays, clients_reconnect)
+    limit = rmq_budget.of(BROKER_KILL, "connecting")
+    judge(
+        leader_stays, clients_reconnect, *check_misrouted(kill.misrouted, kill.slowest_detection, limit, rmq_diagnose)
+    )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 

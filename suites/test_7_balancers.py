@@ -23,7 +23,13 @@ from experiments.balancers.failover import (
     watch_holders_during_outage,
 )
 from experiments.balancers.vip_members import list_untried_standbys
-from experiments.balancers.vip_moves import VipFailover, count_interruptions, has_preempted, measure_failover
+from experiments.balancers.vip_moves import (
+    VipFailover,
+    count_interruptions,
+    has_preempted,
+    measure_failover,
+    omit_fail_back,
+)
 from experiments.events import list_down_events
 from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.partitions.isolated_backend import choose_victim
@@ -116,7 +122,7 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
     with workload.running():
         with rmq_stage.chaos.inject(keepalived_stopped(old_holder, rmq_stage.vip)):
             await_takeover(rmq_stage, workload, old_holder)
-        await_preemption(rmq_stage, old_holder)
+        await_preemption(rmq_stage)
         workload.await_progress(within=seconds(15))
 
     rmq_note(*describe_preemption(rmq_stage, old_holder))
@@ -129,14 +135,14 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
 @REQUIRES_KEEPALIVED
 @experiment(seconds=8, faults=[balancer_host_killed], under_load=True)
 def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_diagnose):
-    """The holder's host dies under load and boots again. Its peer must take over in time and keep the VIP."""
+    """The holder's host dies under load and boots again. Its peer must take over in time. G8 judges a fail-back."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
     old_holder = rmq_stage.vip.holder()
 
     with workload.running():
         with rmq_stage.chaos.inject(balancer_host_killed(old_holder, rmq_stage.vip)):
             await_takeover(rmq_stage, workload, old_holder)
-        await_preemption(rmq_stage, old_holder)
+        await_preemption(rmq_stage)
         workload.await_progress(within=seconds(15))
 
     judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, situation=BALANCER_FAILOVER)
@@ -159,7 +165,7 @@ def judge_failover(
     # A late takeover explains a time without a holder. Any other wrong number of holders points to VRRP itself.
     holder_diagnosis = takeover_diagnosis if is_late else diagnose(Symptom.ONE_HOLDER)
     judge(moves_once, in_time, blame(one_holder, holder_diagnosis))
-    judge_clients(history, budget, diagnose)
+    judge_clients(omit_fail_back(stage, history, old_holder), budget, diagnose)
 
 
 def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser) -> None:
@@ -306,9 +312,12 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
 
     limit = rmq_budget.of(BROKER_KILL, "noticed")
     action = "mark the killed broker DOWN in every backend"
+    more = ""
+    if kill.slowest_detection != kill.backend_down_after:
+        more = f", for a kill just after a health check; this kill: {format_seconds(kill.backend_down_after)}"
     judge(
         check_marked_down(
-            "a_killed_broker_is_marked_down", kill.backend_down_after, limit, rmq_diagnose, action=action
+            "a_killed_broker_is_marked_down", kill.slowest_detection, limit, rmq_diagnose, action=action, more=more
         ),
         check_healthy_brokers_stay_up(kill.others_stayed_up, rmq_diagnose),
     )
@@ -415,6 +424,9 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
         check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose),
         check_healthy_servers_stay_up(wrongly_down, rmq_diagnose),
     )
+    if unmoved_clients:  # their waits ended with the heal, and chance decided which other clients shared them
+        verify(workload.history, *build_safety_checkers(rmq_diagnose))
+        return
     served = new_connections_are_served_within(rmq_budget.of(BROKER_KILL, "connecting"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose), served)
 
@@ -565,7 +577,7 @@ def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq
         with rmq_stage.chaos.inject(haproxy_frozen(holder, rmq_stage.vip)):
             if find_successor(rmq_stage, holder):
                 workload.await_progress(within=seconds(15))
-        await_preemption(rmq_stage, holder)
+        await_preemption(rmq_stage)
         workload.await_progress(within=seconds(15))
 
     rmq_note(*describe_preemption(rmq_stage, holder))

@@ -6,15 +6,19 @@ The recovery is only measured; the scenarios judge it.
 
 import math
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from functools import partial
 
 from experiments.balancers.vip_members import find_instances
-from experiments.baseline.balancer_failover import LONGEST_WATCH, preemption_window
+from experiments.baseline.balancer_failover import LONGEST_WATCH, await_fail_back
 from experiments.events import find_last_event, list_events
 from experiments.waits import await_stable, count_confirms, makes_progress
 from pytest_rmqha.checkers.availability import gaps_under_load
-from pytest_rmqha.config.keepalived.parser import read
+from pytest_rmqha.config.keepalived.election import read_advertisement_interval
+from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.model.expectations.problems import blaming
+from pytest_rmqha.stack.vip import match_advertisements
 from pytest_rmqha.testing import (
     Balancer,
     Budget,
@@ -43,6 +47,8 @@ ONE_AGAIN_WITHIN = seconds(15)
 SERVED_AGAIN_WITHIN = seconds(60)
 GARP_DELAY = 5.0
 """The seconds after which keepalived, by default, announces the VIP again. That would repair a stale ARP cache."""
+HEARD_WITHIN = 2  # advertisement intervals
+OFF = ("false", "off", "no")
 
 
 def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]) -> Balancer:
@@ -51,7 +57,7 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
     with workload.running():
         with stage.chaos.inject(make_fault(holder, stage.vip)):
             await_takeover(stage, workload, holder)
-        await_preemption(stage, holder)
+        await_preemption(stage)
         workload.await_progress(within=seconds(15))
     return holder
 
@@ -101,23 +107,11 @@ class HaproxyKill:
         return replace(fault, inject=inject, in_effect=in_effect, heal=heal)
 
 
-def may_preempt(stage: Stage, balancer: Balancer) -> bool:
-    """Return whether the balancer is a server that may take the VIP back. On a copy, G8 rules that out."""
-    if stage.is_disposable:
-        return False
-    instance = find_instances(stage, stage.vip).get(balancer)
-    return instance is not None and not instance.never_preempts
-
-
-def await_preemption(stage: Stage, balancer: Balancer) -> None:
-    """Let a healed balancer take the VIP back, so that the outage falls into this scenario and not the next."""
-    if not may_preempt(stage, balancer):
-        return
-    lines = read(stage.stack.config_files[balancer.service]).lines
-    window = min(preemption_window(line.text for line in lines), LONGEST_WATCH)
-    what = f"{balancer} to take the VIP back"
-    with stage.timeline.waiting(what):
-        matches_in_time(stage.vip.holders, lambda holders: holders == (balancer,), what=what, within=seconds(window))
+def await_preemption(stage: Stage) -> None:
+    """Keep the load running until keepalived leaves the VIP in place, so that every run sees the same moves."""
+    await_fail_back(stage, stage.vip)
+    if max(stage.vip.election_times.values(), default=0.0) <= LONGEST_WATCH:  # otherwise the lease waits for it
+        stage.vip.await_election()
 
 
 def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:
@@ -181,10 +175,43 @@ class _Split:
         return len(self.during) == 2 and self.before not in self.after and bool(self.neighbour_is_holder)
 
 
-@experiment(seconds=19, faults=[vrrp_dropped])
+def _drop_vrrp_in_order(stage: Stage, holder: Balancer, vip: Vip) -> Fault:
+    """Drop VRRP at the holder, and heal a copy in the harmful order: the holder is heard before it hears its rival.
+
+    The rival then gives the VIP up in silence. In the other order, the holder notices it and announces the VIP again.
+    """
+    fault = vrrp_dropped(holder, vip)
+    if not stage.is_disposable:
+        return fault
+    instances = find_instances(stage, vip)
+    interval = max(map(read_advertisement_interval, instances.values()), default=1.0)
+    advertisements = [("output", match) for match in match_advertisements(vip.router_id)]
+
+    def heal() -> None:
+        with ExitStack() as muted:
+            try:
+                for rival in vip.holders():
+                    if rival != holder and not _advertises_before_yielding(stage, rival):
+                        muted.callback(rival.filter.lift)
+                        rival.filter.drop(advertisements)
+            finally:
+                fault.heal()
+            _await_holders(stage, 1, seconds(HEARD_WITHIN * interval))  # a rival with a higher priority stays
+
+    return replace(fault, heal=heal)
+
+
+def _advertises_before_yielding(stage: Stage, balancer: Balancer) -> bool:
+    """Return whether the balancer has ``higher_prio_send_advert``, with which the order does not matter."""
+    statements = parse_statements(read(stage.stack.config_files[balancer.service]).lines)
+    settings = [statement for statement in statements if statement.keyword.endswith("higher_prio_send_advert")]
+    return any(setting.argument.lower() not in OFF for setting in settings)
+
+
+@experiment(seconds=19, faults=[_drop_vrrp_in_order, vrrp_dropped])
 def drop_vrrp_packets(stage: Stage) -> TwoHolders:
     """Drop VRRP advertisements, so that the standby takes the VIP as well. If it keeps the VIP, do so once more."""
-    return _run_split_brain(stage, vrrp_dropped, repeats_if_vip_moves=True)
+    return _run_split_brain(stage, partial(_drop_vrrp_in_order, stage), repeats_if_vip_moves=True)
 
 
 @experiment(seconds=15, faults=[keepalived_killed])

@@ -66,7 +66,7 @@ def is_preempted(stage: Stage, vip: Vip, balancer: Balancer) -> bool:
     own = instances.get(balancer)
     if own is None:
         return False
-    return any(peer.priority > own.priority and not peer.never_preempts for peer in instances.values())
+    return any(peer.preempts(own) for peer in instances.values())
 
 
 def find_amqp_port(stage: Stage, vip: Vip) -> AmqpPort | None:

@@ -5,15 +5,33 @@ from __future__ import annotations
 import dataclasses
 import math
 
-from experiments.balancers.failover import may_preempt, takeover_time
+from experiments.balancers.failover import takeover_time
+from experiments.balancers.vip_members import find_instances
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
-from pytest_rmqha.testing import Balancer, Event, EventKind, Stage, clock, find_event
+from pytest_rmqha.testing import Balancer, Event, EventKind, History, Stage, clock, find_event
+
+WATCHER_DELAY = 1.0  # seconds by which clients may notice a move of the VIP before the timeline does
 
 
 def has_preempted(stage: Stage, old: Balancer) -> bool:
-    """Return whether a server that may preempt has taken the VIP back after its fault was healed."""
-    healed_at = min((event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED), default=math.inf)
-    return may_preempt(stage, old) and takeover_time(stage, old, healed_at) < math.inf
+    """Return whether a balancer that is configured to preempt has taken the VIP back after its fault was healed."""
+    instance = find_instances(stage, stage.vip).get(old)
+    may_preempt = instance is not None and not instance.never_preempts
+    return may_preempt and takeover_time(stage, old, _find_heal_time(stage)) < math.inf
+
+
+def omit_fail_back(stage: Stage, history: History, old: Balancer) -> History:
+    """Return the history without the waits that a fail-back has caused. G8 judges it, but does not run on servers."""
+    if not stage.is_disposable or not has_preempted(stage, old):
+        return history
+    healed_at = _find_heal_time(stage)
+    taken_back_at = takeover_time(stage, old, healed_at) - WATCHER_DELAY
+    began, _ = history.window
+    return history.during(began, max(healed_at, taken_back_at))
+
+
+def _find_heal_time(stage: Stage) -> float:
+    return min((event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED), default=math.inf)
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -32,7 +50,7 @@ def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
     window = (stage.started, clock.now())
     events = tuple(stage.timeline.events)
     moves = stage.count_vip_moves()
-    if has_preempted(stage, old_holder):  # it is reported as a risk, and the clients' limits still apply to it
+    if has_preempted(stage, old_holder):  # that move is for G8 to judge
         moves -= 1
 
     injected_at = find_event(stage.events, EventKind.FAULT_INJECTED).at

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from experiments.balancers.vip_members import (
     find_amqp_port,
@@ -26,7 +26,7 @@ from experiments.balancers.vip_members import (
     list_members,
     list_unwatched_vips,
 )
-from experiments.events import find_last_injection, list_events
+from experiments.events import find_last_injection
 from experiments.probes.amqp_ports import AmqpPort, probe_port
 from experiments.waits import makes_progress
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
@@ -38,7 +38,6 @@ from pytest_rmqha.testing import (
     NOT_TESTED,
     Balancer,
     BudgetSpent,
-    EventKind,
     Fault,
     History,
     InvariantNotUpheld,
@@ -132,7 +131,6 @@ class Takeovers:
 def fail_over_each_balancer(stage: Stage) -> Takeovers:
     """Kill the VIP's holder under load and watch its return, then freeze HAProxy on each holder in turn."""
     watched = _read_preemption_window(stage)
-    _await_pending_preemption(stage, watched)
 
     main = VipRound(stage, stage.vip, _start_workload(stage))
     first = stage.vip.holder()
@@ -235,7 +233,7 @@ class VipRound:
         self._note_untried(outsiders, "it does not declare that VIP")
 
         untried = list(members)
-        while untried and all(turn.has_worked for turn in self._own_turns):
+        while untried and self._can_move_vip:
             self._await_calm()
             holder = self.vip.holder()
             balancer = holder if holder in untried else untried[0]
@@ -255,6 +253,11 @@ class VipRound:
     @property
     def has_failed(self) -> bool:
         return not all(turn.has_worked for turn in self.turns)
+
+    @property
+    def _can_move_vip(self) -> bool:
+        """Whether VRRP itself works. A check that misses a frozen HAProxy says nothing about the next balancer's."""
+        return all(turn.has_worked for turn in self._own_turns if turn.how is not TakeoverCause.HAPROXY_FROZEN)
 
     @property
     def _own_turns(self) -> list[Takeover]:
@@ -323,13 +326,7 @@ class VipRound:
 
     def _await_calm(self) -> None:
         """Wait for a preemption that is due, and keep the next outage apart from the last."""
-        if is_preempted(self.stage, self.vip, self.vip.holder()):
-            matches_in_time(
-                self.vip.holder,
-                lambda holder: not is_preempted(self.stage, self.vip, holder),
-                what="the preferred balancer to take the VIP back",
-                within=seconds(min(_read_preemption_window(self.stage), LONGEST_WATCH)),
-            )
+        if await_fail_back(self.stage, self.vip):
             self._next_fault_at = clock.now() + BETWEEN_FAULTS
         remaining = self._next_fault_at - clock.now()
         if remaining > 0:
@@ -365,21 +362,19 @@ def _await_takeover(stage: Stage, vip: Vip, how: TakeoverCause, failed: Balancer
     )
 
 
-def _await_pending_preemption(stage: Stage, within: float) -> None:
-    """Wait until a balancer that started recently can no longer preempt, which would distort the measurement."""
-    if within > LONGEST_WATCH:
-        return
-    services = {balancer.service for balancer in stage.balancers}
-    events = stage.timeline.events
-    # The balancers start when the stack is built or rebuilt, and when a fault on them ends.
-    start_times = [event.at for event in list_events(events, EventKind.NOTE) if event.subject == "stack"]
-    if not start_times:
-        start_times.append(events[0].at)
-    for event in list_events(events, EventKind.FAULT_GONE):
-        targets = cast("Iterable[str]", event.data["targets"])
-        if services.intersection(targets):
-            start_times.append(event.at)
-    _await_end_of_watch(stage, max(start_times), within)
+def await_fail_back(stage: Stage, vip: Vip) -> bool:
+    """Let a healthy peer take the VIP from its holder, if their priorities say so. Return whether they do."""
+
+    def is_due() -> bool:
+        return any(is_preempted(stage, vip, holder) for holder in vip.holders())
+
+    if not is_due():
+        return False
+    what = "the preferred balancer to take the VIP back"
+    within = seconds(min(_read_preemption_window(stage), LONGEST_WATCH))
+    with stage.timeline.waiting(what):
+        matches_in_time(is_due, lambda due: not due, what=what, within=within, ignore=(ToolFailed,))
+    return True
 
 
 def _watch_return(stage: Stage, takeover: Takeover, duration: float) -> HolderChanges:

@@ -10,11 +10,13 @@ The brokers that run shovels are killed last, in rounds of their own.
 One round (``_run_round``) has four steps:
 
 1. Start live traffic on the queues that the *victim* leads, and kill it.
-2. Wait for new leaders, and open a *crowd* of new connections, which the remaining brokers must serve.
-3. Stop the consumers, leave a backlog in each queue, and restart the victim.
+2. Wait for new leaders and for the health checks. The remaining brokers must then serve the publishers, and a *crowd*
+   of new connections.
+3. Stop the consumers, leave a backlog in each queue, and restart the victim. A queue that is not served gets its
+   backlog afterwards.
 4. Wait for its replicas, and read everything back once the consumers have been away for ``ABSENCE`` seconds.
 
-The experiment ``kill_leader_node`` may share one of the kills, and then runs during that absence.
+The experiment ``kill_leader_node`` may share one of the kills.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
+from experiments.balancers.reaction import await_reaction
 from experiments.baseline.shovels import ShovelResults, fail_over_shovels, follow_shovels
 from experiments.events import find_last_injection
 from experiments.node_failure.leader_killed import LEADER_KILL, get_victim
@@ -98,12 +101,13 @@ class Round:
     """Observations of the kill of one broker."""
 
     victim: str
-    history: History  # of the live traffic
+    history: History  # of the live traffic, without the waits for queues that had no leader
     messages: tuple[Messages, ...]
     led_after: Mapping[Queue, float | None]  # seconds until another node led the queue; None if none did
     behind: Mapping[Queue, str]  # queues whose replicas did not catch up, with the reason
     crowd: int  # new connections that were served while the broker was down
-    served_again: bool  # whether every publisher received confirms meanwhile
+    served_again: bool  # whether the publishers of every queue with a leader received confirms meanwhile
+    has_settled: bool = True  # whether the health checks had finished reacting by then
 
     @property
     def leaderless(self) -> list[Queue]:
@@ -133,12 +137,13 @@ class LeaderKills:
     companion=LEADER_KILL,
 )
 def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
-    """Kill one broker after another, until each kind of queue has lost its leader or a queue has not recovered."""
+    """Kill one broker after another, until each kind of queue has lost its leader or the stack has not recovered."""
     with user_queues(stage) as reported:
         plan = plan_load(stage, reported.queues)
         shovels = follow_shovels(stage, plan.inventory)
         rounds, untested_kinds = _run_rounds(stage, plan.kinds)
-        fail_over_shovels(stage, shovels, may_kill=rounds[-1].has_recovered)
+        if shovels.working:
+            fail_over_shovels(stage, shovels, may_kill=_await_next_kill(stage, rounds[-1]))
 
     skipped = list(reported.unread)
     for kind in untested_kinds:
@@ -169,10 +174,22 @@ def _run_rounds(stage: Stage, kinds: Sequence[Kind]) -> tuple[list[Round], list[
         rounds.append(kill)
 
         pending = [kind for kind in pending if not _is_represented(kind, targets)]
-        if not pending or not kill.has_recovered:
+        if not pending or not _await_next_kill(stage, kill):
             break
-        stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
     return rounds, pending
+
+
+def _await_next_kill(stage: Stage, last: Round) -> bool:
+    """Return whether the stack is fit for another kill. A copy usually is after a failure, once its queues are read."""
+    if not last.has_recovered and not stage.is_disposable:
+        return False
+    try:
+        stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
+    except NoVerdict:
+        if last.has_recovered:
+            raise
+        return False
+    return True
 
 
 def _is_represented(kind: Kind, targets: Sequence[Target]) -> bool:
@@ -199,7 +216,8 @@ def choose_victim(
 ) -> tuple[Node, list[Target]]:
     """Return the broker to kill, and a queue of each kind that it leads.
 
-    Unless a ``victim`` is given, it is a broker that can lead the most kinds: the ``preferred`` one, or else the last.
+    Unless a ``victim`` is given, it is a broker that has the most kinds with a single replica, and then one that can
+    lead the most kinds: the ``preferred`` one, or else the last.
     """
     restore_deleted(stage)
     queues = [Queue.from_api(entry) for entry in stage.cluster.any_answering().api.queues()]
@@ -208,13 +226,23 @@ def choose_victim(
         candidates = list(reversed(stage.cluster.nodes))
         if preferred is not None:
             candidates.insert(0, preferred)
-        victim = max(candidates, key=lambda node: len(_choose_targets(node, kinds, replicas)))
+        victim = max(candidates, key=lambda node: _rate_exposure(_choose_targets(node, kinds, replicas)))
     targets = _choose_targets(victim, kinds, replicas)
 
     _restart_expiry_timers(victim, targets)
 
     led_elsewhere = _poll(lambda: _request_leadership(victim, targets), lambda queues: not queues, seconds(20))
     return victim, [target for target in targets if target.queue not in led_elsewhere]
+
+
+def _rate_exposure(targets: Sequence[Target]) -> tuple[int, int]:
+    """Return a sort key. A queue with one replica suffers only if its own broker is struck, so it counts first."""
+    unreplicated = [target for target in targets if not _is_replicated(target)]
+    return len(unreplicated), len(targets)
+
+
+def _is_replicated(target: Target) -> bool:
+    return len(target.queue.replicas.members) > 1
 
 
 def _restart_expiry_timers(via: Node, targets: Sequence[Target]) -> None:
@@ -268,47 +296,80 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     unreplicated = find_unreplicated(victim, replicas_before)
 
     with stage.chaos.inject(kill):
+        # A query for a queue that is down can hang, and must not delay the measurement of the others.
         watched = {*replicas_before, *_collect_replicated_dead_letter_queues(lasting)}
-        led_after = _await_leaders(stage, list(watched), victim, unreplicated)
-        has_leaders = all(led_after[target.queue] is not None for target in live)
+        led_after = _await_leaders(stage, list(watched - unreplicated), victim, unreplicated)
+        led_live = [target for target in live if led_after.get(target.queue) is not None]
+        service = _observe_service(stage, load, led_live)
+        if unreplicated:
+            left = LED_WITHIN.minus(clock.now() - find_last_injection(stage.events).at)
+            led_after |= _await_leaders(stage, list(unreplicated), victim, unreplicated, within=left)
 
-        _start_crowd(load.workload)  # it connects while the publishers recover
-        served_again = has_leaders and load.is_served(live, SERVED_WITHIN, deliveries=False)
-        crowd = _await_crowd(stage, load.workload)
-
-        if served_again:
-            # Only wait for the consumers. Their delay is judged from the history.
-            load.is_served(live, DELIVERED_WITHIN, deliveries=True)
-            load.stop()
-            load.leave_backlog([target for target in lasting if led_after[target.queue] is not None])
-        else:
-            load.stop()
+        load.stop()
+        served = [target for target in lasting if service.has_confirms and led_after[target.queue] is not None]
+        load.leave_backlog(served)
         return_at = clock.now() + ABSENCE
-        if served_again and crowd == CROWD:
-            stage.sharing.during_fault()
 
     behind = _await_replicas(stage, replicas_before)
-    with stage.timeline.waiting("the period without consumers"):
-        await_match(clock.now, lambda now: now >= return_at, what="the consumers' return", within=seconds(ABSENCE + 10))
+    _await_consumers_return(stage, return_at)
+    if unserved := [target for target in lasting if target not in served]:
+        load.resume_consumers(served)  # their backlog must not age beyond the absence
+        with contextlib.suppress(NoVerdict):  # the queue is then reported as untested, beside the failure
+            load.leave_backlog(unserved)
+        _await_consumers_return(stage, clock.now() + ABSENCE)
     history, outcomes = load.collect()
+    if led_live:
+        history = load.omit_waits(history, [target for target in live if target not in led_live])
     return Round(
         victim=str(victim),
         history=history,
         messages=tuple(outcome for outcome in outcomes if outcome.target in targets),
         led_after={queue: led_after[queue] for queue in replicas_before},
         behind=behind,
-        crowd=crowd,
-        served_again=served_again,
+        crowd=service.crowd,
+        served_again=service.has_confirms,
+        has_settled=service.has_settled,
     )
 
 
+def _await_consumers_return(stage: Stage, return_at: float) -> None:
+    with stage.timeline.waiting("the period without consumers"):
+        await_match(clock.now, lambda now: now >= return_at, what="the consumers' return", within=seconds(ABSENCE + 10))
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Service:
+    """What the remaining brokers did for clients while the victim was down."""
+
+    has_confirms: bool
+    crowd: int
+    has_settled: bool
+
+
+def _observe_service(stage: Stage, load: QueueLoad, live: Sequence[Target]) -> _Service:
+    """Watch the clients of the ``live`` queues, which have new leaders, before and after the health checks react."""
+    led_at = clock.now()
+    has_resumed = bool(live) and load.is_served(live, SERVED_WITHIN, deliveries=False)
+    if has_resumed:
+        stage.sharing.during_fault()
+    has_settled = await_reaction(stage, led_at)
+
+    _start_crowd(load.workload)
+    has_confirms = has_resumed and load.is_served(live, SERVED_WITHIN, deliveries=False)
+    crowd = _await_crowd(stage, load.workload)
+    if has_confirms:
+        # Only wait for the consumers. Their delay is judged from the history.
+        load.is_served(live, DELIVERED_WITHIN, deliveries=True)
+    return _Service(has_confirms=has_confirms, crowd=crowd, has_settled=has_settled)
+
+
 def _choose_live_targets(stage: Stage, victim: Node, candidates: Sequence[Target]) -> list[Target]:
-    """Return the targets that get traffic during the kill. If none is suitable, declare a test queue instead."""
+    """Return the targets that get traffic during the kill. If none of them is replicated, add a test queue."""
     # Dead-lettering is at-most-once while the receiving queue elects a leader: loading it then would fail by chance.
     suitable = [target for target in candidates if not target.forwards]
-    if suitable:
+    if any(_is_replicated(target) for target in suitable):
         return suitable
-    return [declare_test_queue(stage, victim)]
+    return [*suitable, declare_test_queue(stage, victim)]
 
 
 def _start_load(stage: Stage, victim: Node, targets: Sequence[Target], live: Sequence[Target]) -> QueueLoad:
@@ -356,8 +417,8 @@ def _read_replicas(via: Node, queue: Queue) -> Replicas:
 
 
 def _await_leaders(
-    stage: Stage, queues: Sequence[Queue], victim: Node, unreplicated: Collection[Queue]
-) -> Mapping[Queue, float | None]:
+    stage: Stage, queues: Sequence[Queue], victim: Node, unreplicated: Collection[Queue], within: Budget = LED_WITHIN
+) -> dict[Queue, float | None]:
     """Return the seconds from the kill until a surviving node led each queue, or None on a timeout.
 
     The wait ends early if only ``unreplicated`` queues of the victim remain.
@@ -388,7 +449,7 @@ def _await_leaders(
             record_new_leaders,
             lambda delays: len(delays) == len(queues),
             what=EXPECTED_STATE,
-            within=with_grace(LED_WITHIN),
+            within=with_grace(within),
             ignore=UNAVAILABLE,
             early_end=early_end,
         )

@@ -11,19 +11,20 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from experiments.balancers.detection import find_slowest_detections, split_off_misrouted
+from experiments.balancers.reaction import await_lasting_service
 from experiments.clients import default_publisher
 from experiments.events import find_last_event, list_down_events, list_events
 from experiments.node_failure.failover import FAILOVER_WITHIN, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
 from experiments.probes.definitions import declare_everything, read_exports
-from experiments.waits import await_counter
+from experiments.waits import await_counter, makes_progress
 from pytest_rmqha.scenarios.experiment import Companion, Steps
 from pytest_rmqha.testing import (
     Cluster,
     EventKind,
     Fault,
-    InvariantNotUpheld,
     Node,
     NoVerdict,
     Replicas,
@@ -31,7 +32,6 @@ from pytest_rmqha.testing import (
     Symptom,
     UnsupportedSetting,
     Workload,
-    await_match,
     clock,
     experiment,
     find_clients,
@@ -130,7 +130,8 @@ class LeaderKilled:
         self._hand_over = _measure_hand_over(self._stage)
         within = FAILOVER_WITHIN.minus(self._hand_over)
         self.failover = await_failover(self._stage.cluster, self._victim, self._in_sync, within)
-        self.workload.await_progress(within=seconds(15))
+        self._led_at = clock.now()
+        makes_progress(self.workload, seconds(15))
         self.reconnected = _await_reconnected(self._stage, self.clients_on_victim)
 
     def probe_during_outage(self) -> None:
@@ -150,7 +151,9 @@ class LeaderKilled:
             self.may_be_replaced_late = stage.is_companion and clock.now() > earliest_deadline_alone
 
         self.backend_down_after = await_marked_down(stage, self._victim_servers)
+        self.slowest_detection = find_slowest_detections(stage, self._victim_servers, self.backend_down_after)
         self.declared_during = declare_everything(stage.cluster, self._keeper, user=f"rmqha-during.{stage.started:.0f}")
+        await_lasting_service(stage, self.workload, self._led_at)
 
     def probe_after_restart(self) -> None:
         """Republish the messages that the kill left without an answer, and count and consume the backlogs."""
@@ -168,7 +171,8 @@ class LeaderKilled:
     def summarise(self) -> None:
         """Read the history, the timeline and each node's definitions, once the workload has ended."""
         history = self.workload.history
-        self.history = history.without_waits_of(default_publisher.NAME)  # its outage is judged separately
+        standard_history = history.without_waits_of(default_publisher.NAME)  # its outage is judged separately
+        self.history, self.misrouted = split_off_misrouted(self._stage, standard_history)
         self.others_stayed_up = only_victim_was_down(self._stage, self._victim_servers)
         self.clients_elsewhere = len(self._other_clients)
         self.disconnected_elsewhere = _find_disconnected(self._stage, self._other_clients)
@@ -269,12 +273,11 @@ def _count_unanswered(workload: Workload, stream: str) -> int:
 def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
     """Wait for these clients to reconnect, and return all that have connected since the kill."""
     killed_at = find_injection_time(stage.events)
-    return await_match(
+    return poll_until(
         lambda: find_clients(stage.events, "connected", since=killed_at),
         lambda reconnected: set(clients) <= reconnected,
         what=f"{', '.join(clients)} to reconnect",
         within=with_grace(seconds(15)),
-        error=InvariantNotUpheld,
     )
 
 

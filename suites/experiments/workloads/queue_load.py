@@ -47,6 +47,7 @@ CONSUMER = "consumer"  # receives the live traffic
 LIVE_HOLDER = "held"
 BACKLOG_HOLDER = "stalled"
 READER = "reader"  # drains a queue at the end
+EARLY_READER = "early"  # drains a queue while others still keep their backlog
 
 # Messages per second.
 RATE = 60  # to a queue with a consumer
@@ -162,6 +163,13 @@ class QueueLoad:
         streams = [self._name_client(target, LIVE) for target in self._live if target in targets]
         return makes_progress(self.workload, within, deliveries=deliveries, streams=streams)
 
+    def omit_waits(self, history: History, targets: Sequence[Target]) -> History:
+        """Return the history without the stalls of these queues' live traffic."""
+        clients = []
+        for target in targets:
+            clients += [self._name_client(target, role) for role in (LIVE, CONSUMER, LIVE_HOLDER)]
+        return history.without_waits_of(*clients)
+
     def stop(self) -> None:
         """Stop every client. The broker must redeliver the messages that consumers were holding."""
         self._stop_clients(_omit_streams(self._live), LIVE_HOLDER)
@@ -178,6 +186,11 @@ class QueueLoad:
 
         # One failover can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
         self._requeue_again([target for target in targets if target.queue.limit("delivery-limit") == 1])
+
+    def resume_consumers(self, targets: Sequence[Target]) -> None:
+        """Start to drain these queues ahead of ``collect``."""
+        for target in _omit_streams(targets):
+            self._consume(target.queue, self._name_client(target, EARLY_READER), timed=False)
 
     def _requeue_again(self, targets: Sequence[Target]) -> None:
         """Take the first messages of each queue, and disconnect without acknowledging them."""

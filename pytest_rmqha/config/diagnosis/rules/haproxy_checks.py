@@ -35,7 +35,6 @@ from pytest_rmqha.config.haproxy.parser import (
 )
 from pytest_rmqha.config.source.findings import START
 from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.known_failures import Race
 from pytest_rmqha.model.objectives import BROKER_FREEZE, ISOLATED_BROKER
 from pytest_rmqha.model.severity import Severity
 
@@ -249,7 +248,6 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
     predicts=Prediction(
         "V12", confirmed_on=("4.3",), when=certainty.notices_frozen_broker_late, limit=BROKER_FREEZE, metric="noticed"
     ),
-    races=(Race("V11", ("a_killed_broker_is_marked_down",)),),
     severity=Severity.OUTAGE,
     defect_if=evidence.notices_some_broker_late,
     message="a broker is marked DOWN only after fall checks, each of which can take inter plus timeout check",

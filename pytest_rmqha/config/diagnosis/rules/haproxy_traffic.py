@@ -38,7 +38,6 @@ from pytest_rmqha.config.haproxy.parser import BackendServer, Section, split_wor
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.known_failures import WAITS, Race
 from pytest_rmqha.model.objectives import BROKER_KILL, HEARTBEAT
 from pytest_rmqha.model.severity import Severity
 
@@ -359,7 +358,6 @@ rule(
     predicts=Prediction(
         "N5", confirmed_on=("4.3",), when=certainty.refuses_clients_for_long, limit=BROKER_KILL, is_race=True
     ),
-    races=(Race("N5", ("clients_of_the_killed_node_reconnect", WAITS)), Race("N2", (WAITS,))),
     severity=Severity.OUTAGE,
     risk_if=evidence.refuses_clients_briefly,
     depends_on="whether the clients retry by themselves",

@@ -52,7 +52,6 @@ _REMOVE_WEIGHTS = (
     "remove any weight from the checks, provided that they pass on both, because with nopreempt a weighted check "
     "never moves the VIP"
 )
-_ONE_MOVE = ("the_vip_moves_once",)
 _EFFECT = "so both balancers will hold the VIP"
 
 
@@ -357,7 +356,6 @@ rule(
     setting="nopreempt or preempt_delay",
     symptoms=[Symptom.RETURN],
     predicts=Prediction("G8", confirmed_on=("3.10", "4.3"), when=certainty.takes_vip_back),
-    races=(Race("V1", _ONE_MOVE), Race("V2", _ONE_MOVE), Race("V4", _ONE_MOVE), Race("V5", _ONE_MOVE)),
     severity=Severity.OUTAGE,
     message="a returning balancer takes the VIP back, which disconnects clients",
     fix=f"Add nopreempt, use state BACKUP on both balancers, and {_REMOVE_WEIGHTS}.",

@@ -151,21 +151,3 @@ def test_preemption_beyond_the_longest_watch_is_not_awaited(counted: Counted, fa
 
 def test_without_a_takeover_there_is_no_return_to_judge(counted: Counted) -> None:
     assert counted(taken_after=None)[1].startswith("the VIP was not taken over")
-
-
-@pytest.mark.parametrize(
-    ("targets", "within", "begins"),
-    [(("lb1",), 12.0, 122.0), (("rmq1",), 12.0, 111.0), (("rmq1",), 200.0, 111.0), (("rmq1",), 55.0, 115.0)],
-)
-def test_recently_restarted_balancer_is_given_time_to_settle(
-    experiment: Any, fake_clock: FakeClock, targets: tuple[str, ...], within: float, begins: float
-) -> None:
-    events = Timeline()
-    events.add("wait.begin", "bring-up: create containers", at=60.0)
-    events.add("fault.gone", "an earlier one", at=110.0, targets=targets)
-    fake_clock.at = 111.0
-    stage = stage_of(experiment, REFERENCE, events)
-
-    experiment("baseline.balancer_failover")._await_pending_preemption(stage, within)
-
-    assert fake_clock.at == pytest.approx(begins)

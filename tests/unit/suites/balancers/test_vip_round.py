@@ -223,8 +223,10 @@ def test_failed_round_has_the_same_subjects_whoever_holds_the_vip_first(suite, s
     vip_round.try_each_balancer()
 
     check_takeover = suite("test_0_promises").check_takeover
-    (verdict,) = check_takeover(vip_round.turns[0], seconds(10), lambda *_: None, vip_round.list_prevented())
+    failed = set()
+    for turn in vip_round.turns:
+        for verdict in check_takeover(turn, seconds(10), lambda *_: None):
+            failed.update(verdict.subjects.failed)
 
-    subjects = {name: f"VIP {MAIN} with haproxy frozen on {name}" for name in PRIORITIES}
-    assert verdict.subjects.failed == (subjects.pop(first_holder),)
-    assert verdict.subjects.untried == tuple(subjects.values())
+    assert failed == {f"VIP {MAIN} with haproxy frozen on {name}" for name in PRIORITIES}
+    assert vip_round.list_prevented() == []

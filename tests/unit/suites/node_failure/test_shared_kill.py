@@ -20,7 +20,7 @@ def leader_killed(monkeypatch):
     monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.node_failure.leader_killed")
     steps = ("_declare_queues", "_start_flood", "default_publisher", "unreplicated_queues", "declare_everything")
-    for name in (*steps, "await_match"):
+    for name in (*steps, "_await_reconnected", "await_lasting_service"):
         monkeypatch.setattr(module, name, MagicMock())
     return module
 

@@ -1,0 +1,123 @@
+"""A fault outlasts the health checks, and the moment at which their next check is due decides nothing."""
+
+import importlib
+import math
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_rmqha.backends.adapters.haproxy import parse_changing
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.workload.history import Connect, History
+from tests.mutation.scenarios import SUITES
+from tests.support.doubles.fakes import FakeClock, World
+from tests.support.rewritten import file
+
+KILLED_AT = 100.0
+HAPROXY = "listen amqp\n  bind *:5672\n  timeout check 2s\n  server rmq1 198.18.0.1:5672 check inter 5s fall 3\n"
+KEEPALIVED = "vrrp_script chk {\n  interval 2\n  fall 2\n}\n"
+
+
+@pytest.fixture
+def experiments(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return lambda name: importlib.import_module(f"experiments.{name}")
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    fake_clock = FakeClock()
+    fake_clock.install(monkeypatch)
+    return fake_clock
+
+
+@pytest.fixture
+def stage(clock):
+    world = World()
+    stack = MagicMock(config_files={"lb1": [file("haproxy.cfg", HAPROXY), file("keepalived.conf", KEEPALIVED)]})
+    injection = world.timeline.add(EventKind.FAULT_INJECTED, "kill", at=KILLED_AT)
+    return SimpleNamespace(
+        balancers=world.balancers[:1], stack=stack, timeline=world.timeline, events=[injection], is_disposable=True
+    )
+
+
+def mark_down(stage, after):
+    stage.events.append(stage.timeline.add(EventKind.BACKEND, "lb1/amqp/rmq1", at=KILLED_AT + after, state="DOWN"))
+
+
+def probe(*, fails_until):
+    """Return the history of a client of which every other attempt goes to the dead broker."""
+    attempts = []
+    for after in range(2, 40, 4):
+        if after < fails_until:
+            attempts.append(Connect("prober", KILLED_AT + after, 3.0, ok=False))
+        attempts.append(Connect("prober", KILLED_AT + after + 3.5, 0.0, ok=True))
+    return History((), connects=tuple(attempts))
+
+
+def test_servers_on_their_way_up_or_down_are_read():
+    page = "# pxname,svname,status\nmq,a,UP\nmq,b,UP 1/3\nmq,c,DOWN 1/2\nmq,d,DOWN\nmq,e,MAINT (via mq/a)\n"
+
+    assert parse_changing(page) == {"mq/b", "mq/c"}
+
+
+@pytest.mark.parametrize(("changes_for", "expected"), [(0, 7), (14, 18)])
+def test_fault_outlasts_the_checks_of_haproxy_and_keepalived(experiments, stage, clock, changes_for, expected):
+    page = stage.balancers[0].page
+    page.changing = lambda: frozenset(["amqp/rmq2"] if clock.now() < KILLED_AT + changes_for else [])
+
+    assert experiments("balancers.reaction").await_reaction(stage, KILLED_AT)
+    assert clock.now() - KILLED_AT == pytest.approx(expected, abs=0.5)
+
+
+@pytest.mark.parametrize(("is_disposable", "expected"), [(True, 180), (False, 100)])
+def test_reaction_that_cannot_be_read_is_not_finished(experiments, stage, clock, is_disposable, expected):
+    stage.is_disposable = is_disposable
+    stage.balancers[0].page.changing = MagicMock(side_effect=ToolFailed("no page"))
+
+    assert not experiments("balancers.reaction").await_reaction(stage, KILLED_AT)
+    assert clock.now() - KILLED_AT == pytest.approx(expected, abs=0.5)
+
+
+def test_publishers_and_new_clients_are_judged_after_the_reaction(experiments, stage, clock, monkeypatch):
+    module = experiments("baseline.queue_leader_killed")
+    stage.sharing = MagicMock()
+    load = MagicMock()
+    load.is_served = lambda *_, **__: clock.now() < KILLED_AT + 5
+    monkeypatch.setattr(module, "_count_connected", lambda _workload: module.CROWD if load.is_served() else 0)
+
+    service = module._observe_service(stage, load, ["orders"])
+
+    assert (service.has_confirms, service.crowd) == (False, 0)
+
+
+@pytest.mark.parametrize(("measured", "expected"), [(10.1, 15), (14.9, 15), (17, 17), (1, 1), (math.inf, math.inf)])
+def test_detection_is_judged_for_a_kill_just_after_a_check(experiments, stage, measured, expected):
+    detection = experiments("balancers.detection")
+
+    assert detection.find_slowest_detections(stage, {"lb1": {"amqp/rmq1"}}, {"lb1": measured}) == {"lb1": expected}
+
+
+@pytest.mark.parametrize("down_after", [10.1, 14.9])
+def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiments, stage, down_after):
+    detection = experiments("balancers.detection")
+    mark_down(stage, down_after)
+
+    history, misrouted = detection.split_off_misrouted(stage, probe(fails_until=down_after))
+    (verdict,) = detection.check_misrouted(misrouted, {"lb1": 15}, seconds(15), lambda _symptom: None)
+
+    assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 18)
+    assert len([attempt for attempt in history.connects if not attempt.ok]) == 1
+
+
+@pytest.mark.parametrize("down_after", [None, 2, 30])
+def test_failures_that_the_timers_do_not_explain_stay_in_the_history(experiments, stage, down_after):
+    if down_after:
+        mark_down(stage, down_after)
+    history = probe(fails_until=30)
+
+    assert experiments("balancers.detection").split_off_misrouted(stage, history) == (history, ())

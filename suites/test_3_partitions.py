@@ -11,13 +11,15 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import pytest
+from experiments.balancers.detection import split_off_misrouted
+from experiments.balancers.reaction import await_lasting_service
 from experiments.partitions.cuts import (
     PAUSED_WITHIN,
     Isolation,
     await_any_pause,
+    await_clients_moved,
     await_pair_paused,
     await_pause,
-    await_service_during_cut,
     confirm_timeout,
     detection_budget,
     find_injection_time,
@@ -25,7 +27,6 @@ from experiments.partitions.cuts import (
     place_clients_on,
     predict_partial_partition,
     recovery_budget,
-    require_no_lasting_split,
     rule_out_pause,
     watch_paused,
 )
@@ -35,6 +36,7 @@ from experiments.partitions.isolated_backend import (
     isolate_backend,
     isolate_metadata_leader_silently,
 )
+from experiments.partitions.split import SplitRepair, check_no_repair, publish_on_each_side
 from experiments.waits import await_counter
 
 from pytest_rmqha.testing import (
@@ -44,6 +46,7 @@ from pytest_rmqha.testing import (
     SILENT_PARTITION,
     Budget,
     Budgets,
+    Checker,
     Cluster,
     Count,
     Diagnoser,
@@ -113,7 +116,9 @@ HANG_ADVICE = (
 )
 
 
-def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budget, diagnose: Diagnoser) -> None:
+def judge_minority_pause(
+    paused_after: float, others_answered: bool, limit: Budget, diagnose: Diagnoser, repair: str = ""
+) -> None:
     diagnosis = diagnose(Symptom.PARTITION)
     how_many = "every" if others_answered else "not every"
     answered = f"{how_many} broker in the majority responded; all must"
@@ -122,7 +127,19 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
             "an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis=diagnosis
         ),
         check("majority_keeps_serving", others_answered, answered, diagnosis, timed=True),
+        *check_no_repair(repair, diagnose),
     )
+
+
+def verify_clients(history: History, paused_after: float, diagnose: Diagnoser, *checkers: Checker) -> None:
+    """Apply the checkers if the broker has paused, and otherwise only the safety checks.
+
+    P2 has then failed already. Chance decides which clients reach the broker, and they wait until the run ends the cut.
+    """
+    if math.isfinite(paused_after):
+        verify(history, *checkers)
+    else:
+        verify(history, *build_safety_checkers(diagnose))
 
 
 @pytest.mark.rmq_requires("mnesia")
@@ -136,27 +153,34 @@ def judge_minority_pause(paused_after: float, others_answered: bool, limit: Budg
 @experiment(seconds=14, faults=[isolated], under_load=True)
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage, rmq_budget, rmq_diagnose):
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
-    require_no_lasting_split(rmq_stage)
     # Spare the first node if possible: G1's idle clients need 90 s without a fault.
     victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
     others = rmq_stage.cluster.others(victim)
     workload = rmq_stage.workload_led_by(victim)
+    unread_queue = rmq_stage.mirrored("ha.unread", home=victim) if rmq_stage.series.has_mirrors else None
+    repair = SplitRepair(rmq_stage)
+    cut = repair.add_to(isolated(rmq_stage.cluster, rmq_stage.links, victim))
 
     with workload.running():
         clients = place_clients_on(rmq_stage, workload, victim)
-        with rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim)):
-            no_pause = rule_out_pause(rmq_stage.cluster, victim)
-            paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, no_pause)
-            if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
-                await_service_during_cut(workload, paused_after, within=seconds(15))
+        with rmq_stage.chaos.inject(cut):
+            paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, rule_out_pause(rmq_stage.cluster, victim))
             if math.isfinite(paused_after):
-                workload.await_progress(within=seconds(15), deliveries=False, streams=clients)
+                await_clients_moved(rmq_stage, workload, clients, within=seconds(15))
+            elif unread_queue:
+                publish_on_each_side(workload, unread_queue, (victim, others[0]))
             others_answered = all(node.answers() for node in others)
+        if unread_queue and not math.isfinite(paused_after):
+            workload.consume(unread_queue, timed=False)
 
-    judge_minority_pause(paused_after, others_answered, rmq_budget.of(CLEAN_PARTITION, "noticed"), rmq_diagnose)
+    limit = rmq_budget.of(CLEAN_PARTITION, "noticed")
+    judge_minority_pause(paused_after, others_answered, limit, rmq_diagnose, repair.reason)
 
+    history, _ = split_off_misrouted(rmq_stage, workload.history)  # N5 judges those attempts
     served = new_connections_are_served_within(rmq_budget.of(CLEAN_PARTITION, "connecting"))
-    verify(workload.history, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served)
+    verify_clients(
+        history, paused_after, rmq_diagnose, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served
+    )
 
 
 @pytest.mark.rmq_requires("mnesia")
@@ -168,9 +192,11 @@ def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_o
     isolation = rmq_observe(isolate_broker_silently)
 
     limit = rmq_budget.of(SILENT_PARTITION, "noticed")
-    judge_minority_pause(isolation.paused_after, isolation.others_answered, limit, rmq_diagnose)
-    verify(
+    judge_minority_pause(isolation.paused_after, isolation.others_answered, limit, rmq_diagnose, isolation.repair)
+    verify_clients(
         isolation.through_the_vip,
+        isolation.paused_after,
+        rmq_diagnose,
         *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=isolation.tick_time),
         new_connections_are_served_within(rmq_budget.of(SILENT_PARTITION, "connecting")),
     )
@@ -209,8 +235,10 @@ def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_bud
     isolation = rmq_observe(isolate_broker_silently)
 
     judge(check_minority_confirms(isolation, rmq_diagnose))
-    verify(
+    verify_clients(
         isolation.through_the_vip,
+        isolation.paused_after,
+        rmq_diagnose,
         *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=isolation.tick_time),
     )
 
@@ -298,16 +326,19 @@ def run_partial_partition(
 
     ``build_workload`` takes the broker that is to lead its queues.
     """
-    require_no_lasting_split(stage)
     cluster = stage.cluster
     third = stage.choose_broker_with_clients(cluster.nodes[2])
     leader, second, *_ = cluster.others(third)
     workload = build_workload(leader)
     keeps_serving, expectation = predict_partial_partition(stage, leader)
+    repair = SplitRepair(stage)
+    cut = repair.add_to(pair_cut(cluster, stage.links, second, third))
 
     with workload.running():
-        with stage.chaos.inject(pair_cut(cluster, stage.links, second, third)):
+        with stage.chaos.inject(cut):
             paused = observe_pauses(cluster, expects_pause=not keeps_serving)
+            if keeps_serving:
+                await_lasting_service(stage, workload, since=find_injection_time(stage.events))
         workload.await_progress(within=seconds(30))
 
     diagnosis = diagnose(Symptom.PARTITION)
@@ -317,7 +348,11 @@ def run_partial_partition(
     else:
         only_pair_paused = paused == {str(second), str(third)}
         pair_verdict = check("disconnected_pair_pauses", only_pair_paused, reason, diagnosis, timed=True)
-    judge(pair_verdict, check_recovery(stage, workload.history, budget.of(CLEAN_PARTITION, "recovery"), diagnosis))
+    verdicts = [pair_verdict, *check_no_repair(repair.reason, diagnose)]
+    # Without the pause, the clients wait for restarts, and chance decides of which brokers.
+    if keeps_serving or (paused and not repair.reason):
+        verdicts.append(check_recovery(stage, workload.history, budget.of(CLEAN_PARTITION, "recovery"), diagnosis))
+    judge(*verdicts)
 
     checkers = build_checkers(budget, CLEAN_PARTITION, diagnose) if keeps_serving else build_safety_checkers(diagnose)
     verify(workload.history, *checkers)

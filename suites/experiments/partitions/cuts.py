@@ -3,30 +3,28 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cache
 
+from experiments.balancers.reaction import await_lasting_service
+from experiments.partitions.split import SplitRepair, publish_on_each_side
 from experiments.waits import note_early_end, time_match
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
-from pytest_rmqha.model.expectations.problems import blaming
 from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.stack.dead_ends import explain_ignored_partitions, has_noticed_isolation
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
-    Balancer,
     Budget,
     Cluster,
     Event,
     EventKind,
-    HarnessError,
     History,
     Node,
     PortState,
     Stage,
-    Symptom,
     Workload,
     await_match,
     clock,
@@ -57,6 +55,7 @@ class Isolation:
     attempted_while_cut: int  # by the pinned publisher, before the pause
     confirmed_while_cut: int
     tick_time: float  # the longest that a running broker reported
+    repair: str = ""  # why the run had to restart a broker afterwards, if it had to
 
     @property
     def through_the_vip(self) -> History:
@@ -71,26 +70,26 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
     They must not reconnect, or one could open a channel on the isolated broker and by chance meet the separate problem
     that the demonstration of P3 covers.
     """
-    require_no_lasting_split(stage)
     victim = stage.choose_broker_with_clients(stage.cluster.nodes[1])
     keeper, *others = stage.cluster.others(victim)
     tick_time = stage.cluster.tick_time()
     workload = stage.workload_led_by(keeper, patience=confirm_timeout(tick_time))
     pinned_queue = stage.replicated("ha.pinned", home=victim)
+    repair = SplitRepair(stage)
+    cut = repair.add_to(isolated(stage.cluster, stage.links, victim, silently=True))
 
     with workload.running():
         workload.pin_publisher(victim, pinned_queue)
         clients = place_clients_on(stage, workload, victim)
-        with stage.chaos.inject(isolated(stage.cluster, stage.links, victim, silently=True)):
+        with stage.chaos.inject(cut):
             attempted_before, confirmed_before = workload.count_messages()
             no_pause = rule_out_pause(stage.cluster, victim)
             paused_after = await_pause(stage, victim, detection_budget(tick_time), no_pause)
             attempted, confirmed = workload.count_messages()
             if math.isfinite(paused_after):
-                _await_drained(stage, victim)
-                workload.await_progress(within=recovery_budget(tick_time), deliveries=False, streams=clients)
-            if not no_pause.reason:  # otherwise nothing moves the clients, and the split is the failure to report
-                await_service_during_cut(workload, paused_after, within=recovery_budget(tick_time))
+                await_clients_moved(stage, workload, clients, within=recovery_budget(tick_time))
+            elif stage.series.has_mirrors:
+                publish_on_each_side(workload, pinned_queue, (victim, keeper))
             answered = all(node.answers() for node in (keeper, *others))
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
@@ -102,6 +101,7 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
         attempted_while_cut=attempted - attempted_before,
         confirmed_while_cut=confirmed - confirmed_before,
         tick_time=tick_time,
+        repair=repair.reason,
     )
 
 
@@ -115,27 +115,11 @@ def place_clients_on(stage: Stage, workload: Workload, victim: Node) -> tuple[st
     return clients
 
 
-def await_service_during_cut(workload: Workload, paused_after: float, *, within: Budget) -> None:
-    """Wait for progress on every queue. A broker that has not paused keeps its clients, so its strategy is suspect."""
-    symptoms = [] if math.isfinite(paused_after) else [Symptom.PARTITION]
-    with blaming(symptoms):
-        workload.await_progress(within=within)
-
-
-def require_no_lasting_split(stage: Stage) -> None:
-    """Leave the scenario undecided if an earlier cut has split the cluster for good, and this one would too.
-
-    That failure has been reported, and each further split would cost the rebuild of the cluster.
-    """
-    splits = [event for event in stage.timeline.events if event.data.get("rules_out_recovery")]
-    if not splits:
-        return
-    strategy = explain_ignored_partitions(stage.cluster.nodes)
-    require(
-        not strategy,
-        f"no link was cut, because the cluster stayed split after the fault “{splits[0].subject}”, and {strategy}. "
-        "Correct that, and run this scenario again",
-    )
+def await_clients_moved(stage: Stage, workload: Workload, clients: Sequence[str], *, within: Budget) -> None:
+    """Wait until the others serve the ``clients`` of a broker that has just paused, and all other clients."""
+    await_lasting_service(stage, workload, clock.now(), within)
+    workload.await_progress(within=within, deliveries=False, streams=clients)
+    workload.await_progress(within=within)
 
 
 def predict_partial_partition(stage: Stage, node: Node) -> tuple[bool, str]:
@@ -229,18 +213,3 @@ def await_any_pause(cluster: Cluster, cut_at: float, within: Budget) -> float:
     """Return the seconds from the cut until a broker refuses clients, or infinity."""
     has_paused = matches_in_time(cluster.find_paused, bool, what="a broker to pause", within=within)
     return clock.now() - cut_at if has_paused else math.inf
-
-
-def _await_drained(stage: Stage, node: Node) -> None:
-    """Wait until every HAProxy that lists the node, if any, has marked it DOWN."""
-
-    def still_routes(balancer: Balancer) -> bool:
-        return bool(balancer.servers_of(node)) and balancer.sees(node) != {"DOWN"}
-
-    await_match(
-        lambda: [balancer for balancer in stage.balancers if still_routes(balancer)],
-        lambda balancers: not balancers,
-        what=f"{node} to be marked DOWN on every balancer",
-        within=with_grace(seconds(15)),
-        ignore=(HarnessError,),
-    )

@@ -16,6 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
+from experiments.balancers.reaction import await_reaction
 from experiments.events import list_down_events
 from experiments.partitions.cuts import find_injection_time
 from pytest_rmqha.testing import (
@@ -95,6 +96,8 @@ def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silent
             cut_at = find_injection_time(stage.events)
             if stage.balancers:
                 drained_after = _await_drained(stage, victim, cut_at)
+                if drained_after is not None:
+                    await_reaction(stage, cut_at)
             else:
                 drained_after = None
                 until = cut_at + HOLD_WITHOUT_HAPROXY.seconds

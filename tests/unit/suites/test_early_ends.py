@@ -13,7 +13,6 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.patience import SILENT_CHECK, Wait
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.execution import scenario
 from pytest_rmqha.execution.overload import is_timed
 from pytest_rmqha.model.queues.queue import Queue
@@ -77,21 +76,6 @@ def test_cut_is_held_until_both_sides_have_noticed_and_ignored_it(
     paused_after = cuts.await_pause(stage, victim, seconds(30), cuts.rule_out_pause(stage.cluster, victim))
 
     assert (paused_after, waited()) == (math.inf, expected)
-
-
-def test_no_link_is_cut_after_a_lasting_split(experiments, stage, evidence):
-    stage.timeline.add(EventKind.NOTE, "rmq3 cut off", rules_out_recovery=True)
-
-    with pytest.raises(NoVerdict, match=r"stayed split after the fault “rmq3 cut off”, and .* is ignore"):
-        experiments("partitions.cuts").isolate_broker_silently(stage)
-
-
-@pytest.mark.parametrize(("has_split", "strategy"), [(False, "ignore"), (True, "pause_minority")])
-def test_links_are_cut_unless_the_running_strategy_has_left_a_split(experiments, stage, evidence, has_split, strategy):
-    evidence.strategies["rmq2"] = strategy
-    stage.timeline.add(EventKind.NOTE, "rmq3 cut off", rules_out_recovery=has_split)
-
-    assert experiments("partitions.cuts").require_no_lasting_split(stage) is None
 
 
 @pytest.mark.parametrize(("strategy", "expected"), [("ignore", 6), ("pause_minority", 15)])

@@ -10,7 +10,6 @@ import pytest
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.workload.history import History
 from tests.mutation.scenarios import SUITES
@@ -137,19 +136,20 @@ def test_isolation_fails_if_only_the_clients_of_other_brokers_are_served(isolate
         isolate(stage)
 
 
-@pytest.mark.parametrize(("paused_after", "symptoms"), [(math.inf, (Symptom.PARTITION,)), (3.0, ())])
-def test_strategy_is_suspected_of_stalled_clients_only_without_a_pause(
-    isolate, suite, chapter, world, monkeypatch, paused_after, symptoms
-):
+def test_broker_that_does_not_pause_leaves_messages_on_each_side(isolate, suite, chapter, world, monkeypatch):
     for module in (chapter, suite("experiments.partitions.cuts")):
-        monkeypatch.setattr(module, "await_pause", lambda *_: paused_after)
+        monkeypatch.setattr(module, "await_pause", lambda *_: math.inf)
+    monkeypatch.setattr(chapter, "judge_minority_pause", lambda *_: None)
     stage = make_stage(world, "60")
-    stage.workload_led_by.return_value.await_progress.side_effect = InvariantNotUpheld("clients are not served")
+    stage.choose_broker_with_clients = lambda _preferred: world.nodes[2]
+    workload = stage.workload_led_by.return_value
+    workload.await_progress.side_effect = InvariantNotUpheld("clients are not served")
 
-    with pytest.raises(InvariantNotUpheld, match="clients are not served") as caught:
-        isolate(stage)
+    isolate(stage)
 
-    assert caught.value.symptoms == symptoms
+    publishes = workload.publish_some.call_args_list
+    assert [call.kwargs["host"] for call in publishes] == [world.nodes[2].address, world.nodes[0].address]
+    assert workload.consume.call_args.args[0] == publishes[0].args[0]
 
 
 def test_partial_partition_affects_the_only_broker_with_clients(chapter, world, monkeypatch):

@@ -1,0 +1,118 @@
+"""Shows what a partition costs a cluster whose brokers do not pause.
+
+Both sides confirm messages, and one side's are discarded when it restarts. ``autoheal`` usually restarts it by itself.
+If the cluster stays split, the run restarts the minority as an operator would, so that the queues can be read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from pytest_rmqha.base.waiting import EarlyEnd
+from pytest_rmqha.checkers.verdict import RECOVERS
+from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.stack.node import read_partition_strategy
+from pytest_rmqha.testing import (
+    Cluster,
+    Diagnoser,
+    EventKind,
+    Fault,
+    HarnessError,
+    Node,
+    NoVerdict,
+    Severity,
+    Stage,
+    Symptom,
+    Verdict,
+    Workload,
+    check,
+    format_list,
+    matches_in_time,
+    seconds,
+)
+
+WITHOUT_PAUSE = ("ignore", "autoheal")
+MESSAGES_PER_SIDE = 100
+CONFIRMED_WITHIN = seconds(10)
+REJOINED_WITHIN = seconds(120)  # a start script stops the broker to join it, and boots it again
+
+
+def publish_on_each_side(workload: Workload, queue: str, sides: Sequence[Node]) -> None:
+    """Leave messages in a mirrored queue through each of these brokers, so that a loss shows whichever side wins."""
+    for number, node in enumerate(sides):
+        with suppress(NoVerdict):  # a side that confirms nothing has nothing to lose
+            workload.publish_some(
+                queue,
+                MESSAGES_PER_SIDE,
+                stream=f"side.{number}",
+                host=node.address,
+                reconnect=False,
+                within=CONFIRMED_WITHIN,
+            )
+
+
+@dataclass
+class SplitRepair:
+    """Restarts the minority of a copy that stays split after a cut."""
+
+    stage: Stage
+    reason: str = ""
+    """Why the cluster stayed split, and what the run did. It is empty if no repair was needed."""
+
+    def add_to(self, cut: Fault) -> Fault:
+        """Return the cut with the repair as a part of its heal."""
+        cluster = self.stage.cluster
+        if not self.stage.is_disposable or not self.stage.series.has_partition_strategies:
+            return cut
+        if not any(read_partition_strategy(node.evaluate) in WITHOUT_PAUSE for node in cluster.nodes):
+            return cut
+
+        def heal() -> None:
+            cut.heal()
+            if not self.reason:
+                self._repair_if_split(cut)
+
+        def is_gone() -> bool:
+            # The majority may report the partition until it is restarted too.
+            return all_nodes_joined(cluster) if self.reason else cut.is_gone()
+
+        return replace(cut, heal=heal, is_gone=is_gone, explain_no_recovery=str)
+
+    def _repair_if_split(self, cut: Fault) -> None:
+        cluster = self.stage.cluster
+        early_end: EarlyEnd[bool] = EarlyEnd(lambda _is_gone: cut.explain_no_recovery())
+        what = "the cluster to become whole by itself"
+        with self.stage.timeline.waiting(what):
+            if matches_in_time(cut.is_gone, bool, what=what, within=cut.gone_within, early_end=early_end):
+                return
+
+        minority = _find_minority(cluster)
+        state = early_end.reason or f"the brokers were still partitioned after {cut.gone_within}"
+        self.reason = f"{state}; the run restarted {format_list(minority) or 'no broker'}"
+        self.stage.timeline.add(EventKind.NOTE, self.stage.name, self.reason)
+        self.stage.discard_stack()
+        cluster.at_once(Node.stop, minority)
+        cluster.at_once(Node.start, minority)
+        what = "the restarted brokers to rejoin"
+        with self.stage.timeline.waiting(what):
+            matches_in_time(lambda: all_nodes_joined(cluster), bool, what=what, within=REJOINED_WITHIN, every=0.5)
+
+
+def _find_minority(cluster: Cluster) -> list[Node]:
+    """Return the brokers outside the largest group whose members all report each other as running."""
+    groups: dict[frozenset[str], list[Node]] = {}
+    for node in cluster.nodes:
+        with suppress(HarnessError):
+            groups.setdefault(node.running_peers(), []).append(node)
+    largest: list[Node] = max(groups.values(), key=len, default=[])
+    return [node for node in cluster.nodes if node not in largest]
+
+
+def check_no_repair(reason: str, diagnose: Diagnoser) -> list[Verdict]:
+    """Return a failed check if the run had to end a split. Any other failure to recover is reported by the lease."""
+    if not reason:
+        return []
+    text = f"the stack did not recover after the links were restored: {reason}"
+    return [check(RECOVERS, False, text, diagnose(Symptom.HEALED), timed=True, severity=Severity.INCONSISTENCY)]

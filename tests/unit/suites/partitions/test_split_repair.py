@@ -1,0 +1,46 @@
+"""A copy that stays split is repaired, so that its queues can be read. The need for that is a failure."""
+
+import importlib
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.stack.node import Node
+from tests.mutation.scenarios import SUITES
+from tests.support.doubles.fakes import Answer, FakeClock, World
+
+
+@pytest.mark.parametrize(
+    ("strategy", "stays_split", "is_disposable", "expected"),
+    [
+        ("ignore", True, True, ["rmq1"]),
+        ("autoheal", True, True, ["rmq1"]),
+        ("autoheal", False, True, []),
+        ("pause_minority", True, True, []),
+        ("ignore", True, False, []),
+    ],
+)
+def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, stays_split, is_disposable, expected):
+    monkeypatch.syspath_prepend(str(SUITES))
+    split = importlib.import_module("experiments.partitions.split")
+    FakeClock(stride=10).install(monkeypatch)
+    world = World()
+    world.containers.says = lambda _service, _command: Answer(out=strategy)
+    minority = frozenset(world.names[:1])
+    majority = frozenset(world.names[1:])
+    restarted = []
+    monkeypatch.setattr(Node, "running_peers", lambda node: minority if node.name in minority else majority)
+    monkeypatch.setattr(Node, "start", lambda node: restarted.append(node.service))
+    stage = MagicMock(cluster=world.cluster, series=Series("3.10"), is_disposable=is_disposable)
+    cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: not stays_split)
+    repair = split.SplitRepair(stage)
+
+    repair.add_to(cut).heal()
+
+    verdicts = split.check_no_repair(repair.reason, lambda _symptom: None)
+    assert cut.heal.called
+    assert restarted == expected
+    assert [verdict.outcome for verdict in verdicts] == ([Outcome.BROKEN] if expected else [])

@@ -17,7 +17,7 @@ from tests.mutation.shapes import Shape
 Case = Mutant | Harmless | Shape
 CaseT = TypeVar("CaseT", bound=Case)
 CHECKOUT = Path(__file__).resolve().parents[2]
-EXCEPT_OWN_OUTPUT = (":!tests/mutation/results.json", ":!tests/mutation/README.md")
+EXCEPT_OWN_OUTPUT = (":!tests/mutation/*results.json", ":!tests/mutation/README.md")
 
 UNCOMMITTED_CHANGES = "with uncommitted changes"
 """The ``Result.commit_note`` of a run in a checkout that differed from its commit."""

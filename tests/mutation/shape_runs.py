@@ -43,10 +43,10 @@ def _run_in(folder: Path, shape: Shape, budget_scale: str) -> Result:
     log = folder / "output.txt"
     with log.open("w", encoding="utf-8") as output:
         if shape.is_compose:  # it names official images, and the benchmark must not need a registry
-            _execute([sys.executable, imitation.__file__, "nginx", shape.series], folder, output)
+            execute([sys.executable, imitation.__file__, "nginx", shape.series], folder, output)
             command += [f"--image={imitation.management(shape.series)}", f"--balancer-image={imitation.plain('nginx')}"]
         began = time.monotonic()
-        _execute(command, folder, output)
+        execute(command, folder, output)
     seconds = round(time.monotonic() - began, 1)
 
     manifest = judging.load_manifest(folder / "reports", without=f"{folder}/")
@@ -54,7 +54,7 @@ def _run_in(folder: Path, shape: Shape, budget_scale: str) -> Result:
     return replace(judging.judge_sound(shape.id, manifest, text), seconds=seconds)
 
 
-def _execute(command: Sequence[str], folder: Path, output: IO[str]) -> None:
+def execute(command: Sequence[str], folder: Path, output: IO[str]) -> None:
     """Run a command without RMQ_* variables. If it hangs, interrupt it first, so that it removes its containers."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("RMQ_")}
     environment["PYTHONUNBUFFERED"] = "1"

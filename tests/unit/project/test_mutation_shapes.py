@@ -109,7 +109,7 @@ def test_shape_runs_without_a_control_and_passes_only_if_safe(
     monkeypatch.setattr(run_mutants, "PAGE", page)
     monkeypatch.setattr(run_mutants, "RESULTS", tmp_path / "results.json")
     monkeypatch.setattr(run_mutants, "run", lambda change, **_: pytest.fail(f"{change.id} was run"))
-    monkeypatch.setattr(shape_runs, "_execute", run_gate)
+    monkeypatch.setattr(shape_runs, "execute", run_gate)
 
     assert run_mutants.main(["five-listed", "--evidence", str(tmp_path)]) == exit_code
 

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
+from pytest_rmqha.model.allowed_logs import AllowedLog as AllowedLog
 from pytest_rmqha.model.notes import format_list
 
 LINES_SHOWN = 3
@@ -175,29 +176,6 @@ KNOWN_BUGS = (
 """RabbitMQ bugs that a broker's log proves. They explain a failure but never excuse it."""
 KNOWN = "A defect of this RabbitMQ version, not of the files"
 """The start of a failure message for which a broker's log shows one of ``KNOWN_BUGS``."""
-
-
-@dataclass(frozen=True)
-class AllowedLog:
-    """A log line that a scenario causes on purpose. The pattern is matched against the line and its annotation."""
-
-    pattern: re.Pattern[str]
-    reason: str
-
-
-# the broker ended with 1 by itself (boot failed: mnesia_check, time 1)
-BOOT_RACE = AllowedLog(
-    re.compile(
-        r"(the broker ended with 1 by itself|Crash dump is being written).*"
-        r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)"
-    ),
-    "a broker that boots at the same moment as its peers can fail once in this way; its service manager restarts it",
-)
-# the broker ended with 1 by itself
-FULL_DISK_CRASH = AllowedLog(
-    re.compile(r"the broker ended with \d+ by itself|[Cc]rash dump is being written"),
-    "a broker may crash on a full disk",
-)
 
 
 @dataclass(frozen=True)

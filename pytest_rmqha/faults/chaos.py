@@ -19,9 +19,9 @@ from functools import partial
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match
-from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed, add_further_error
 from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.expectations.problems import blaming
 from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.waiting import Budget, await_match, seconds
-from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.node import all_nodes_joined, has_exited, start_if_stopped
+from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.cluster import Cluster, Node
 

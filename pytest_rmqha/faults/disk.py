@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.clock import now
-from pytest_rmqha.checkers.logs import FULL_DISK_CRASH
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults.cluster import killed_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined, host_killed, start_if_stopped
+from pytest_rmqha.model.allowed_logs import FULL_DISK_CRASH
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from pytest_rmqha.base.waiting import Budget, seconds
-from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.errors import FaultNotInjected
+from pytest_rmqha.model.allowed_logs import AllowedLog
 
 
 class FaultKind(StrEnum):

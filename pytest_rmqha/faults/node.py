@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
 from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node

@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import Budget, seconds
-from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.faults.node import start_if_stopped
+from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.vip import VRRP_PROTOCOL, Vip, match_advertisements

@@ -17,11 +17,11 @@ from pytest_rmqha.checkers.delivery import (
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
 )
-from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
 from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
+from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import format_count

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.session.collection.capabilities import CAPABILITIES, Lack
 from pytest_rmqha.session.collection.experiments import group_by_experiment

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.checkers.logs import BOOT_RACE
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.cluster import stopped_whole
 from pytest_rmqha.faults.combine import in_turn, together
 from pytest_rmqha.faults.node import app_stopped, frozen, killed
+from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.leases import open_lease
 

@@ -7,7 +7,7 @@ it is declared. The standard workload uses two queues, ``ha.load`` and ``quorum.
 from collections.abc import Sequence
 
 import pytest
-from experiments.balancers.detection import check_misrouted, split_off_misrouted
+from experiments.balancers.detection import check_misrouted, omit_misrouted
 from experiments.balancers.reaction import await_lasting_service
 from experiments.events import require_graceful_stops
 from experiments.node_failure.failover import await_failover, check_new_leaders
@@ -111,7 +111,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
         failover = await_failover(rmq_stage.cluster, victim, in_sync)
         await_lasting_service(rmq_stage, workload, since=clock.now())
 
-    history, _ = split_off_misrouted(rmq_stage, workload.history)  # N5 judges those attempts
+    history = omit_misrouted(rmq_stage, workload.history)
     judge(*check_new_leaders(failover, rmq_stage.series, ends="shutdown"))
     verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
     require_graceful_stops(rmq_stage.events)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import pytest
-from experiments.balancers.detection import split_off_misrouted
+from experiments.balancers.detection import omit_misrouted
 from experiments.balancers.reaction import await_lasting_service
 from experiments.partitions.cuts import (
     PAUSED_WITHIN,
@@ -176,7 +176,7 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
     limit = rmq_budget.of(CLEAN_PARTITION, "noticed")
     judge_minority_pause(paused_after, others_answered, limit, rmq_diagnose, repair.reason)
 
-    history, _ = split_off_misrouted(rmq_stage, workload.history)  # N5 judges those attempts
+    history = omit_misrouted(rmq_stage, workload.history)
     served = new_connections_are_served_within(rmq_budget.of(CLEAN_PARTITION, "connecting"))
     verify_clients(
         history, paused_after, rmq_diagnose, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served
@@ -212,10 +212,9 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     require(pinned.confirmed.count(), "the publisher on the isolated broker received no confirm")
 
     lost = count_lost(pinned)
-    # Some of these confirms may be for earlier publishes, so the number of publishes is not comparable.
-    confirms = format_count(isolation.confirmed_while_cut, "confirm")
-    during = f"while isolated, the leader gave {confirms}"
-    reason = f"{format_count(lost, 'confirmed message')} lost (limit 0); {during}"
+    reason = f"{format_count(lost, 'confirmed message')} lost (limit 0)"
+    if not lost:  # a leader that loses messages goes on confirming until it restarts, long after this count
+        reason += f"; while isolated, the leader gave {format_count(isolation.confirmed_while_cut, 'confirm')}"
     diagnosis = diagnose(Symptom.PARTITION)
     return check("what_a_minority_confirms_survives", not lost, reason, diagnosis, Count(lost, "messages"))
 

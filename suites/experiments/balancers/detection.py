@@ -36,35 +36,43 @@ def _has_taken_every_check(measured: float, timers: CheckTimers) -> bool:
     return measured >= timers.slowest_detection - timers.interval - TOLERANCE
 
 
-def split_off_misrouted(stage: Stage, history: History) -> tuple[History, tuple[Connect, ...]]:
-    """Return the history without the connection attempts that went to the dead broker while it was UP, and those.
+def find_misrouted(stage: Stage, history: History) -> tuple[Connect, ...]:
+    """Return the connection attempts that failed while the dead broker was still UP."""
+    dead_at = find_last_injection(stage.events).at + DYING
+    down_at = _find_down_time(stage)
+    return tuple(attempt for attempt in history.connects if not attempt.ok and dead_at <= attempt.at < down_at)
 
-    An attempt counts only if the same client was then served, still before a server went DOWN. If connections have
-    failed for longer than the timers of the health checks explain, they all stay in the history.
+
+def omit_misrouted(stage: Stage, history: History) -> History:
+    """Return the history without those attempts, which N5 judges, if their client was served while the broker was UP.
+
+    If connections have failed for longer than the timers of the health checks explain, they all stay in the history.
     """
-    injected_at = find_last_injection(stage.events).at
-    down_times: dict[str, float] = {}  # by balancer
-    for event in list_down_events(stage.events):
-        if event.at > injected_at:
-            balancer, _, _server = event.subject.partition("/")
-            down_times.setdefault(balancer, event.at)
-    down_at = max(down_times.values(), default=injected_at)
+    misrouted = find_misrouted(stage, history)
+    if not misrouted:
+        return history
+    down_at = _find_down_time(stage)
+    failed_for = down_at - min(attempt.at for attempt in misrouted)
+    if failed_for > _find_longest_detection(stage) + DYING:
+        return history
 
     last_served: dict[str, float] = {}  # by client
     for attempt in sorted(history.connects, key=lambda attempt: attempt.at):
         if attempt.ok and attempt.at < down_at:
             last_served[attempt.role] = attempt.at
+    omitted = {attempt for attempt in misrouted if attempt.at < last_served.get(attempt.role, attempt.at)}
+    return replace(history, connects=tuple(attempt for attempt in history.connects if attempt not in omitted))
 
-    misrouted = []
-    others = []
-    for attempt in history.connects:
-        if not attempt.ok and injected_at + DYING <= attempt.at < last_served.get(attempt.role, injected_at):
-            misrouted.append(attempt)
-        else:
-            others.append(attempt)
-    if misrouted and down_at - min(attempt.at for attempt in misrouted) > _find_longest_detection(stage) + DYING:
-        return history, ()
-    return replace(history, connects=tuple(others)), tuple(misrouted)
+
+def _find_down_time(stage: Stage) -> float:
+    """Return when the slowest balancer first marked a server DOWN, or the time of the fault if none did."""
+    injected_at = find_last_injection(stage.events).at
+    by_balancer: dict[str, float] = {}
+    for event in list_down_events(stage.events):
+        if event.at > injected_at:
+            balancer, _, _server = event.subject.partition("/")
+            by_balancer.setdefault(balancer, event.at)
+    return max(by_balancer.values(), default=injected_at)
 
 
 def _find_longest_detection(stage: Stage) -> float:

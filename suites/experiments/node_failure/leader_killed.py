@@ -11,7 +11,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from experiments.balancers.detection import find_slowest_detections, split_off_misrouted
+from experiments.balancers.detection import find_misrouted, find_slowest_detections, omit_misrouted
 from experiments.balancers.reaction import await_lasting_service
 from experiments.clients import default_publisher
 from experiments.events import find_last_event, list_down_events, list_events
@@ -172,7 +172,8 @@ class LeaderKilled:
         """Read the history, the timeline and each node's definitions, once the workload has ended."""
         history = self.workload.history
         standard_history = history.without_waits_of(default_publisher.NAME)  # its outage is judged separately
-        self.history, self.misrouted = split_off_misrouted(self._stage, standard_history)
+        self.history = omit_misrouted(self._stage, standard_history)
+        self.misrouted = find_misrouted(self._stage, standard_history)
         self.others_stayed_up = only_victim_was_down(self._stage, self._victim_servers)
         self.clients_elsewhere = len(self._other_clients)
         self.disconnected_elsewhere = _find_disconnected(self._stage, self._other_clients)

@@ -107,7 +107,8 @@ def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiment
     detection = experiments("balancers.detection")
     mark_down(stage, down_after)
 
-    history, misrouted = detection.split_off_misrouted(stage, probe(fails_until=down_after))
+    history = detection.omit_misrouted(stage, probe(fails_until=down_after))
+    misrouted = detection.find_misrouted(stage, probe(fails_until=down_after))
     (verdict,) = detection.check_misrouted(misrouted, {"lb1": 15}, seconds(15), lambda _symptom: None)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 18)
@@ -120,4 +121,4 @@ def test_failures_that_the_timers_do_not_explain_stay_in_the_history(experiments
         mark_down(stage, down_after)
     history = probe(fails_until=30)
 
-    assert experiments("balancers.detection").split_off_misrouted(stage, history) == (history, ())
+    assert experiments("balancers.detection").omit_misrouted(stage, history) == history

@@ -42,6 +42,8 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
+RATE = 20
+"""Messages per second to each of three queues. At the usual rate, they and a lead's load starve two cores."""
 PLAIN_PERSISTENT = 200  # messages that wait in the unreplicated queue, and in the one with two replicas
 DOWN_WITHIN = seconds(15)
 NEW_MIRROR_WITHIN = seconds(15)
@@ -111,7 +113,7 @@ class LeaderKilled:
 
         queues = _declare_queues(stage, victim=victim, keeper=self._keeper)
         self._queues = queues
-        self.workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere)
+        self.workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
         self._victim_servers = _find_servers(stage, victim)
         self._in_sync = stage.cluster.replicas(queues.replicated).in_sync
         self.two_replicas_before = stage.cluster.replicas(queues.two_replicas) if queues.two_replicas else None

@@ -38,6 +38,7 @@ from pytest_rmqha.testing import (
     seconds,
     vrrp_dropped,
     watch_for,
+    with_grace,
 )
 
 TAKEN_WITHIN = seconds(15)
@@ -260,10 +261,13 @@ def _split_and_heal(stage: Stage, workload: Workload, make_fault: Callable[[Bala
         during = _await_holders(stage, 2, SPLIT_WITHIN)
         makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
     after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
-    makes_progress(workload, SERVED_AGAIN_WITHIN)
     neighbour_is_holder = None
     if stage.is_disposable:  # otherwise the load client may be behind a router
         neighbour_is_holder = len(after) == 1 and _arp_cache_points_to(stage, after[0])
+    # Only now, because a stale entry expires at a random time, which must not decide the check of the cache.
+    is_served = makes_progress(workload, SERVED_AGAIN_WITHIN)
+    if not is_served and stage.is_disposable:
+        stage.request_rebuild()  # the next scenario's clients would inherit the entry
 
     return _Split(
         before=holder,
@@ -300,6 +304,6 @@ def _arp_cache_points_to(stage: Stage, holder: Balancer) -> bool:
         lambda: stage.stack.client.try_run("ip", "neigh", "show", stage.vip.address).out,
         lambda text: mac in text,
         what=f"{stage.vip.address} at {mac} in the client's ARP cache",
-        within=seconds(15),
+        within=with_grace(seconds(15)),
         every=0.5,
     )

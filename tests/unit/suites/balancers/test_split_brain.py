@@ -41,6 +41,7 @@ class Split:
     """A stage with a split brain. ``final_holders`` have the VIP afterwards; ``cached`` is the client's ARP entry."""
 
     is_disposable = True
+    is_rebuild_requested = False
 
     def __init__(self, final_holders: list[str], cached: str, served: bool = True) -> None:
         self.world, self.final_holders, self.cached, self.served = World(), final_holders, cached, served
@@ -54,6 +55,9 @@ class Split:
         spans = ((HEALED - 9, HEALED - 1), (HEALED - 3, HEALED + 2), (HEALED + 0.4, HEALED + 49.4))
         self.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
         self.default_response, self.world.containers.says = self.world.containers.says, self.respond
+
+    def request_rebuild(self) -> None:
+        self.is_rebuild_requested = True
 
     def respond(self, service: str, command: tuple[str, ...]) -> Answer:
         if command == ("cat", "/sys/class/net/ens192/address"):
@@ -168,3 +172,24 @@ def test_the_recovery_from_the_first_of_two_splits_is_measured_too(
 
     assert observation.served_again_after == pytest.approx(12)
     assert observation.recoveries == ((10.5, 30.0), (50.5, 60.0))
+
+
+def test_arp_cache_is_read_before_its_entry_can_expire(experiments):
+    split = Split(["lb1"], "02:00:00:00:00:02")
+
+    def expire_after_the_split(**_options):
+        if split.world.holders == ["lb1"]:
+            split.cached = LINK
+
+    split.await_progress = expire_after_the_split
+
+    assert run_split_brain(experiments, split).neighbour_is_holder is False
+
+
+@pytest.mark.parametrize("served", [True, False])
+def test_stale_entry_is_not_left_to_the_next_scenario(experiments, served):
+    split = Split(["lb1"], "02:00:00:00:00:02", served)
+
+    run_split_brain(experiments, split)
+
+    assert split.is_rebuild_requested is not served

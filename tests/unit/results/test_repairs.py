@@ -74,6 +74,16 @@ def test_wait_until_the_repair_is_measured_in_every_workload(history: History, e
     assert add_waits(faults, [history, other], make_events())[0].waited_until_repair == expected
 
 
+@pytest.mark.parametrize(("gave_up_at", "expected"), [(16.0, True), (5.0, False)])
+def test_wait_that_ends_early_during_the_fault_needs_no_failed_check(gave_up_at, expected) -> None:
+    history = replace(make_history(10, 22.3), faults=(Interval("frozen", "fault", 10, 22),))
+    events = [*make_events(), Event(gave_up_at, "note", "x", data={"rules_out_recovery": True})]
+
+    (fault,) = add_waits(to_fault_outages(outages(history, events)), [history], events)
+
+    assert fault.needed_repair is expected
+
+
 def test_stopped_cluster_is_not_expected_to_recover() -> None:
     assert outages(make_history(10, 30), make_events(stops_cluster=True))[0].waited_until_repair == 0
     assert not mark_faults([FREEZE], [make_failed_record("B1", STALL)])[0].needed_repair

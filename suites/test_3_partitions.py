@@ -157,8 +157,10 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
     victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
     others = rmq_stage.cluster.others(victim)
     workload = rmq_stage.workload_led_by(victim)
-    unread_queue = rmq_stage.mirrored("ha.unread", home=victim) if rmq_stage.series.has_mirrors else None
     repair = SplitRepair(rmq_stage)
+    unread_queue = None  # a sound stack gets none, because each mirrored queue exposes it to the races of a pause
+    if repair.may_split and rmq_stage.series.has_mirrors:
+        unread_queue = rmq_stage.mirrored("ha.unread", home=victim)
     cut = repair.add_to(isolated(rmq_stage.cluster, rmq_stage.links, victim))
 
     with workload.running():

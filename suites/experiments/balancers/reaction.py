@@ -13,7 +13,6 @@ from pytest_rmqha.config.haproxy.parser import read_balancer_sections
 from pytest_rmqha.config.keepalived.rise_time import read_fall_time
 from pytest_rmqha.testing import (
     Balancer,
-    Budget,
     EventKind,
     HarnessError,
     Stage,
@@ -61,21 +60,26 @@ def await_reaction(stage: Stage, since: float) -> bool:
         return matches_in_time(has_finished, bool, what=what, within=within, ignore=(HarnessError,))
 
 
-def await_lasting_service(stage: Stage, workload: Workload, since: float, within: Budget = SERVED_WITHIN) -> None:
+def await_lasting_service(stage: Stage, workload: Workload, since: float) -> None:
     """Wait for the reaction, and then until the running clients and a new one are served, or the time is up.
 
-    A timeout is no error: the history then has an outage that is longer than ``within``, for the checks to judge.
+    A timeout is no error: the history then has an outage that is longer than this wait, for the checks to judge.
     """
     await_reaction(stage, since)
+    if makes_progress(workload, SERVED_WITHIN):
+        await_new_client(workload)
+
+
+def await_new_client(workload: Workload) -> None:
+    """Wait until a new client is served, or the time is up. The workload's prober records such an outage."""
     workload.idle(LATECOMER)
-    if makes_progress(workload, within):
-        matches_in_time(
-            lambda: workload.status()["roles"][LATECOMER]["connected"],
-            bool,
-            what="a new client to be served",
-            within=with_grace(within),
-            every=0.05,
-        )
+    matches_in_time(
+        lambda: workload.status()["roles"][LATECOMER]["connected"],
+        bool,
+        what="a new client to be served",
+        within=with_grace(SERVED_WITHIN),
+        every=0.05,
+    )
 
 
 def read_timers(stage: Stage, balancer: Balancer) -> dict[str, CheckTimers]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cache
 
-from experiments.balancers.reaction import await_lasting_service
+from experiments.balancers.reaction import await_new_client, await_reaction
 from experiments.partitions.split import SplitRepair, publish_on_each_side
 from experiments.waits import note_early_end, time_match
 from pytest_rmqha.base import dialling
@@ -117,9 +117,10 @@ def place_clients_on(stage: Stage, workload: Workload, victim: Node) -> tuple[st
 
 def await_clients_moved(stage: Stage, workload: Workload, clients: Sequence[str], *, within: Budget) -> None:
     """Wait until the others serve the ``clients`` of a broker that has just paused, and all other clients."""
-    await_lasting_service(stage, workload, clock.now(), within)
+    await_reaction(stage, since=clock.now())
     workload.await_progress(within=within, deliveries=False, streams=clients)
     workload.await_progress(within=within)
+    await_new_client(workload)
 
 
 def predict_partial_partition(stage: Stage, node: Node) -> tuple[bool, str]:

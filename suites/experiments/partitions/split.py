@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.checkers.verdict import RECOVERS
@@ -61,12 +62,16 @@ class SplitRepair:
     reason: str = ""
     """Why the cluster stayed split, and what the run did. It is empty if no repair was needed."""
 
+    @cached_property
+    def may_split(self) -> bool:
+        """Whether the stack is a copy with a broker that will not pause."""
+        if not self.stage.is_disposable or not self.stage.series.has_partition_strategies:
+            return False
+        return any(read_partition_strategy(node.evaluate) in WITHOUT_PAUSE for node in self.stage.cluster.nodes)
+
     def add_to(self, cut: Fault) -> Fault:
         """Return the cut with the repair as a part of its heal."""
-        cluster = self.stage.cluster
-        if not self.stage.is_disposable or not self.stage.series.has_partition_strategies:
-            return cut
-        if not any(read_partition_strategy(node.evaluate) in WITHOUT_PAUSE for node in cluster.nodes):
+        if not self.may_split:
             return cut
 
         def heal() -> None:
@@ -76,7 +81,7 @@ class SplitRepair:
 
         def is_gone() -> bool:
             # The majority may report the partition until it is restarted too.
-            return all_nodes_joined(cluster) if self.reason else cut.is_gone()
+            return all_nodes_joined(self.stage.cluster) if self.reason else cut.is_gone()
 
         return replace(cut, heal=heal, is_gone=is_gone, explain_no_recovery=str)
 

@@ -140,6 +140,7 @@ def test_broker_that_does_not_pause_leaves_messages_on_each_side(isolate, suite,
     for module in (chapter, suite("experiments.partitions.cuts")):
         monkeypatch.setattr(module, "await_pause", lambda *_: math.inf)
     monkeypatch.setattr(chapter, "judge_minority_pause", lambda *_: None)
+    monkeypatch.setattr(chapter.SplitRepair, "may_split", True)
     stage = make_stage(world, "60")
     stage.choose_broker_with_clients = lambda _preferred: world.nodes[2]
     workload = stage.workload_led_by.return_value

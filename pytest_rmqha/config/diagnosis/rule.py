@@ -2,7 +2,7 @@
 
 The modules in ``rules/`` declare them. This one reports each ``retries`` line for which its predicate is true::
 
-    @rule(id="haproxy.few-retries", pattern="retries ", symptoms=[...], message="...", fix="...", example=...)
+    @rule(id="haproxy.few-retries", title="...", pattern="retries ", symptoms=[...], message="...", fix="...", ...)
     def retries_too_little(line: str, context: Context) -> bool: ...
 
 A plain call of ``rule(...)`` declares a rule without a predicate, which reports every matching line. A rule that needs
@@ -189,9 +189,11 @@ class Rule:
     """
 
     id: str  # "program.name"
+    title: str = ""  # the heading of its cause in plans and reports
+    part_of: str = ""  # instead of a title and a fix: the id of the rule that asks for the same change
     symptoms: Sequence[Symptom] = ()  # may be empty only if the rule reports before a run
     message: str  # how the line causes the symptoms
-    fix: str  # one imperative sentence
+    fix: str = ""  # one imperative sentence
     edit: Edit | None = None  # how ``rmqha fix`` carries that out
     example: Example
     severity: Severity = Severity.OTHER  # the harm, which orders the plan; with LOSS, a run lists its fix first too
@@ -234,6 +236,11 @@ class Rule:
     @property
     def program(self) -> str:
         return self.id.partition(".")[0]
+
+    @property
+    def cause(self) -> str:
+        """The id under which plans and reports list it. Rules that ask for the same change share one."""
+        return self.part_of or self.id
 
     @property
     def is_stated(self) -> bool:

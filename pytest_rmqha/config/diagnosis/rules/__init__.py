@@ -1,5 +1,7 @@
 """Collects the diagnosis rules. There is one module per topic, and importing it declares its rules."""
 
+from dataclasses import replace
+
 from pytest_rmqha.config.diagnosis.rule import DECLARED, MAIN_FILES, Rule
 from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     characters,
@@ -33,9 +35,14 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
 from pytest_rmqha.model.expectations.problems import Symptom
 
 
+def _share_titles_and_fixes() -> list[Rule]:
+    by_id = {rule.id: rule for rule in DECLARED}
+    return [replace(rule, title=by_id[rule.cause].title, fix=by_id[rule.cause].fix) for rule in DECLARED]
+
+
 def _sort_rules() -> list[Rule]:
     programs = list(MAIN_FILES)
-    return sorted(DECLARED, key=lambda rule: (rule.rank, programs.index(rule.program)))
+    return sorted(_share_titles_and_fixes(), key=lambda rule: (rule.rank, programs.index(rule.program)))
 
 
 def _group_by_symptom() -> dict[str, list[Rule]]:
@@ -47,6 +54,7 @@ def _group_by_symptom() -> dict[str, list[Rule]]:
 
 ALL_RULES = _sort_rules()
 """Every rule, in the order in which suspects are reported."""
+RULES_BY_ID = {rule.id: rule for rule in ALL_RULES}
 RULES = _group_by_symptom()
 """The rules for each symptom, in the same order."""
 WARNING_RULES = [rule for rule in ALL_RULES if rule.warns]

@@ -54,6 +54,7 @@ def _select_files(context: Context, *endings: str) -> list[ConfigFile]:
 
 @finder_rule(
     id="files.unrendered-template",
+    title="A template has not been rendered",
     warns=True,
     rank=FIRST,
     source=INSPECTION,
@@ -72,6 +73,7 @@ def find_templates(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="files.byte-order-mark",
+    title="A file begins with a byte order mark",
     warns=True,
     rank=FIRST,
     source=INSPECTION,
@@ -91,6 +93,7 @@ def find_byte_order_marks(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="files.pasted-character",
+    title="A line has a typographic character",
     warns=True,
     rank=FIRST,
     source=INSPECTION,
@@ -112,6 +115,7 @@ def find_pasted_characters(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="rabbitmq.quoted-value",
+    title="Quotes become part of a setting",
     warns=True,
     rank=FIRST,
     source="conf_parse.peg",
@@ -136,6 +140,7 @@ def find_quotes(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="rabbitmq.carriage-return",
+    title="Windows line endings become part of a setting",
     file="rabbitmq-env.conf",
     warns=True,
     rank=FIRST,

@@ -93,6 +93,7 @@ def _place_policy_key(policy: DefinedEntry, key: str, effect: str, context: Cont
 
 @finder_rule(
     id="definitions.promotes-unsynchronised",
+    title="A mirror that lacks messages can become the leader",
     severity=Severity.LOSS,
     pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"always"',
     needs="has_mirrors",
@@ -116,6 +117,7 @@ def find_unsynchronised_promotion(context: Context) -> Iterator[Place]:
 
 rule(
     id="definitions.no-promotable-mirror",
+    part_of="definitions.no-automatic-sync",
     pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"when-synced"',
     unless=_AUTOMATIC_SYNC,
     needs="has_mirrors",
@@ -123,7 +125,6 @@ rule(
     symptoms=[Symptom.STALL],
     severity=Severity.OUTAGE,
     message="without a synchronised mirror, the queue has no leader",
-    fix='Add "ha-sync-mode": "automatic" to the policy.',
     edit=edits.synchronise_automatically,
     example=Example(
         before=policy_json({"ha-promote-on-failure": "when-synced"}),
@@ -134,6 +135,7 @@ rule(
 
 @finder_rule(
     id="definitions.manual-sync",
+    part_of="definitions.no-automatic-sync",
     severity=Severity.LOSS,
     pattern=r'.*"ha-sync-mode":\s*"manual"',
     needs="has_mirrors",
@@ -141,7 +143,6 @@ rule(
     defect_if=always,
     predicts=_MANUAL_SYNC_FAILS,
     message="mirrors are only synchronised by hand",
-    fix='Set it to "automatic".',
     edit=edits.synchronise_automatically,
     example=Example(before=policy_json({"ha-sync-mode": "manual"}), after=policy_json({"ha-sync-mode": "automatic"})),
 )
@@ -153,6 +154,7 @@ def find_manual_synchronisation(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="definitions.no-automatic-sync",
+    title="A mirror that returns does not catch up",
     severity=Severity.LOSS,
     pattern=r'.*"ha-(sync-)?mode"',
     needs="has_mirrors",
@@ -160,7 +162,7 @@ def find_manual_synchronisation(context: Context) -> Iterator[Place]:
     defect_if=always,
     predicts=_MANUAL_SYNC_FAILS,
     message="by default mirrors are only synchronised by hand",
-    fix='Add "ha-sync-mode": "automatic" to the policy.',
+    fix='Set "ha-sync-mode": "automatic" in the policy.',
     edit=edits.synchronise_automatically,
     example=Example(
         before=policy_json({"ha-mode": "all"}),
@@ -176,6 +178,7 @@ def find_policies_without_sync_mode(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="definitions.small-quorum",
+    title="A quorum queue has too few members",
     severity=Severity.LOSS,
     pattern=r'.*"x-quorum-initial-group-size"',
     symptoms=[Symptom.REPLICAS],
@@ -223,6 +226,7 @@ def _advise_waiting(context: Context) -> str:
 
 @finder_rule(
     id="definitions.declared-before-clustering",
+    title="Queues are declared before the cluster has formed",
     severity=Severity.LOSS,
     pattern=r'.*"x-queue-type"',
     symptoms=[Symptom.REPLICAS],
@@ -265,13 +269,13 @@ def find_queues_declared_alone(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="definitions.mirrored-during-boot",
+    part_of="definitions.declared-before-clustering",
     severity=Severity.LOSS,
     pattern=r'.*"ha-mode"',
     symptoms=[Symptom.REPLICAS],
     needs="has_mirrors",
     rank=2,  # after the defects of the policy itself
     message="the first broker declares the queues of this policy, and a broker that is still booting may get no mirror",
-    fix="Set cluster_formation.target_cluster_size_hint to the number of brokers, if your release has that setting.",
     edit=await_brokers_of_mirrors,
     example=Example(
         before=policy_json({"ha-mode": "all"}),
@@ -306,6 +310,7 @@ def _refuses_mirroring_keys(match: Match) -> bool:
 
 @finder_rule(
     id="definitions.mirroring-removed",
+    title="A policy relies on mirroring, which RabbitMQ 4 lacks",
     warns=True,
     source="RabbitMQ 4.0 release notes",
     severity=Severity.LOSS,
@@ -339,6 +344,7 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="definitions.single-copy",
+    title="A mirroring policy keeps only one copy",
     severity=Severity.LOSS,
     pattern=r'.*"ha-(mode|params)"',
     needs="has_mirrors",
@@ -370,11 +376,15 @@ def find_policies_with_one_copy(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="definitions.unmirrored-queue",
+    title="A queue without a mirror is lost with its broker",
     severity=Severity.LOSS,
     needs="has_mirrors",
     predicts=_ONE_COPY_FAILS,
     message="a classic queue that no policy mirrors has one copy",
-    fix='Make sure that the highest-priority policy for the queue has "ha-mode", or use a quorum queue.',
+    fix=(
+        'Give the queue a policy in its vhost with "ha-mode": "all" and "ha-sync-mode": "automatic", or add these '
+        "keys to the policy that already applies to it."
+    ),
     edit=edits.mirror_queues,
     example=Example(before=queue_json({}), after=policy_json({"ha-mode": "all"})),
 )
@@ -409,13 +419,13 @@ def _describe_one_copy(queue: DefinedEntry, cause: str, *, is_certain: bool = Tr
 
 rule(
     id="definitions.no-mirroring-policy",
+    part_of="definitions.unmirrored-queue",
     severity=Severity.LOSS,
     required=r'.*"ha-mode"',
     setting="ha-mode",
     needs="has_mirrors",
     symptoms=[Symptom.POLICY],
     message="without a mirroring policy, a classic queue has one copy",
-    fix='Add a policy with "ha-mode", or use quorum queues.',
     edit=edits.mirror_queues,
     example=Example(before=queue_json({}), after=policy_json({"ha-mode": "all"})),
 )
@@ -423,13 +433,17 @@ rule(
 
 @finder_rule(
     id="definitions.classic-queue",
+    title="A classic queue has only one copy",
     severity=Severity.LOSS,
     pattern=r'.*"x-queue-type"',
     rank=1,
     symptoms=[Symptom.POLICY],
     predicts=_ONE_COPY_FAILS,
     message="RabbitMQ 4 keeps a classic queue on one broker",
-    fix='Declare the queue with "x-queue-type": "quorum".',
+    fix=(
+        'Drain and delete the queue, because its type cannot change, and declare it with "x-queue-type": "quorum", '
+        "in your clients too."
+    ),
     edit=edits.use_quorum_queues,
     example=Example(before=queue_json({}), after=queue_json({"x-queue-type": "quorum"}), series="4.0"),
 )
@@ -460,13 +474,13 @@ def is_in_another_vhost(policy: Entry, context: Context) -> bool:
 
 rule(
     id="definitions.policy-in-another-vhost",
+    part_of="definitions.unmirrored-queue",
     severity=Severity.LOSS,
     pattern=r'.*"vhost"',
     entries=EntryFilter("policies", is_in_another_vhost),
     needs="has_mirrors",
     symptoms=[Symptom.POLICY],
     message="a policy applies only to its own vhost, and the queue is in another",
-    fix="Define the policy in the queue's vhost.",
     edit=edits.mirror_queues,
     example=Example(before=policy_json({"ha-mode": "all"}, vhost="other"), after=policy_json({"ha-mode": "all"})),
 )
@@ -474,13 +488,13 @@ rule(
 
 @rule(
     id="definitions.policy-misses-queue",
+    part_of="definitions.unmirrored-queue",
     severity=Severity.LOSS,
     pattern=r'.*"(pattern|apply-to)"',
     needs="has_mirrors",
     rank=1,
     symptoms=[Symptom.REPLICAS, Symptom.POLICY],
     message="leaves a queue without a mirroring policy",
-    fix='Make sure that the highest-priority policy for each durable classic queue has "ha-mode".',
     edit=edits.mirror_queues,
     example=Example(
         before=policy_json({"ha-mode": "all"}, pattern="^ha-"),
@@ -516,6 +530,7 @@ def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Ent
 
 @finder_rule(
     id="definitions.not-durable",
+    title="A transient queue or exchange is lost in a restart",
     severity=Severity.LOSS,
     pattern=r'.*"durable"\s*:\s*false',
     symptoms=[Symptom.LOST_DECLARATIONS],
@@ -542,6 +557,7 @@ def find_transient_entries(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="definitions.guest-user",
+    title="The default user guest is defined",
     pattern=r'.*"name":\s*"guest"',
     symptoms=[Symptom.OPEN_ENDPOINTS],
     severity=Severity.EXPOSURE,
@@ -570,6 +586,7 @@ def _has_users_without_permissions(match: Match) -> bool:
 
 @rule(
     id="definitions.no-permissions",
+    title="No user of the application has permissions",
     pattern=r'.*"permissions"',
     required=r'.*"permissions"',
     setting="permissions",

@@ -43,6 +43,7 @@ def _expires_in_loaded_queue(match: Match) -> bool:
 
 @finder_rule(
     id=DROPS_MESSAGES,
+    title="A queue drops messages while its consumers are away",
     severity=Severity.LOSS,
     pattern=r'.*"(x-)?(message-ttl|expires|max-length(-bytes)?)"',
     symptoms=[Symptom.DROPPED],
@@ -132,6 +133,7 @@ def _build_retry_queues(work_arguments: dict[str, object]) -> FileTexts:
 
 @finder_rule(
     id=DEAD_LETTER_CYCLE,
+    title="A dead-letter cycle drops messages",
     severity=Severity.LOSS,
     defect_if=always,
     source="rabbitmq.com/docs/dlx",
@@ -176,6 +178,7 @@ def _build_wildcard_binding(exchange_type: str) -> FileTexts:
 
 @finder_rule(
     id="definitions.wildcard-on-direct",
+    title="A binding of a direct exchange has a wildcard",
     severity=Severity.LOSS,
     risk_if=always,
     depends_on="the keys that publishers use",

@@ -45,10 +45,11 @@ def _place_problem(file: ConfigFile, number: int, text: str, *, is_fatal: bool) 
     return Place(file=file, number=number, text=text, detail=text, is_fatal=is_fatal)
 
 
-def _declare_rule(defect: ImportDefect, *, source: str, message: str, fix: str, example: Example) -> None:
+def _declare_rule(defect: ImportDefect, *, title: str, source: str, message: str, fix: str, example: Example) -> None:
     """Declare the rule that reports one of the defects that ``list_import_problems`` finds."""
     rule(
         id=defect.value,
+        title=title,
         severity=Severity.NO_START,
         warns=True,
         rank=FIRST,
@@ -62,6 +63,7 @@ def _declare_rule(defect: ImportDefect, *, source: str, message: str, fix: str, 
 
 _declare_rule(
     ImportDefect.WRONG_ENCODING,
+    title="The definitions are not plain UTF-8",
     source=DECODER,
     message="RabbitMQ reads only UTF-8, and 3.11 to 4.2.4 reject a byte order mark (BOM)",
     fix="Save the file as UTF-8 without BOM.",
@@ -70,6 +72,7 @@ _declare_rule(
 
 _declare_rule(
     ImportDefect.INVALID_JSON,
+    title="The definitions are not valid JSON",
     source="JSON",
     message="RabbitMQ cannot import a file that is not valid JSON",
     fix="Correct the syntax.",
@@ -78,6 +81,7 @@ _declare_rule(
 
 _declare_rule(
     ImportDefect.LENIENT_JSON,
+    title="Only old releases accept the syntax of the definitions",
     source=DECODER,
     message="only RabbitMQ up to 3.10 accepts comments, trailing commas and unknown escapes in JSON",
     fix="Correct the syntax before you upgrade.",
@@ -88,6 +92,7 @@ _declare_rule(
 
 _declare_rule(
     ImportDefect.WRONG_STRUCTURE,
+    title="The definitions lack the structure of an export",
     source=IMPORTER,
     message="RabbitMQ imports only an object whose sections are lists of objects",
     fix="Write each section as a list of objects, as an export has it.",
@@ -96,6 +101,7 @@ _declare_rule(
 
 _declare_rule(
     ImportDefect.SINGLE_VHOST_EXPORT,
+    title="The definitions are an export of a single vhost",
     source=IMPORTER,
     message="an export of a single vhost does not name it, so it cannot be imported at boot",
     fix="Export all vhosts.",
@@ -106,6 +112,7 @@ _declare_rule(
 
 _declare_rule(
     ImportDefect.MISSING_KEY,
+    title="A definition lacks a required key",
     source=IMPORTER,
     message="RabbitMQ reads a missing key as undefined, and rejects such a permission, policy or user",
     fix="Add the missing keys.",
@@ -114,6 +121,7 @@ _declare_rule(
 
 _declare_rule(
     ImportDefect.TWO_PASSWORDS,
+    title="A user has both a password and a hash",
     source=IMPORTER,
     message="RabbitMQ rejects a user that has both password and password_hash",
     fix="Remove one of the two keys.",
@@ -126,6 +134,7 @@ _declare_rule(
 
 @finder_rule(
     id="definitions.undefined-reference",
+    title="A permission refers to an undefined user or vhost",
     severity=Severity.NO_START,
     warns=True,
     rank=FIRST,

@@ -18,6 +18,7 @@ from pytest_rmqha.config.source.patterns import compile_policy_pattern
 
 @finder_rule(
     id="definitions.unused-policy",
+    title="A policy applies to no queue",
     warns=True,
     rank=FIRST,
     source="rabbitmq.com/docs/parameters",

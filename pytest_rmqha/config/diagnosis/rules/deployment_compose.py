@@ -58,6 +58,7 @@ def _name_unread(container: Container, variable: str) -> str:
 
 @finder_rule(
     id="deployment.data-not-kept",
+    title="The brokers' data is lost with their containers",
     severity=Severity.LOSS,
     defect_if=always,
     known_risk=known_risks.DATA_NOT_KEPT,
@@ -81,6 +82,7 @@ def find_data_not_kept(files: Configuration, _: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.changing-node-name",
+    title="A recreated broker does not find its data",
     severity=Severity.LOSS,
     defect_if=always,
     known_risk=known_risks.CHANGING_NODE_NAME,
@@ -119,6 +121,7 @@ _FIXED_FOLDER = "environment: {RABBITMQ_MNESIA_DIR: /var/lib/rabbitmq/node}"
 
 @finder_rule(
     id="deployment.shared-data-folder",
+    title="Brokers overwrite each other's data",
     severity=Severity.LOSS,
     defect_if=always,
     message="brokers that use one data folder overwrite each other's files",
@@ -137,6 +140,7 @@ def find_shared_data_folders(files: Configuration, _: Context) -> Iterator[Place
 
 @finder_rule(
     id="deployment.shared-volume",
+    title="All replicas are in one volume",
     risk_if=always,
     message="replicas that are in one volume are lost together",
     fix="Stop the brokers, and move each one's folder, with a copy of .erlang.cookie, to a volume of its own.",
@@ -152,6 +156,7 @@ def find_shared_volumes(files: Configuration, _: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.no-restart-policy",
+    title="A container stays down after a crash",
     risk_if=always,
     message="a container without a restart policy stays down after a crash or a reboot",
     fix=f"{_ONCE_DATA_LASTS}, add 'restart: unless-stopped' to the service.",
@@ -167,6 +172,7 @@ def find_missing_restart_policies(files: Configuration, _: Context) -> Iterator[
 
 @finder_rule(
     id="deployment.different-cookies",
+    title="The brokers have different Erlang cookies",
     severity=Severity.NO_START,
     defect_if=always,
     message="brokers whose Erlang cookies differ cannot form a cluster",
@@ -195,6 +201,7 @@ def find_different_cookies(files: Configuration, _: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.brokers-not-joined",
+    title="Nothing joins the brokers into one cluster",
     severity=Severity.INCONSISTENCY,
     risk_if=always,
     message="brokers that nothing joins are separate clusters, each with queues of its own",
@@ -218,6 +225,7 @@ def find_brokers_not_joined(files: Configuration, context: Context) -> Iterator[
 
 @finder_rule(
     id="deployment.data-erased-at-start",
+    title="A container erases its broker's data at each start",
     severity=Severity.LOSS,
     defect_if=always,
     message="a broker that is reset at each start loses its messages and its replicas of quorum queues",
@@ -239,6 +247,7 @@ def find_data_erased_at_start(files: Configuration, _: Context) -> Iterator[Plac
 
 @finder_rule(
     id="deployment.broker-in-background",
+    title="A container outlives its crashed broker",
     risk_if=always,
     message="a container that outlives its broker is not restarted when the broker crashes",
     fix=f"{_ONCE_DATA_LASTS}, run rabbitmq-server as the main process, and form the cluster with peer discovery.",

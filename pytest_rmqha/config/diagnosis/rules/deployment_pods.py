@@ -55,6 +55,7 @@ def _iter_risks(files: Configuration, *texts: str) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.pod-loses-data",
+    title="The brokers' data is lost with their pods",
     severity=Severity.LOSS,
     defect_if=always,
     message="pods that are replaced together lose every message",
@@ -68,6 +69,7 @@ def find_pods_without_data(files: Configuration, _: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.pod-start-order",
+    title="The pods cannot start after a full stop",
     severity=Severity.OUTAGE,
     defect_if=always,
     message="after a full stop, the first pod waits for peers that start only when it is ready",
@@ -81,6 +83,7 @@ def find_ordered_start(files: Configuration, _: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.pods-not-spread",
+    title="The brokers' pods can share one node",
     severity=Severity.OUTAGE,
     risk_if=always,
     message="the loss of one node stops a majority of the brokers if their pods share it",
@@ -97,6 +100,7 @@ def find_pods_not_spread(files: Configuration, _: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.pod-forces-boot",
+    title="A pod's forced boot can discard newer data",
     severity=Severity.LOSS,
     risk_if=always,
     message="a broker that is forced to boot can discard its peers' newer data",
@@ -113,6 +117,7 @@ def find_forced_boot(files: Configuration, _: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.pod-without-own-claim",
+    title="A pod has no volume claim of its own",
     severity=Severity.LOSS,
     risk_if=always,
     message="a hostPath does not follow its pod, and a shared claim holds every replica",
@@ -135,6 +140,7 @@ def _with_headless_service(name: str) -> FileTexts:
 
 @finder_rule(
     id="deployment.misnamed-service",
+    title="The pods get no names in DNS",
     severity=Severity.NO_START,
     risk_if=always,
     message="pods get their names in DNS only from the Service that serviceName names",

@@ -30,6 +30,7 @@ from pytest_rmqha.model.severity import Severity
 
 @finder_rule(
     id="deployment.single-proxy",
+    title="The only proxy is a single point of failure",
     severity=Severity.OUTAGE,
     defect_if=always,
     predicts=Prediction("G13", confirmed_on=(), metric="failover", lacks_redundancy=True),
@@ -77,6 +78,7 @@ def _fails_under_any_agreement(match: Match) -> bool:
 
 @finder_rule(
     id="deployment.too-few-brokers",
+    title="The cluster cannot survive the loss of one host",
     severity=Severity.OUTAGE,
     defect_if=always,
     predicts=Prediction("G14", confirmed_on=(), when=_fails_under_any_agreement, lacks_redundancy=True),

@@ -76,6 +76,7 @@ def _has_replicating_default(files: Configuration, context: Context) -> bool:
 
 @finder_rule(
     id="deployment.no-replication",
+    title="Queues are not replicated by default",
     severity=Severity.LOSS,
     risk_if=always,
     known_risk=known_risks.NO_REPLICATION,
@@ -108,6 +109,7 @@ def find_no_replication(files: Configuration, context: Context) -> Iterator[Plac
 
 @finder_rule(
     id="deployment.script-mirrors-in-vain",
+    title="A script relies on mirroring, which RabbitMQ 4 lacks",
     severity=Severity.LOSS,
     risk_if=always,
     message="RabbitMQ 4 has no mirrored queues, so a classic queue that relies on this policy has one copy",
@@ -130,6 +132,7 @@ def find_removed_mirroring(files: Configuration, context: Context) -> Iterator[P
 
 @finder_rule(
     id="deployment.script-manual-sync",
+    title="A script sets a policy whose mirrors do not catch up",
     severity=Severity.LOSS,
     risk_if=always,
     message="by default, a mirror that returns does not get the messages that are already in its queue",
@@ -167,6 +170,7 @@ def _list_mirroring_policies(files: Configuration) -> list[SourceLine]:
 
 @finder_rule(
     id="deployment.narrow-mirroring",
+    title="The mirroring policy may miss queues",
     severity=Severity.LOSS,
     risk_if=always,
     message="a classic queue whose name matches no mirroring policy has one copy",

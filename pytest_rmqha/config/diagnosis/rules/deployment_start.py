@@ -42,6 +42,7 @@ def _with_script(*lines: str, entrypoint: str = "[sh, /start.sh]") -> FileTexts:
 
 @finder_rule(
     id="deployment.script-not-executable",
+    title="A start script is not executable",
     severity=Severity.NO_START,
     risk_if=always,
     message="a container does not start if its start script is not executable",
@@ -62,6 +63,7 @@ def find_scripts_not_executable(files: Configuration, _: Context) -> Iterator[Pl
 
 @finder_rule(
     id="deployment.daemon-never-started",
+    title="A start script never starts its program",
     severity=Severity.NO_START,
     risk_if=always,
     message="a start script that waits forever does not reach its next command",
@@ -84,6 +86,7 @@ _JOIN = ("rabbitmqctl stop_app", "rabbitmqctl join_cluster rabbit@rmq1", "rabbit
 
 @finder_rule(
     id="deployment.join-before-boot",
+    title="A script joins a broker before it has booted",
     severity=Severity.NO_START,
     risk_if=always,
     message="rabbitmqctl fails on a broker that is not up yet, which then does not join its cluster",
@@ -103,6 +106,7 @@ def find_joins_before_boot(files: Configuration, _: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="deployment.overlapping-update",
+    title="An update runs two brokers on the same data",
     severity=Severity.LOSS,
     risk_if=always,
     message="with start-first, Swarm starts a broker while its predecessor still uses the same data",
@@ -129,6 +133,7 @@ def _enables_delay_plugin(files: Configuration, broker: str) -> bool:
 
 @finder_rule(
     id="deployment.delayed-messages",
+    title="Delayed messages have only one copy",
     severity=Severity.LOSS,
     risk_if=always,
     message="the delayed-message plugin keeps each waiting message on one broker, whatever the type of its queue",

@@ -24,6 +24,7 @@ def _cannot_rejoin(match: Match) -> bool:
 
 @finder_rule(
     id="haproxy.no-membership-check",
+    title="HAProxy accepts a broker that has returned with an empty disk",
     pattern=r"\s*(tcp-check|http-check|option\s+httpchk)\s",
     symptoms=[Symptom.SECOND_CLUSTER],
     risk=Risk("C17", when=_cannot_rejoin),

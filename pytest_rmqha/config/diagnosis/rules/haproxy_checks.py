@@ -64,6 +64,7 @@ _CHECK_PORT = re.compile(r"\bport\s+(\d+)")  # port 15672
 
 @rule(
     id="haproxy.closed-server-port",
+    title="HAProxy forwards to a closed port",
     pattern=SERVER,
     all_sections=True,
     symptoms=[Symptom.NOT_MARKED_UP],
@@ -88,6 +89,7 @@ def uses_a_closed_port(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.closed-check-port",
+    title="HAProxy checks a closed port",
     pattern=r"\s*tcp-check\s+connect\s+(.*\s)?port\s",
     symptoms=[Symptom.NOT_MARKED_UP],
     severity=Severity.OUTAGE,
@@ -106,11 +108,11 @@ def checks_a_closed_port(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.unchecked-amqp-server",
+    part_of="haproxy.unchecked-server",
     pattern=r"\s*(default-)?server(-template)?\s",
     symptoms=[Symptom.MARKED_DOWN],
     severity=Severity.OUTAGE,
     message="this server has no health check",
-    fix="Add check to the server.",
     edit=edits.check_server,
     example=Example(before=haproxy_cfg("server rmq2 rmq2:5672"), after=haproxy_cfg("server rmq2 rmq2:5672 check")),
 )
@@ -121,6 +123,7 @@ def is_unchecked_amqp_server(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.unchecked-server",
+    title="HAProxy does not check a broker",
     pattern=SERVER,
     all_sections=True,
     symptoms=[Symptom.CHECKED],
@@ -138,6 +141,7 @@ def is_unchecked(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.connect-only-check",
+    title="HAProxy does not notice a broker that hangs",
     required=r"\s*(tcp-check\s+expect|http-check|option\s+httpchk)",
     setting="tcp-check expect, http-check or option httpchk",
     default="option tcp-check",
@@ -147,7 +151,10 @@ def is_unchecked(line: str, context: Context) -> bool:
     severity=Severity.OUTAGE,
     defect_if=evidence.is_only_sign_of_health,
     message="a check that only connects passes on a frozen broker",
-    fix="Send the AMQP header with tcp-check send-binary, and expect a reply.",
+    fix=(
+        "Make the check speak AMQP: add 'option tcp-check', 'tcp-check send-binary 414d515000000901' and 'tcp-check "
+        "expect binary 01' to the backend."
+    ),
     edit=edits.check_amqp_reply,
     example=Example(
         before=haproxy_cfg(),
@@ -179,6 +186,7 @@ def _expects_a_reply(section: Section) -> bool:
 
 @rule(
     id="haproxy.checks-another-port",
+    title="HAProxy does not check the AMQP port",
     pattern=_CHECK_ON_OTHER_PORT,
     symptoms=[Symptom.MARKED_DOWN],
     severity=Severity.OUTAGE,
@@ -200,13 +208,14 @@ def checks_another_service(line: str, context: Context) -> bool:
 
 rule(
     id="haproxy.read-only-check",
+    title="HAProxy sends clients to an isolated broker",
     required=_WRITING_CHECK,
     setting="PUT or POST health check",
     symptoms=[Symptom.ISOLATED_BROKER],
     predicts=Prediction("P16", confirmed_on=("4.3",), when=certainty.misses_isolated_broker, limit=ISOLATED_BROKER),
     severity=Severity.OUTAGE,
     message="TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
-    fix="Add an HTTP check that writes through the management API.",
+    fix="Use a check that writes through the management API, by the steps in docs/draining-an-isolated-node.md.",
     edit=edits.check_by_writing,
     example=Example(
         before=haproxy_cfg("option httpchk GET /api/overview"),
@@ -217,6 +226,7 @@ rule(
 
 @rule(
     id="haproxy.check-fails-during-election",
+    title="An election can make HAProxy mark every broker DOWN",
     pattern=_WRITING_CHECK,
     needs="metadata_needs_majority",
     rank=4,
@@ -242,6 +252,7 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.slow-check",
+    title="HAProxy is slow to notice a failed broker",
     pattern=_CHECK_TIMING,
     rank=3,
     symptoms=[Symptom.MARKED_DOWN, Symptom.STALL],
@@ -260,12 +271,12 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
 )
 @rule(
     id="haproxy.slow-writing-check",
+    part_of="haproxy.slow-check",
     pattern=_CHECK_TIMING,
     only_if=_WRITING_CHECK,
     symptoms=[Symptom.ISOLATED_BROKER],
     severity=Severity.OUTAGE,
     message="a broker is marked DOWN only after fall checks, each of which can take inter plus timeout check",
-    fix="Use inter 2s fall 3, or less.",
     edit=edits.check_more_often,
     example=Example(
         before=haproxy_cfg("option httpchk PUT /api/vhosts/check", "default-server inter 30s"),
@@ -286,6 +297,7 @@ def falls_slowly(line: str, _: Context) -> bool:
 
 @rule(
     id="haproxy.long-check-timeout",
+    title="HAProxy's check waits long for a broker that hangs",
     pattern=r"\s*timeout\s+check\b",
     rank=3,
     symptoms=[Symptom.MARKED_DOWN],
@@ -310,6 +322,7 @@ def waits_long_for_a_check(line: str, _: Context) -> bool:
 
 @rule(
     id="haproxy.slow-rise",
+    title="HAProxy is slow to use a recovered broker",
     pattern=r".*\s(inter|downinter|rise)\s",
     all_sections=True,
     rank=1,

@@ -43,6 +43,7 @@ _CHECK_ALARMS = "option httpchk GET /api/health/checks/local-alarms"
 
 @finder_rule(
     id="haproxy.check-without-login",
+    title="HAProxy's health check does not log in",
     warns=True,
     rank=FIRST,
     source=SOURCE,
@@ -75,6 +76,7 @@ def find_checks_without_login(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="haproxy.http-check-of-amqp",
+    title="HAProxy sends an HTTP check to the AMQP port",
     warns=True,
     rank=FIRST,
     source=SOURCE,

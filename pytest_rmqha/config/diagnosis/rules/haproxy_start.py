@@ -55,6 +55,7 @@ def _fails_in_own_image(match: Match) -> bool:
 
 @finder_rule(
     id="haproxy.removed-keyword",
+    title="HAProxy no longer accepts a keyword",
     warns=True,
     source="HAProxy changelog",
     defect_if=_fails_in_own_image,
@@ -73,6 +74,7 @@ def find_rejected_keywords(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="haproxy.address-in-heading",
+    title="A section of HAProxy has its address in the heading",
     warns=True,
     source="HAProxy manual, bind",
     defect_if=_fails_in_own_image,
@@ -102,6 +104,7 @@ def _with_resolvers(files: FileTexts) -> FileTexts:
 
 @finder_rule(
     id="haproxy.name-resolved-once",
+    title="HAProxy loses a broker whose address changes",
     severity=Severity.OUTAGE,
     risk_if=always,
     message="HAProxy resolves this name only when it starts, so it loses a broker whose container gets a new address",

@@ -25,6 +25,7 @@ from pytest_rmqha.model.expectations.problems import Symptom
 
 @rule(
     id="haproxy.open-stats-page",
+    title="HAProxy's statistics page needs no login",
     pattern=r"\s*stats\s+(uri|auth)\b",
     all_sections=True,
     symptoms=[Symptom.OPEN_ENDPOINTS],
@@ -61,6 +62,7 @@ def _is_protected(section: Section) -> bool:
 
 @finder_rule(
     id="haproxy.split-stats-uri",
+    title="The URI of the statistics page has a space",
     warns=True,
     source="cfgparse-listen.c",
     defect_if=always,

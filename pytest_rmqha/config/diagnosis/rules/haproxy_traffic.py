@@ -61,6 +61,7 @@ def _ends_before_next_heartbeat(match: Match) -> bool:
 
 @finder_rule(
     id="haproxy.short-idle-timeout",
+    title="HAProxy can disconnect idle clients",
     pattern=r"\s*timeout\s+(client|server)\s",
     symptoms=[Symptom.IDLE_CLIENT],
     warns=True,
@@ -80,6 +81,7 @@ def find_short_idle_timeouts(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="haproxy.short-tunnel-timeout",
+    title="HAProxy's tunnel timeout can disconnect idle clients",
     pattern=r"\s*timeout\s+tunnel\s",
     symptoms=[Symptom.IDLE_CLIENT],
     warns=True,
@@ -120,6 +122,7 @@ def _find_short_timeouts(names: Collection[str], context: Context) -> Iterator[P
 
 rule(
     id="haproxy.no-amqp-server",
+    title="HAProxy forwards nothing to the brokers",
     required=rf".*\b({PORTS})\b",
     setting=f"server on port {PORTS}",
     all_sections=True,
@@ -131,6 +134,7 @@ rule(
 )
 rule(
     id="haproxy.http-mode",
+    title="HAProxy treats AMQP as HTTP",
     pattern=r"\s*mode\s+http\b",
     symptoms=[Symptom.CONNECTIONS_SERVED],
     predicts=Prediction("G6", confirmed_on=("3.10",), when=certainty.concerns_client_backend),
@@ -144,6 +148,7 @@ rule(
 
 @rule(
     id="haproxy.wrong-amqp-port",
+    title="HAProxy forwards AMQP to the wrong port",
     pattern=r"\s*server\s",
     symptoms=[Symptom.CONNECTIONS_SERVED],
     severity=Severity.OUTAGE,
@@ -165,6 +170,7 @@ def misses_the_amqp_port(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.sends-proxy-protocol",
+    title="HAProxy sends the PROXY protocol to a broker that rejects it",
     pattern=r"\s*(default-)?server\s(.*\s)?send-proxy",
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.NOT_MARKED_UP],
     severity=Severity.OUTAGE,
@@ -185,6 +191,7 @@ def sends_unexpected_header(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.bind-misses-vip",
+    title="HAProxy does not listen on the VIP",
     pattern=r"\s*bind\s+(?!0\.0\.0\.0|\*|:)\S*:\d",  # bind 192.0.2.1:5672, but no wildcard address
     rank=1,
     symptoms=[Symptom.CONNECTIONS_SERVED],
@@ -208,6 +215,7 @@ def misses_the_vip(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.rejects-clients",
+    title="HAProxy rejects the test clients",
     pattern=r"\s*tcp-request\s+\w+\s+(reject|silent-drop)\b",
     rank=1,
     symptoms=[Symptom.CONNECTIONS_SERVED],
@@ -252,6 +260,7 @@ def _decides_on(client: ClientTraits, request: Sequence[str], section: Section, 
 
 rule(
     id="haproxy.no-shutdown-sessions",
+    title="Clients stay connected to a broker that is DOWN",
     required=_SHUTDOWN_SESSIONS,
     setting="on-marked-down shutdown-sessions",
     symptoms=[Symptom.SESSIONS, Symptom.STALL],
@@ -259,7 +268,7 @@ rule(
     severity=Severity.OUTAGE,
     defect_if=evidence.concerns_checked_servers,
     message="clients stay connected to a broker that is DOWN",
-    fix="Add on-marked-down shutdown-sessions to default-server.",
+    fix="Add 'default-server on-marked-down shutdown-sessions' above the server lines.",
     edit=edits.shut_down_sessions,
     example=Example(before=haproxy_cfg(), after=haproxy_cfg("default-server on-marked-down shutdown-sessions")),
 )
@@ -267,6 +276,7 @@ rule(
 
 @rule(
     id="haproxy.server-keeps-sessions",
+    title="One of HAProxy's servers keeps its clients when it is DOWN",
     pattern=SERVER,
     only_if=_SHUTDOWN_SESSIONS,
     symptoms=[Symptom.SESSIONS, Symptom.STALL],
@@ -289,6 +299,7 @@ def keeps_sessions(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.long-connect-timeout",
+    title="Clients wait long for an unreachable broker",
     pattern=r"\s*timeout\s+connect\b",
     rank=2,
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.STALL],
@@ -310,6 +321,7 @@ def connects_slowly(line: str, _: Context) -> bool:
 
 rule(
     id="haproxy.low-maxconn",
+    title="HAProxy admits too few connections",
     pattern=r"\s*((default-)?server\s(.*\s)?)?maxconn\s+[1-9]\d?\b",  # maxconn 1 to 99
     rank=2,
     symptoms=[Symptom.CONNECTIONS_SERVED],
@@ -323,6 +335,7 @@ rule(
 )
 rule(
     id="haproxy.hard-stop",
+    title="A reload of HAProxy disconnects clients",
     pattern=r"\s*(hard-stop-after|mworker-max-reloads)\s",
     all_sections=True,
     symptoms=[Symptom.RELOAD],
@@ -337,6 +350,7 @@ rule(
 )
 rule(
     id="haproxy.retries-off",
+    title="HAProxy never retries a failed connection",
     pattern=r"\s*(retries\s+0|no\s+option\s+redispatch)\b",
     rank=2,
     symptoms=[Symptom.SESSIONS],
@@ -350,6 +364,7 @@ rule(
 )
 rule(
     id="haproxy.no-redispatch",
+    title="New connections fail until HAProxy notices a dead broker",
     required=r"\s*option\s+redispatch\b",
     setting="option redispatch",
     unless=r"\s*no\s+option\s+redispatch\b",
@@ -368,6 +383,7 @@ rule(
 )
 rule(
     id="haproxy.uneven-algorithm",
+    title="HAProxy can send all clients to one broker",
     pattern=r"\s*balance\s+(?!roundrobin|static-rr|leastconn|random)\w",
     symptoms=[Symptom.CONNECTIONS_SPREAD],
     risk_if=certainty.concerns_client_backend,
@@ -380,6 +396,7 @@ rule(
 
 @rule(
     id="haproxy.uneven-weight",
+    title="HAProxy's weights load the brokers unevenly",
     pattern=r"\s*server\s.*\sweight\s",
     symptoms=[Symptom.CONNECTIONS_SPREAD],
     risk_if=certainty.concerns_client_backend,
@@ -409,6 +426,7 @@ def has_uneven_weight(line: str, context: Context) -> bool:
 
 rule(
     id="haproxy.server-disabled",
+    title="HAProxy leaves a broker unused",
     pattern=r"\s*server\s.*\s(disabled|weight\s+0)\b",
     symptoms=[Symptom.CONNECTIONS_SPREAD, Symptom.UNUSED_BROKER],
     risk_if=certainty.concerns_client_backend,
@@ -419,6 +437,7 @@ rule(
 )
 rule(
     id="haproxy.sticky-clients",
+    title="Clients stick to one broker",
     pattern=r"\s*stick\s+(on|match)\s",
     symptoms=[Symptom.CONNECTIONS_SPREAD],
     risk_if=certainty.concerns_client_backend,

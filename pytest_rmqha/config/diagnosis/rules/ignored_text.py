@@ -25,6 +25,7 @@ from pytest_rmqha.model.severity import Severity
 
 @finder_rule(
     id="rabbitmq.ignored-file",
+    title="RabbitMQ ignores a configuration file",
     warns=True,
     rank=FIRST,
     source="rabbit_prelaunch_conf.erl",
@@ -48,6 +49,7 @@ def find_ignored_files(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="rabbitmq.ignored-include",
+    title="RabbitMQ ignores an include",
     warns=True,
     rank=FIRST,
     source="cuttlefish_conf.erl",
@@ -66,6 +68,7 @@ def find_ignored_broker_includes(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="haproxy.unexpanded-variable",
+    title="HAProxy does not expand a variable",
     warns=True,
     rank=FIRST,
     source="HAProxy manual, 2.3",
@@ -92,6 +95,7 @@ def _list_skipped_lines(context: Context) -> Sequence[tuple[ReadLine, str]]:
 
 @finder_rule(
     id="keepalived.ignored-include",
+    title="keepalived ignores an include",
     warns=True,
     rank=FIRST,
     source=KEEPALIVED_MANUAL,
@@ -113,6 +117,7 @@ def _build_two_instances(second_name: str) -> FileTexts:
 
 @finder_rule(
     id="keepalived.duplicate-instance",
+    title="Two VRRP instances have the same name",
     warns=True,
     rank=FIRST,
     source=KEEPALIVED_MANUAL,

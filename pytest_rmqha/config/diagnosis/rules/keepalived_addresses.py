@@ -18,6 +18,7 @@ ASSUMED_PREFIX_LENGTH = 22
 
 @finder_rule(
     id="keepalived.vip-off-subnet",
+    title="The VIP may be mistyped",
     severity=Severity.OUTAGE,
     risk_if=always,
     message="the VIP is far from its host's address, so it may be mistyped",

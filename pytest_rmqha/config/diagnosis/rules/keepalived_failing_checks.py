@@ -46,6 +46,7 @@ def _describe_effect(check: TrackedCheck) -> str:
 
 @finder_rule(
     id="keepalived.check-never-passes",
+    title="keepalived's check can never pass",
     pattern=_SCRIPT,
     rank=FIRST,
     symptoms=[Symptom.TAKE_OVER, Symptom.HELD_ONCE],
@@ -73,6 +74,7 @@ def _locate_request(request: ScriptRequest, definition: ScriptCheck, detail: str
 
 @finder_rule(
     id="keepalived.check-misses-haproxy",
+    title="keepalived's check does not reach HAProxy",
     severity=Severity.OUTAGE,
     risk_if=always,
     message="a request of this check does not reach HAProxy, and fails unless another program answers it",
@@ -95,6 +97,7 @@ def _fails_in_every_shell(match: Match) -> bool:
 
 @finder_rule(
     id="keepalived.script-syntax",
+    title="keepalived's check script has a syntax error",
     pattern=_SCRIPT,
     rank=FIRST,
     symptoms=[Symptom.TAKE_OVER, Symptom.HELD_ONCE],

@@ -95,6 +95,7 @@ _UNQUOTED_WORD = re.compile(r"""[^\s"']+""")  # each of the three words in: scri
 
 @finder_rule(
     id="keepalived.drops-vip-traffic",
+    title="The VIP's holder drops the clients' packets",
     pattern=r"\s*(vrrp_strict|strict_mode|no_accept)\b",
     rank=1,
     symptoms=[Symptom.CONNECTIONS_SERVED],
@@ -116,6 +117,7 @@ def find_dropped_traffic(context: Context) -> Iterator[Place]:
 
 @rule(
     id="keepalived.script-not-executable",
+    title="keepalived's check script is not executable",
     pattern=r"\s*script\s",
     symptoms=[Symptom.TAKE_OVER],
     severity=Severity.OUTAGE,
@@ -139,6 +141,7 @@ def is_not_executable(line: str, context: Context) -> bool:
 
 @finder_rule(
     id="keepalived.weighted-check-ignored",
+    title="keepalived ignores a weighted check",
     pattern=_WEIGHT,
     symptoms=[Symptom.TAKE_OVER],
     warns=True,
@@ -161,6 +164,7 @@ def find_ignored_checks(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="keepalived.unknown-check",
+    title="keepalived tracks a check that is not defined",
     pattern=_TRACKED_NAME,
     symptoms=[Symptom.TAKE_OVER],
     warns=True,
@@ -183,6 +187,7 @@ def _describe_ignored_check(check: str, reason: str) -> str:
 
 @rule(
     id="keepalived.small-weight",
+    title="A check's weight is too small to move the VIP",
     pattern=_WEIGHT,
     symptoms=[Symptom.TAKE_OVER],
     severity=Severity.OUTAGE,
@@ -216,6 +221,7 @@ def is_too_small(line: str, context: Context) -> bool:
 
 @finder_rule(
     id="keepalived.weight-with-nopreempt",
+    title="With nopreempt, a weighted check cannot move the VIP",
     pattern=_WEIGHT,
     symptoms=[Symptom.TAKE_OVER],
     warns=True,
@@ -275,6 +281,7 @@ def _can_lose_by_weight(instance: VrrpInstance, context: Context) -> bool:
 
 rule(
     id="keepalived.no-tracked-check",
+    title="The VIP stays on a balancer whose HAProxy has failed",
     required=r".*\btrack_script\b",
     setting="track_script",
     unless=r"\s*track_(process|file)\b",
@@ -295,6 +302,7 @@ def _with_second_instance(*lines: str) -> FileTexts:
 
 @finder_rule(
     id="keepalived.instance-without-check",
+    title="One VRRP instance does not check HAProxy",
     pattern=r"\s*vrrp_instance\b",
     symptoms=[Symptom.TAKE_OVER],
     severity=Severity.OUTAGE,
@@ -316,6 +324,7 @@ def find_instances_without_check(context: Context) -> Iterator[Place]:
 
 rule(
     id="keepalived.tracks-process-only",
+    title="keepalived tracks only HAProxy's process",
     pattern=r"\s*track_process\b",
     unless=r".*\btrack_script\b",
     symptoms=[Symptom.TAKE_OVER],
@@ -342,6 +351,7 @@ def _lacks_script_account(match: Match) -> bool:
 
 @finder_rule(
     id="keepalived.no-script-user",
+    title="keepalived disables a check that has no user",
     pattern=r".*\b(script_user|user)\b",
     symptoms=[Symptom.TAKE_OVER],
     warns=True,
@@ -380,6 +390,7 @@ def find_missing_script_user(context: Context) -> Iterator[Place]:
 
 @rule(
     id="keepalived.process-only-script",
+    part_of="keepalived.process-only-command",
     file=CHECK_SCRIPTS,
     pattern=f".*(?:{_FINDS_A_PROCESS})",
     symptoms=[Symptom.TAKE_OVER],
@@ -388,7 +399,6 @@ def find_missing_script_user(context: Context) -> Iterator[Place]:
     risk_if=evidence.sends_no_known_request,
     depends_on="whether another command of the checks waits for HAProxy's reply",
     message="only looks for a process, so it passes on a frozen HAProxy",
-    fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
     edit=edits.ask_haproxy,
     example=Example(
         before=check_script("killall -0 haproxy"),
@@ -397,6 +407,7 @@ def find_missing_script_user(context: Context) -> Iterator[Place]:
 )
 @rule(
     id="keepalived.process-only-command",
+    title="The VIP stays on a balancer whose HAProxy hangs",
     pattern=rf"\s*script\s.*(?:{_FINDS_A_PROCESS})",
     symptoms=[Symptom.TAKE_OVER],
     predicts=Prediction("G7", confirmed_on=("3.10", "4.3"), when=certainty.keeps_vip_with_frozen_haproxy),
@@ -404,7 +415,10 @@ def find_missing_script_user(context: Context) -> Iterator[Place]:
     risk_if=evidence.sends_no_known_request,
     depends_on="whether another command of the checks waits for HAProxy's reply",
     message="only looks for a process, so it passes on a frozen HAProxy",
-    fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
+    fix=(
+        "Give HAProxy a frontend on 127.0.0.1 with 'mode http' and a monitor-uri, and once that answers, let the "
+        "check request it with '/usr/bin/curl -fs --max-time 1'."
+    ),
     edit=edits.ask_haproxy,
     example=Example(before=keepalived_conf(check='script "/usr/bin/[ -f /run/haproxy.pid ]"'), after=keepalived_conf()),
 )
@@ -434,6 +448,7 @@ def _script_sends_request(line: str, context: Context) -> bool:
 
 @rule(
     id="keepalived.connect-only-script",
+    part_of="keepalived.process-only-command",
     file=CHECK_SCRIPTS,
     pattern=f".*(?:{_CONNECTS})",
     symptoms=[Symptom.TAKE_OVER],
@@ -442,7 +457,6 @@ def _script_sends_request(line: str, context: Context) -> bool:
     risk_if=evidence.sends_no_known_request,
     depends_on="whether another command of the checks waits for HAProxy's reply",
     message="passes on a frozen HAProxy, whose port still accepts connections",
-    fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
     edit=edits.ask_haproxy,
     example=Example(
         before=check_script("nc -z localhost 5672"),
@@ -451,6 +465,7 @@ def _script_sends_request(line: str, context: Context) -> bool:
 )
 @rule(
     id="keepalived.connect-only-command",
+    part_of="keepalived.process-only-command",
     pattern=rf"\s*script\s.*(?:{_CONNECTS})",
     symptoms=[Symptom.TAKE_OVER],
     severity=Severity.OUTAGE,
@@ -458,7 +473,6 @@ def _script_sends_request(line: str, context: Context) -> bool:
     risk_if=evidence.sends_no_known_request,
     depends_on="whether another command of the checks waits for HAProxy's reply",
     message="passes on a frozen HAProxy, whose port still accepts connections",
-    fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
     edit=edits.ask_haproxy,
     example=Example(before=keepalived_conf(check='script "nc -z localhost 5672"'), after=keepalived_conf()),
 )
@@ -481,6 +495,7 @@ def _list_script_lines(line: str, context: Context) -> list[str]:
 
 @rule(
     id="keepalived.slow-check",
+    title="keepalived is slow to notice a failed HAProxy",
     pattern=r"\s*(interval|fall|timeout)\s",
     symptoms=[Symptom.TAKE_OVER],
     severity=Severity.OUTAGE,
@@ -504,6 +519,7 @@ def detects_failure_late(line: str, context: Context) -> bool:
 
 rule(
     id="keepalived.slow-takeover",
+    title="The standby is slow to take over the VIP",
     pattern=SLOW_ADVERTS,
     rank=2,
     symptoms=[Symptom.TAKE_OVER, Symptom.STALL],
@@ -529,6 +545,7 @@ def _leaves_vip_alone(match: Match) -> bool:
 
 @finder_rule(
     id="keepalived.vip-without-backup",
+    title="A VIP has no standby",
     pattern=r"\s*virtual_ipaddress\b",
     rank=2,
     symptoms=[Symptom.TAKE_OVER],
@@ -591,6 +608,7 @@ def _lacks_vip(vip: str, context: Context) -> bool:
 
 rule(
     id="keepalived.notify-script-stops-haproxy",
+    part_of="keepalived.notify-command-stops-haproxy",
     file=NOTIFY_SCRIPTS,
     pattern=f".*(?:{_STOPS_HAPROXY})",
     symptoms=[Symptom.HAPROXY],
@@ -598,12 +616,12 @@ rule(
     risk_if=evidence.has_tested_vip,
     depends_on="whether something starts HAProxy again before a takeover",
     message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
-    fix="Keep HAProxy running on both balancers.",
     edit=edits.keep_haproxy_running,
     example=Example(before=notify_script("pkill haproxy"), after=notify_script("pkill -HUP haproxy")),
 )
 rule(
     id="keepalived.notify-command-stops-haproxy",
+    title="keepalived stops HAProxy on the standby",
     pattern=rf"\s*notify(?!_stop)\w*\s.*(?:{_STOPS_HAPROXY})",
     symptoms=[Symptom.HAPROXY],
     severity=Severity.OUTAGE,

@@ -57,6 +57,7 @@ _EFFECT = "so both balancers will hold the VIP"
 
 @finder_rule(
     id="keepalived.peer-mismatch",
+    title="The balancers differ in their router id or VRRP version",
     pattern=r"\s*(virtual_router_id|version|vrrp_version)\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
     warns=True,
@@ -78,6 +79,7 @@ def find_differing_routers(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="keepalived.auth-mismatch",
+    title="The balancers differ in their VRRP authentication",
     pattern=r"\s*(auth_type|auth_pass)\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
     warns=True,
@@ -100,6 +102,7 @@ def find_differing_authentication(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="keepalived.wrong-unicast-source",
+    title="A balancer advertises from the wrong address",
     pattern=r"\s*unicast_src_ip\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
     warns=True,
@@ -126,6 +129,7 @@ def find_wrong_sources(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="keepalived.wrong-unicast-peer",
+    title="A balancer advertises to the wrong address",
     pattern=r"\s*unicast_peer\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
     warns=True,
@@ -159,6 +163,7 @@ def find_missing_peers(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="keepalived.address-mismatch",
+    title="The balancers list different VIPs",
     pattern=r"\s*virtual_ipaddress\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
     warns=True,
@@ -186,6 +191,7 @@ def find_differing_addresses(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="keepalived.advert-mismatch",
+    title="The balancers advertise at different intervals",
     pattern=r"\s*advert_int\b",
     symptoms=[Symptom.HELD_ONCE],
     warns=True,
@@ -284,6 +290,7 @@ def _normalise_number(text: str) -> float | str:
 
 rule(
     id="keepalived.no-garp-refresh",
+    title="Clients lose the VIP after both balancers have held it",
     required=r".*garp_master_refresh\b",
     setting="garp_master_refresh",
     symptoms=[Symptom.ONE_HOLDER],
@@ -293,23 +300,24 @@ rule(
     races=(Race("V6", ("clients_know_the_holder", "clients_are_served_again", WAITS)),),
     severity=Severity.OUTAGE,
     message="after a split brain, clients may keep the wrong balancer in their ARP cache",
-    fix="Add garp_master_refresh 5 to the instance.",
+    fix="Set garp_master_refresh 5 in the instance.",
     edit=edits.refresh_announcements,
     example=Example(before=on_both_balancers(), after=on_both_balancers("garp_master_refresh 5")),
 )
 rule(
     id="keepalived.garp-refresh-off",
+    part_of="keepalived.no-garp-refresh",
     pattern=r".*garp_master_refresh\s+0+\s*$",
     symptoms=[Symptom.ONE_HOLDER],
     severity=Severity.OUTAGE,
     defect_if=certainty.concerns_tested_vip,
     message="0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache",
-    fix="Set garp_master_refresh 5.",
     edit=edits.refresh_announcements,
     example=Example(before=keepalived_conf("garp_master_refresh 0"), after=keepalived_conf("garp_master_refresh 5")),
 )
 rule(
     id="keepalived.slow-release",
+    title="Both balancers keep the VIP long after a split brain",
     pattern=SLOW_ADVERTS,
     symptoms=[Symptom.ONE_HOLDER],
     severity=Severity.OUTAGE,
@@ -322,6 +330,7 @@ rule(
 
 @rule(
     id="keepalived.master-cancels-nopreempt",
+    title="A balancer takes the VIP back despite nopreempt",
     pattern=r"\s*state\s+MASTER",
     symptoms=[Symptom.RETURN],
     predicts=Prediction("G8", confirmed_on=("3.10",), when=certainty.takes_vip_back),
@@ -340,6 +349,7 @@ def cancels_nopreempt(_: str, context: Context) -> bool:
 
 rule(
     id="keepalived.delayed-preemption",
+    title="A returning balancer disconnects all clients after a delay",
     pattern=r"\s*preempt_delay\b",
     unless=r"\s*nopreempt\b",
     symptoms=[Symptom.RETURN],
@@ -352,6 +362,7 @@ rule(
 )
 rule(
     id="keepalived.preemption",
+    title="A returning balancer disconnects all clients",
     required=r".*\b(nopreempt|preempt_delay)\b",
     setting="nopreempt or preempt_delay",
     symptoms=[Symptom.RETURN],

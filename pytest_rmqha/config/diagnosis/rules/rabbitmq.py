@@ -78,6 +78,7 @@ _SIZE_EXPONENTS = {"k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
 
 @finder_rule(
     id="rabbitmq.heartbeat-off",
+    title="Heartbeats are disabled",
     pattern=rf"{_HEARTBEAT}\s*0+\s*$",
     symptoms=[Symptom.IDLE_CLIENT],
     warns=True,
@@ -97,6 +98,7 @@ def find_disabled_heartbeat(context: Context) -> Iterator[Place]:
 
 @rule(
     id="rabbitmq.heartbeat-misfit",
+    title="The heartbeat is too short, or too long for HAProxy's idle timeout",
     pattern=_HEARTBEAT,
     required=_HEARTBEAT,
     setting="heartbeat",
@@ -121,6 +123,7 @@ def disconnects_idle_clients(line: str, context: Context) -> bool:
 
 @rule(
     id="rabbitmq.heartbeat-slow",
+    title="The brokers are slow to notice a dead client",
     pattern=_HEARTBEAT,
     required=_HEARTBEAT,
     setting="heartbeat",
@@ -144,6 +147,7 @@ def _has_no_tls_listener(match: Match) -> bool:
 
 rule(
     id="rabbitmq.no-tcp-listener",
+    title="A broker has no listener for plain AMQP",
     pattern=r"\s*listeners\.tcp\s*=\s*none\b",
     symptoms=[Symptom.LISTENING],
     severity=Severity.OUTAGE,
@@ -166,6 +170,7 @@ def _serves_only_own_host(match: Match) -> bool:
 
 @rule(
     id="rabbitmq.listener-address",
+    title="A broker does not listen on its own address",
     pattern=r"\s*(listeners\.(tcp|ssl)\.|management\.(tcp|ssl|listener)\.ip\b)",
     symptoms=[Symptom.LISTENING],
     severity=Severity.OUTAGE,
@@ -187,6 +192,7 @@ def listens_elsewhere(line: str, context: Context) -> bool:
 
 @rule(
     id="rabbitmq.listener-port",
+    title="The brokers listen on different ports",
     pattern=r"\s*(listeners\.(tcp|ssl)\.|management\.(tcp|ssl|listener)\.port\b)",
     symptoms=[Symptom.LISTENING],
     severity=Severity.OUTAGE,
@@ -230,6 +236,7 @@ def _has_public_listener(context: Context, include_tls: bool) -> bool:
 
 @rule(
     id="rabbitmq.expects-proxy-protocol",
+    title="A broker expects the PROXY protocol in vain",
     pattern=r"\s*proxy_protocol\s*=\s*true",
     rank=1,
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.NOT_MARKED_UP],
@@ -257,6 +264,7 @@ def _never_pauses(match: Match) -> bool:
 
 @rule(
     id="rabbitmq.partition-strategy",
+    title="A network partition loses messages",
     severity=Severity.LOSS,
     pattern=_STRATEGY,
     required=_STRATEGY,
@@ -276,13 +284,14 @@ def mishandles_partitions(line: str, context: Context) -> bool:
 
 @rule(
     id="rabbitmq.long-ticktime",
+    title="The brokers are slow to notice a silent partition",
     pattern=r"\s*net_ticktime\s*=",
     symptoms=[Symptom.PARTITION],
     severity=Severity.OUTAGE,
     risk_if=lambda match: is_clustered(match) and _get_number(match, "net_ticktime") > TICK_TIME,
     depends_on="how long your clients can wait",
     message="a silent partition is detected after up to 1.25 times this many seconds",
-    fix="Lower net_ticktime to about 10 on every broker.",
+    fix="Set net_ticktime to about 10 on every broker.",
     edit=edits.shorten_ticktime,
     example=changed_setting("net_ticktime", before=120, after=10),
 )
@@ -293,13 +302,13 @@ def detects_partitions_late(line: str, _: Context) -> bool:
 
 rule(
     id="rabbitmq.default-ticktime",
+    part_of="rabbitmq.long-ticktime",
     required=r"\s*net_ticktime\b",
     setting="net_ticktime",
     rank=1,
     symptoms=[Symptom.PARTITION],
     severity=Severity.OUTAGE,
     message="by default a silent partition is detected after 45 to 75 s",
-    fix="Set net_ticktime to about 10 on every broker.",
     edit=edits.shorten_ticktime,
     example=Example(before=BASE_STACK, after=rabbitmq_conf("net_ticktime = 10")),
 )
@@ -307,6 +316,7 @@ rule(
 
 @rule(
     id="rabbitmq.long-queue-shutdown",
+    title="An isolated broker is slow to pause",
     pattern=r"\s*classic_queue_shutdown_timeout\b",
     needs="has_mirrors",
     symptoms=[Symptom.PARTITION],
@@ -328,6 +338,7 @@ def _waits_briefly(match: Match) -> bool:
 
 @rule(
     id="rabbitmq.short-table-wait",
+    title="A booting broker gives up on its peers too soon",
     pattern=r"\s*mnesia_table_loading_retry_(limit|timeout)\b",
     symptoms=[Symptom.CLUSTER_FORMATION],
     severity=Severity.OUTAGE,
@@ -366,18 +377,19 @@ def _compute_table_wait(context: Context) -> int | None:
 
 rule(
     id="rabbitmq.lossy-partition-strategy",
+    part_of="rabbitmq.partition-strategy",
     severity=Severity.LOSS,
     pattern=r"\s*cluster_partition_handling\s*=\s*(ignore|autoheal)",
     needs="has_partition_strategies",
     rank=1,
     symptoms=[Symptom.LOSS],
     message="the messages on one side of a partition are discarded",
-    fix="Use pause_minority with at least three brokers.",
     edit=edits.pause_minority,
     example=changed_setting(STRATEGY_KEY, before="autoheal", after="pause_minority"),
 )
 rule(
     id="rabbitmq.force-boot",
+    title="A forced boot can discard newer data",
     severity=Severity.LOSS,
     file="rabbitmq-env.conf",
     pattern=r".*\bforce_(boot|load)\b",
@@ -396,6 +408,7 @@ rule(
 )
 rule(
     id="rabbitmq.reset-at-start",
+    title="A script resets a broker at each start",
     severity=Severity.LOSS,
     file=START_SCRIPTS,
     pattern=r"(?=.*\brabbitmqctl\b).*\b(force_)?reset\b",  # rabbitmqctl -n rabbit@mq2 reset
@@ -429,6 +442,7 @@ def _lists_no_broker(match: Match) -> bool:
 
 @finder_rule(
     id="rabbitmq.unknown-pause-node",
+    title="pause_if_all_down lists an unknown broker",
     pattern=rf"{_STRATEGY}\.pause_if_all_down\.nodes\.",
     needs="has_partition_strategies",
     symptoms=[Symptom.HEALED],
@@ -459,17 +473,18 @@ def find_unknown_pause_nodes(context: Context) -> Iterator[Place]:
 
 rule(
     id="rabbitmq.partitions-ignored",
+    part_of="rabbitmq.partition-strategy",
     severity=Severity.LOSS,
     pattern=rf"{_STRATEGY}\s*=\s*ignore\b",
     needs="has_partition_strategies",
     symptoms=[Symptom.HEALED],
     message="the cluster stays split after a partition",
-    fix="Use pause_minority with at least three brokers.",
     edit=edits.pause_minority,
     example=changed_setting(STRATEGY_KEY, before="ignore", after="pause_minority"),
 )
 rule(
     id="rabbitmq.no-partition-recovery",
+    title="The cluster can stay split after a partition",
     severity=Severity.LOSS,
     pattern=rf"{_STRATEGY}\.pause_if_all_down\.recover\s*=\s*ignore\b",
     needs="has_partition_strategies",
@@ -483,13 +498,13 @@ rule(
 )
 rule(
     id="rabbitmq.no-partition-strategy",
+    part_of="rabbitmq.partition-strategy",
     severity=Severity.LOSS,
     required=_STRATEGY,
     setting="cluster_partition_handling",
     needs="has_partition_strategies",
     symptoms=[Symptom.HEALED],
     message="by default the cluster stays split after a partition",
-    fix="Use pause_minority with at least three brokers.",
     edit=edits.pause_minority,
     example=Example(before=BASE_STACK, after=rabbitmq_conf("cluster_partition_handling = pause_minority")),
 )
@@ -503,6 +518,7 @@ def _opens_default_login(match: Match) -> bool:
 
 @rule(
     id="rabbitmq.remote-guest",
+    title="The default user guest can log in from anywhere",
     pattern=r"\s*(loopback_users|default_user|default_pass)\b",
     symptoms=[Symptom.OPEN_ENDPOINTS],
     severity=Severity.EXPOSURE,
@@ -524,6 +540,7 @@ def _always_blocks_publishers(match: Match) -> bool:
 
 @rule(
     id="rabbitmq.low-memory-watermark",
+    title="The memory watermark blocks publishers",
     pattern=r"\s*vm_memory_high_watermark\.(absolute|relative)\b",
     symptoms=[Symptom.MEMORY],
     severity=Severity.OUTAGE,
@@ -547,6 +564,7 @@ def _requires_large_disk(match: Match) -> bool:
 
 @rule(
     id="rabbitmq.high-disk-limit",
+    title="The limit for free disk space can block publishers",
     pattern=r"\s*disk_free_limit\.(absolute|relative)\b",
     symptoms=[Symptom.DISK],
     severity=Severity.OUTAGE,
@@ -579,6 +597,7 @@ def _parse_size(text: str) -> int | None:
 
 @finder_rule(
     id="rabbitmq.removed-queue-version",
+    title="RabbitMQ 4 refuses version 1 of classic queues",
     warns=True,
     source="RabbitMQ 4.0 release notes",
     severity=Severity.NO_START,

@@ -21,6 +21,7 @@ def _build_example(defined_user: str) -> FileTexts:
 
 @finder_rule(
     id="rabbitmq.default-user-not-created",
+    title="The default user is never created",
     severity=Severity.OUTAGE,
     risk_if=always,
     depends_on="whether something else creates that user",

@@ -27,6 +27,7 @@ _PEER_LINES = [f"{NODES}{number} = rabbit@{host}" for number, host in enumerate(
 
 @finder_rule(
     id="rabbitmq.ram-node",
+    title="A broker is a RAM node",
     warns=True,
     rank=FIRST,
     source="rabbitmq.com/docs/clustering",
@@ -45,6 +46,7 @@ def find_ram_nodes(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="rabbitmq.platform-discovery",
+    title="Peer discovery needs an API that a run lacks",
     warns=True,
     rank=FIRST,
     source=FORMATION_MANUAL,

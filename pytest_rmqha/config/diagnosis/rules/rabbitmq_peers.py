@@ -41,6 +41,7 @@ _MAY_NOT_JOIN = "a new broker may not find or join its peers with this setting"
 
 @rule(
     id="rabbitmq.peer-discovery",
+    title="Peer discovery may not form the cluster",
     pattern=r"\s*cluster_formation\.",
     rank=1,
     symptoms=[Symptom.CLUSTER_FORMATION],
@@ -60,6 +61,7 @@ def may_prevent_joining(line: str, _: Context) -> bool:
 
 @finder_rule(
     id="rabbitmq.unknown-peer",
+    title="Peer discovery lists an unknown broker",
     pattern=_PEER,
     rank=1,
     symptoms=[Symptom.CLUSTER_FORMATION],
@@ -92,6 +94,7 @@ def find_unknown_peers(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="rabbitmq.no-peers",
+    title="Peer discovery lists no broker",
     pattern=_PEER,
     rank=1,
     symptoms=[Symptom.CLUSTER_FORMATION],

@@ -14,6 +14,7 @@ from pytest_rmqha.model.severity import Severity
 
 @finder_rule(
     id="rabbitmq.stream-advertises-loopback",
+    title="Stream clients are sent to their own machine",
     pattern=r"\s*stream\.advertised_(?:tls_)?host\s*=",
     warns=True,
     source="rabbitmq.com/docs/stream#advertised-host-port",

@@ -21,7 +21,7 @@ from pytest_rmqha.config.diagnosis.examples import (
 )
 from pytest_rmqha.config.diagnosis.import_problems import ImportDefect
 from pytest_rmqha.config.diagnosis.rule import DECLARED, START_SCRIPTS, Match, Rule
-from pytest_rmqha.config.diagnosis.rules import RULES, WARNING_RULES
+from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES, WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_check import check_importable, make_warning
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_matches, find_suspects, locate_match
@@ -34,8 +34,8 @@ from tests.support.static_checks import check_members
 
 BALANCER_ADDRESSES = {"lb1": LB1_ADDRESS, "lb2": LB2_ADDRESS}
 FACTS = TopologyFacts(BALANCER_ADDRESSES, VIP, movable_brokers=frozenset(BROKERS))
-BY_ID = {rule.id: rule for rule in DECLARED}
-MEMBER_RULES = [rule for rule in DECLARED if rule.program != "deployment"]  # test_deployment_rules.py has the others
+BY_ID = {rule.id: rule for rule in ALL_RULES}
+MEMBER_RULES = [rule for rule in ALL_RULES if rule.program != "deployment"]  # test_deployment_rules.py has the others
 each_rule = pytest.mark.parametrize("rule", MEMBER_RULES, ids=lambda rule: rule.id)
 each_warning_rule = pytest.mark.parametrize("rule", WARNING_RULES, ids=lambda rule: rule.id)
 
@@ -140,7 +140,7 @@ def test_imported_definitions_get_the_same_findings_as_those_of_a_broker(defect:
     assert {finding.rule for finding in imported} == {rule.id}
 
 
-@pytest.mark.parametrize("rule", DECLARED, ids=lambda rule: rule.id)
+@pytest.mark.parametrize("rule", ALL_RULES, ids=lambda rule: rule.id)
 def test_a_rule_is_well_formed(rule: Rule) -> None:
     assert re.fullmatch(r"[a-z]+\.[a-z]+(-[a-z]+)*", rule.id)
     assert re.fullmatch(r"[A-Z].*\.", rule.fix) and ". " not in rule.fix
@@ -197,7 +197,7 @@ def test_a_warning_rule_without_a_finder_quotes_the_line(tmp_path: Path) -> None
 
 
 def test_advice_that_enables_nopreempt_mentions_the_weights_that_it_disables():
-    rules = [rule for rule in DECLARED if rule.edit is stop_preempting]
+    rules = [rule for rule in ALL_RULES if rule.edit is stop_preempting]
     assert rules
     assert all("weight" in rule.fix for rule in rules)
 
@@ -209,3 +209,13 @@ def test_advice_that_enables_nopreempt_mentions_the_weights_that_it_disables():
 )
 def test_race_of_the_boot_is_no_suspect_where_the_policy_explains_the_missing_mirrors(files, tmp_path):
     assert match_example(BY_ID["definitions.mirrored-during-boot"], files, tmp_path) == []
+
+
+def test_each_cause_has_one_title_and_one_fix():
+    titles = [rule.title for rule in DECLARED if not rule.part_of]
+    assert all(titles) and len(set(titles)) == len(titles)
+    assert [title for title in titles if clean(title) != title] == []
+
+    for rule in DECLARED:
+        if rule.part_of:
+            assert not rule.title and not rule.fix and not BY_ID[rule.part_of].part_of, rule.id

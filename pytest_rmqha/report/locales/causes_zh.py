@@ -1,0 +1,394 @@
+"""The Chinese title and remedy of each cause, by its id. The English ones are in ``config.diagnosis.rules``."""
+
+CAUSES_ZH: dict[str, tuple[str, str]] = {
+    "files.unrendered-template": ("模板尚未渲染", "提供渲染后的文件。"),
+    "files.byte-order-mark": ("文件以字节顺序标记开头", "将文件保存为不带 BOM 的 UTF-8。"),
+    "files.pasted-character": ("配置行中含有排版字符", "将该字符替换为对应的 ASCII 字符。"),
+    "rabbitmq.quoted-value": ("引号成为配置值的一部分", "删除引号。"),
+    "rabbitmq.carriage-return": ("Windows 换行符成为配置值的一部分", "以 Unix 换行符保存文件。"),
+    "rabbitmq.ignored-file": (
+        "RabbitMQ 忽略了一个配置文件",
+        "将 rabbitmq.config 中的设置移到另外两个文件中，然后删除该文件。",
+    ),
+    "rabbitmq.ignored-include": ("RabbitMQ 忽略了一条 include", "提供被包含的文件，或者修正或删除该 include。"),
+    "rabbitmq.ram-node": ("集群中有内存节点", "将该节点改为磁盘节点。"),
+    "rabbitmq.platform-discovery": ("节点发现所需的 API 在测试中不可用", "为本次运行直接列出各节点。"),
+    "rabbitmq.small-quorum": (
+        "仲裁队列的默认成员数过少",
+        "将其设为至少 3，并用 'rabbitmq-queues grow NODE all' 为现有队列添加成员。",
+    ),
+    "rabbitmq.heartbeat-off": ("心跳已禁用", "将 heartbeat 设为 5 至 20 秒。"),
+    "rabbitmq.heartbeat-slow": ("节点发现失联客户端过慢", "将 heartbeat 设为 5 至 20 秒。"),
+    "rabbitmq.no-tcp-listener": ("节点没有明文 AMQP 的监听器", "在每个节点上使用相同的监听器。"),
+    "rabbitmq.listener-address": ("节点未监听自己的地址", "监听所有地址，或该节点自己的地址。"),
+    "rabbitmq.listener-port": ("各节点监听的端口不同", "在每个节点上使用相同的端口。"),
+    "rabbitmq.partition-strategy": ("网络分区导致消息丢失", "使用 pause_minority，并至少部署三个节点。"),
+    "rabbitmq.long-ticktime": ("节点发现静默分区过慢", "在每个节点上将 net_ticktime 设为 10 左右。"),
+    "rabbitmq.long-queue-shutdown": ("被隔离的节点暂停过慢", "将 classic_queue_shutdown_timeout 降至几秒。"),
+    "rabbitmq.short-table-wait": ("启动中的节点过早放弃等待其他节点", "使重试次数与重试超时的乘积不少于 300 秒。"),
+    "rabbitmq.reset-at-start": ("脚本在每次启动时重置节点", "通过节点发现组建集群，或只重置从未加入过集群的节点。"),
+    "rabbitmq.unknown-pause-node": ("pause_if_all_down 列出了未知节点", "列出各节点的准确节点名。"),
+    "rabbitmq.no-partition-recovery": (
+        "网络分区之后集群可能保持分裂",
+        "将 recover 设为 autoheal，或使用 pause_minority。",
+    ),
+    "rabbitmq.remote-guest": (
+        "默认用户 guest 可从任意位置登录",
+        "只允许 guest 从回环地址登录，或用您自己的用户取代它。",
+    ),
+    "rabbitmq.low-memory-watermark": ("内存水位线阻塞发布者", "将水位线提高到至少 256MiB。"),
+    "rabbitmq.high-disk-limit": ("磁盘可用空间的下限可能阻塞发布者", "降低该下限，或在磁盘可用空间更大的机器上测试。"),
+    "rabbitmq.removed-queue-version": ("RabbitMQ 4 拒绝版本 1 的经典队列", "删除该配置项。"),
+    "rabbitmq.default-user-not-created": ("默认用户不会被创建", "将该用户及其权限加入定义文件。"),
+    "rabbitmq.stream-advertises-loopback": (
+        "流客户端被引向其自身所在的机器",
+        "通告一个客户端能用来访问该节点的名称或地址。",
+    ),
+    "rabbitmq.heartbeat-misfit": ("心跳间隔过短，或相对于 HAProxy 的空闲超时过长", "将 heartbeat 设为 5 至 20 秒。"),
+    "rabbitmq.expects-proxy-protocol": (
+        "节点要求 PROXY 协议，但代理并未发送",
+        "为 HAProxy 的 AMQP 后端服务器添加 send-proxy，或删除此行。",
+    ),
+    "rabbitmq.force-boot": ("强制启动可能丢弃较新的数据", "仅在其他节点永久丢失时手动强制启动。"),
+    "rabbitmq.peer-discovery": (
+        "节点发现可能无法组建集群",
+        "使用 classic_config 发现方式和磁盘节点，并列出各节点的准确节点名。",
+    ),
+    "rabbitmq.unknown-peer": ("节点发现列出了未知节点", "列出各节点的准确节点名。"),
+    "rabbitmq.no-peers": ("节点发现未列出任何节点", "在 cluster_formation.classic_config.nodes 中列出各节点的节点名。"),
+    "haproxy.check-without-login": (
+        "HAProxy 的健康检查没有登录",
+        "发送 Authorization 头，所用的用户须带有 monitoring 标签。",
+    ),
+    "haproxy.http-check-of-amqp": ("HAProxy 向 AMQP 端口发送 HTTP 检查", "将 'check port' 设为管理端口。"),
+    "haproxy.unexpanded-variable": ("HAProxy 未展开变量", "用双引号括起该词。"),
+    "haproxy.no-membership-check": (
+        "HAProxy 接受磁盘被清空后重新上线的节点",
+        "让健康检查以一个不由任何文件创建的用户登录（见 docs/empty-disk.md）。",
+    ),
+    "haproxy.closed-server-port": ("HAProxy 转发到未开放的端口", "使用节点正在监听的端口。"),
+    "haproxy.closed-check-port": ("HAProxy 检查未开放的端口", "让健康检查使用节点的 AMQP 端口。"),
+    "haproxy.unchecked-server": ("HAProxy 未对节点做健康检查", "为该 server 行添加 check。"),
+    "haproxy.connect-only-check": (
+        "HAProxy 无法发现无响应的节点",
+        (
+            "让健康检查使用 AMQP 协议：在后端中添加 'option tcp-check'、"
+            "'tcp-check send-binary 414d515000000901' 和 'tcp-check expect binary 01'。"
+        ),
+    ),
+    "haproxy.checks-another-port": ("HAProxy 未检查 AMQP 端口", "让健康检查使用节点的 AMQP 端口。"),
+    "haproxy.read-only-check": (
+        "HAProxy 将客户端转发到被隔离的节点",
+        "按照 docs/draining-an-isolated-node.md 中的步骤，改用通过管理 API 执行写入的健康检查。",
+    ),
+    "haproxy.removed-keyword": (
+        "HAProxy 不再接受某个关键字",
+        "替换该关键字，或用 --balancer-image 指定您自己的 HAProxy 镜像。",
+    ),
+    "haproxy.address-in-heading": ("HAProxy 配置段的地址写在了标题行中", "将地址移到标题行下方的 bind 行中。"),
+    "haproxy.name-resolved-once": (
+        "节点地址改变后，HAProxy 找不到该节点",
+        "添加使用 Docker 域名服务器 127.0.0.11:53 的 resolvers 段，并在 default-server 中引用它。",
+    ),
+    "haproxy.open-stats-page": ("HAProxy 的统计页面无需登录", "要求登录后才能访问该页面，或将其绑定到 127.0.0.1。"),
+    "haproxy.split-stats-uri": ("统计页面的 URI 含有空格", "删除 URI 中的空格。"),
+    "haproxy.short-idle-timeout": ("HAProxy 可能断开空闲客户端", "将其提高到至少三个心跳周期。"),
+    "haproxy.short-tunnel-timeout": ("HAProxy 的隧道超时可能断开空闲客户端", "将其提高到至少三个心跳周期。"),
+    "haproxy.no-amqp-server": ("HAProxy 未向节点转发任何流量", "添加一个后端，并为每个节点写一行 server。"),
+    "haproxy.http-mode": ("HAProxy 将 AMQP 当作 HTTP 处理", "在提供 AMQP 服务的配置段中设置 mode tcp。"),
+    "haproxy.wrong-amqp-port": ("HAProxy 将 AMQP 转发到错误的端口", "使用节点的 AMQP 端口。"),
+    "haproxy.sends-proxy-protocol": (
+        "HAProxy 向不接受 PROXY 协议的节点发送该协议",
+        "在节点上设置 proxy_protocol = true，或删除 send-proxy。",
+    ),
+    "haproxy.no-shutdown-sessions": (
+        "客户端仍连接着已标记为不可用（DOWN）的节点",
+        "在各 server 行之前添加 'default-server on-marked-down shutdown-sessions'。",
+    ),
+    "haproxy.server-keeps-sessions": (
+        "HAProxy 的某个后端服务器不可用（DOWN）时仍保留其客户端",
+        "为该 server 行添加 on-marked-down shutdown-sessions。",
+    ),
+    "haproxy.hard-stop": (
+        "重新加载 HAProxy 会断开客户端",
+        "删除此行，让每个旧工作进程运行到其最后一个客户端离开为止。",
+    ),
+    "haproxy.uneven-algorithm": ("HAProxy 可能将所有客户端转发到同一个节点", "使用 balance roundrobin 或 leastconn。"),
+    "haproxy.uneven-weight": ("HAProxy 的权重使各节点负载不均", "为所有节点设置相同的 weight。"),
+    "haproxy.server-disabled": ("HAProxy 未使用某个节点", "从该 server 行中删除 disabled 或 weight 0。"),
+    "haproxy.sticky-clients": ("客户端被固定到同一个节点", "删除 stick 规则。"),
+    "haproxy.slow-rise": ("HAProxy 重新启用已恢复的节点过慢", "使用 inter 2s rise 2 或更小的值。"),
+    "haproxy.bind-misses-vip": ("HAProxy 未监听 VIP", "绑定到 VIP 或所有地址。"),
+    "haproxy.rejects-clients": ("HAProxy 拒绝测试客户端", "在此行之前放行来自该系统所在网络的连接。"),
+    "haproxy.long-connect-timeout": ("客户端长时间等待不可达的节点", "将 timeout connect 设为 3 至 10 秒。"),
+    "haproxy.low-maxconn": ("HAProxy 允许的连接数过少", "将 maxconn 提高到大于客户端的数量。"),
+    "haproxy.retries-off": ("HAProxy 从不重试失败的连接", "设置 retries 3 和 option redispatch。"),
+    "haproxy.no-redispatch": ("HAProxy 发现节点故障之前，新连接会失败", "添加 option redispatch。"),
+    "haproxy.slow-check": ("HAProxy 发现节点故障过慢", "使用 inter 2s fall 3 或更小的值。"),
+    "haproxy.long-check-timeout": ("HAProxy 的健康检查长时间等待无响应的节点", "将 timeout check 降至 2s。"),
+    "haproxy.check-fails-during-election": (
+        "选举可能使 HAProxy 将所有节点标记为不可用（DOWN）",
+        "在每个节点上设置 raft.adaptive_failure_detector.poll_interval = 1000。",
+    ),
+    "keepalived.ignored-include": (
+        "keepalived 忽略了一条 include",
+        "提供被包含的文件且不赋予其执行权限，或者修正或删除该 include。",
+    ),
+    "keepalived.duplicate-instance": ("两个 VRRP 实例同名", "为每个实例使用不同的名称。"),
+    "keepalived.check-never-passes": (
+        "keepalived 的健康检查永远无法通过",
+        "在健康检查和 haproxy.cfg 中使用相同的地址、端口和路径。",
+    ),
+    "keepalived.script-syntax": (
+        "keepalived 的检查脚本有语法错误",
+        "修正 'sh -n' 或 'bash -n' 报告的错误；需要 bash 的脚本应以 #!/bin/bash 开头。",
+    ),
+    "keepalived.vip-off-subnet": ("VIP 可能写错了", "修正 VIP，除非网络确实会将其路由到负载均衡器。"),
+    "keepalived.check-misses-haproxy": (
+        "keepalived 的健康检查访问不到 HAProxy",
+        "通过 HAProxy 所绑定的地址请求 monitor-uri。",
+    ),
+    "keepalived.script-not-executable": ("keepalived 的检查脚本不可执行", "为脚本添加执行权限。"),
+    "keepalived.weighted-check-ignored": ("keepalived 忽略了带权重的健康检查", "删除 weight。"),
+    "keepalived.unknown-check": ("keepalived 跟踪了未定义的健康检查", "在该实例之前定义同名的 vrrp_script。"),
+    "keepalived.small-weight": ("健康检查的权重过小，不足以切换 VIP", "删除 weight，或使其大于优先级之差。"),
+    "keepalived.weight-with-nopreempt": (
+        "启用 nopreempt 时，带权重的健康检查无法切换 VIP",
+        "删除 weight，前提是 HAProxy 正常时该检查总能通过，且备机也运行着 HAProxy。",
+    ),
+    "keepalived.no-tracked-check": (
+        "VIP 停留在 HAProxy 已故障的负载均衡器上",
+        "跟踪一个向 HAProxy 发送请求的 vrrp_script。",
+    ),
+    "keepalived.instance-without-check": ("某个 VRRP 实例未检查 HAProxy", "在该实例中也跟踪 HAProxy 的健康检查。"),
+    "keepalived.tracks-process-only": (
+        "keepalived 只跟踪 HAProxy 的进程",
+        "跟踪一个向 HAProxy 发送请求的 vrrp_script。",
+    ),
+    "keepalived.no-script-user": ("keepalived 禁用了未指定用户的健康检查", "在 global_defs 中设置 script_user。"),
+    "keepalived.process-only-command": (
+        "VIP 停留在 HAProxy 无响应的负载均衡器上",
+        (
+            "为 HAProxy 添加一个监听 127.0.0.1、带有 'mode http' 和 monitor-uri 的前端；"
+            "待其能够应答后，让健康检查用 '/usr/bin/curl -fs --max-time 1' 请求它。"
+        ),
+    ),
+    "keepalived.slow-check": ("keepalived 发现 HAProxy 故障过慢", "使用 interval 1、fall 2 和 timeout 2。"),
+    "keepalived.notify-command-stops-haproxy": (
+        "keepalived 会停止备机上的 HAProxy",
+        "让 HAProxy 在两个负载均衡器上都保持运行。",
+    ),
+    "keepalived.peer-mismatch": (
+        "负载均衡器的路由器 ID 或 VRRP 版本不一致",
+        "在两个负载均衡器上使用相同的路由器 ID 和 VRRP 版本。",
+    ),
+    "keepalived.auth-mismatch": ("负载均衡器的 VRRP 认证不一致", "在两个负载均衡器上使用相同的认证设置。"),
+    "keepalived.wrong-unicast-source": (
+        "负载均衡器从错误的地址发送通告",
+        "将 unicast_src_ip 设为该负载均衡器自己的地址。",
+    ),
+    "keepalived.wrong-unicast-peer": (
+        "负载均衡器向错误的地址发送通告",
+        "在 unicast_peer 中列出另一个负载均衡器的地址。",
+    ),
+    "keepalived.address-mismatch": (
+        "负载均衡器列出的 VIP 不一致",
+        "在两个负载均衡器的 virtual_ipaddress 中列出相同的地址。",
+    ),
+    "keepalived.advert-mismatch": ("负载均衡器的通告间隔不一致", "在两个负载均衡器上都设置 advert_int 1。"),
+    "keepalived.no-garp-refresh": (
+        "两个负载均衡器同时持有 VIP 之后，客户端无法访问 VIP",
+        "在该实例中设置 garp_master_refresh 5。",
+    ),
+    "keepalived.slow-release": (
+        "脑裂结束后，两个负载均衡器仍长时间同时持有 VIP",
+        "在两个负载均衡器上都设置 advert_int 1。",
+    ),
+    "keepalived.master-cancels-nopreempt": (
+        "尽管设置了 nopreempt，负载均衡器仍会抢回 VIP",
+        (
+            "在两个负载均衡器上都使用 state BACKUP，并删除健康检查中的所有 weight"
+            "（前提是检查在两者上都能通过），因为启用 nopreempt 时，带权重的检查永远不会切换 VIP。"
+        ),
+    ),
+    "keepalived.delayed-preemption": (
+        "恢复的负载均衡器在一段延迟后断开所有客户端",
+        (
+            "将其替换为 nopreempt，在两个负载均衡器上都使用 state BACKUP，并删除健康检查中的所有 weight"
+            "（前提是检查在两者上都能通过），因为启用 nopreempt 时，带权重的检查永远不会切换 VIP。"
+        ),
+    ),
+    "keepalived.preemption": (
+        "恢复的负载均衡器会断开所有客户端",
+        (
+            "添加 nopreempt，在两个负载均衡器上都使用 state BACKUP，并删除健康检查中的所有 weight"
+            "（前提是检查在两者上都能通过），因为启用 nopreempt 时，带权重的检查永远不会切换 VIP。"
+        ),
+    ),
+    "keepalived.drops-vip-traffic": (
+        "持有 VIP 的主机丢弃客户端的数据包",
+        "删除 no_accept，或在该实例中添加 strict_mode off。",
+    ),
+    "keepalived.slow-takeover": ("备机接管 VIP 过慢", "在两个负载均衡器上都设置 advert_int 1。"),
+    "keepalived.vip-without-backup": ("VIP 没有备机", "在两个负载均衡器上配置相同的 VIP。"),
+    "definitions.wrong-encoding": ("定义文件不是纯 UTF-8 编码", "将文件保存为不带 BOM 的 UTF-8。"),
+    "definitions.invalid-json": ("定义文件不是有效的 JSON", "修正语法。"),
+    "definitions.lenient-json": ("只有旧版本接受定义文件的语法", "在升级之前修正语法。"),
+    "definitions.wrong-structure": ("定义文件的结构与导出格式不符", "按照导出格式，将每个部分写成对象列表。"),
+    "definitions.single-vhost-export": ("定义文件只是单个虚拟主机的导出", "导出所有虚拟主机。"),
+    "definitions.missing-key": ("某项定义缺少必需的键", "补上缺少的键。"),
+    "definitions.two-passwords": ("用户同时设有密码和密码哈希", "删除这两个键中的一个。"),
+    "definitions.undefined-reference": ("权限引用了未定义的用户或虚拟主机", "修正名称，或定义该用户或虚拟主机。"),
+    "definitions.unused-policy": ("策略不适用于任何队列", "修正策略的匹配模式或其虚拟主机。"),
+    "definitions.promotes-unsynchronised": ("缺少消息的镜像可能成为主副本", '将其设为 "when-synced"。'),
+    "definitions.no-automatic-sync": ("恢复的镜像不会自动同步", '在策略中设置 "ha-sync-mode": "automatic"。'),
+    "definitions.small-quorum": ("仲裁队列的成员过少", "将其设为至少 3，或将其删除。"),
+    "definitions.declared-before-clustering": (
+        "队列在集群组建完成之前就被声明",
+        "如果所用版本支持，将 cluster_formation.target_cluster_size_hint 设为节点的数量。",
+    ),
+    "definitions.mirroring-removed": (
+        "策略依赖镜像，而 RabbitMQ 4 已不支持镜像",
+        "改用仲裁队列，并删除 ha-* 键；若策略没有其他键，则删除整个策略。",
+    ),
+    "definitions.unmirrored-queue": (
+        "没有镜像的队列会随所在节点一起丢失",
+        (
+            '在队列所在的虚拟主机中为其设置带有 "ha-mode": "all" 和 "ha-sync-mode": "automatic" 的策略，'
+            "或将这些键加入已适用于该队列的策略。"
+        ),
+    ),
+    "definitions.not-durable": ("非持久的队列或交换机在重启时丢失", "将其声明为持久的（durable）。"),
+    "definitions.guest-user": ("定义中含有默认用户 guest", "用您自己的用户取代 guest。"),
+    "definitions.no-permissions": ("应用程序的用户都没有权限", "为应用程序的用户授予其虚拟主机上的权限。"),
+    "definitions.drops-messages": ("消费者离线期间，队列会丢弃消息", "提高或取消该上限，或将死信转发到持久队列。"),
+    "definitions.dead-letter-cycle": (
+        "死信循环导致消息被丢弃",
+        "删除消费者所读队列的 TTL，改由消费者拒绝需要重试的消息。",
+    ),
+    "definitions.wildcard-on-direct": ("direct 交换机的绑定含有通配符", "按名称逐一绑定路由键，或改用 topic 交换机。"),
+    "definitions.single-copy": (
+        "镜像策略只保留一个副本",
+        '使用 "ha-mode": "all"，或使用 "exactly" 并至少保留 2 个副本。',
+    ),
+    "definitions.classic-queue": (
+        "经典队列只有一个副本",
+        (
+            '队列的类型无法更改，因此先消费完消息并删除该队列，再以 "x-queue-type": "quorum" 声明；'
+            "客户端中的声明也要同样修改。"
+        ),
+    ),
+    "deployment.data-not-kept": (
+        "节点的数据随容器一起丢失",
+        (
+            "节点将以空数据启动，因此先停止发布者，让消费者消费完队列中的消息，并导出定义；"
+            "然后才为每个节点的数据配置命名卷或宿主机目录，将所有节点一起重建，再导入定义。"
+        ),
+    ),
+    "deployment.changing-node-name": (
+        "重建后的节点找不到自己的数据",
+        (
+            "节点将以空数据启动，因此先停止发布者，让消费者消费完队列中的消息，并导出定义；"
+            "然后才为每个节点的服务设置 hostname，将所有节点一起重建，再导入定义。"
+        ),
+    ),
+    "deployment.shared-data-folder": (
+        "节点相互覆盖数据",
+        (
+            "节点将以空数据启动，因此先停止发布者，让消费者消费完队列中的消息，并导出定义；"
+            "然后才为每个节点配置独立的卷，将所有节点一起重建，再导入定义。"
+        ),
+    ),
+    "deployment.shared-volume": (
+        "所有副本都在同一个卷中",
+        "停止各节点，将每个节点的目录连同一份 .erlang.cookie 移到各自独立的卷中。",
+    ),
+    "deployment.no-restart-policy": (
+        "容器崩溃后不会重新启动",
+        "待每个节点都有 hostname 和数据卷之后，为该服务添加 'restart: unless-stopped'。",
+    ),
+    "deployment.different-cookies": (
+        "各节点的 Erlang cookie 不一致",
+        "待每个节点都有 hostname 和数据卷之后，为所有节点设置相同的 Erlang cookie。",
+    ),
+    "deployment.brokers-not-joined": (
+        "没有任何配置将各节点组成集群",
+        "在节点首次启动之前，在 cluster_formation.classic_config.nodes 中列出各节点的节点名。",
+    ),
+    "deployment.data-erased-at-start": ("容器在每次启动时清除节点的数据", "删除该命令，并通过节点发现组建集群。"),
+    "deployment.broker-in-background": (
+        "节点崩溃后，其容器仍在运行",
+        "待每个节点都有 hostname 和数据卷之后，将 rabbitmq-server 作为主进程运行，并通过节点发现组建集群。",
+    ),
+    "deployment.pod-loses-data": (
+        "节点的数据随 Pod 一起丢失",
+        (
+            "节点将以空数据启动，因此先停止发布者，让消费者消费完队列中的消息，并导出定义；"
+            "然后才为每个 Pod 配置存储卷声明和固定的节点名，将所有节点一起重建，再导入定义。"
+        ),
+    ),
+    "deployment.pod-start-order": (
+        "Pod 全部停止后无法再次启动",
+        "设置 podManagementPolicy: Parallel，用 --cascade=orphan 删除 StatefulSet，然后重新应用。",
+    ),
+    "deployment.pods-not-spread": (
+        "各节点的 Pod 可能位于同一个 Kubernetes 节点上",
+        (
+            "待每个 Pod 都有能随其迁移到其他 Kubernetes 节点的存储卷声明之后，"
+            "添加基于 kubernetes.io/hostname 且选中这些 Pod 的 podAntiAffinity 或拓扑分布约束。"
+        ),
+    ),
+    "deployment.pod-forces-boot": (
+        "Pod 的强制启动可能丢弃较新的数据",
+        "先以 podManagementPolicy: Parallel 启动 Pod，再取消强制启动。",
+    ),
+    "deployment.pod-without-own-claim": (
+        "Pod 没有自己的存储卷声明",
+        (
+            "节点将以空数据启动，因此先停止发布者，让消费者消费完队列中的消息，并导出定义；"
+            "然后才用 volumeClaimTemplates 替换该卷，将所有节点一起重建，再导入定义。"
+        ),
+    ),
+    "deployment.misnamed-service": (
+        "Pod 在 DNS 中没有名称",
+        "添加一个选中这些 Pod 的无头 Service，其名称须与 serviceName 一致。",
+    ),
+    "deployment.single-proxy": (
+        "唯一的代理是单点故障",
+        "添加第二个代理，并让两者共用一个 VIP，或将两个地址都提供给客户端。",
+    ),
+    "deployment.too-few-brokers": (
+        "集群无法承受失去一台主机",
+        "至少运行三个节点，每个节点独占一台主机；若使用 pause_if_all_down，须列出其中至少两个节点。",
+    ),
+    "deployment.no-replication": (
+        "队列默认不会被复制",
+        '节点不允许更改现有队列的类型，因此请迁移到带有 "x-queue-type": "quorum" 的新队列，并将导出的定义加入文件夹。',
+    ),
+    "deployment.script-mirrors-in-vain": (
+        "脚本依赖镜像，而 RabbitMQ 4 已不支持镜像",
+        "改用仲裁队列，并从命令中删除 ha-* 键。",
+    ),
+    "deployment.script-manual-sync": ("脚本所设策略的镜像不会自动同步", '在策略中添加 "ha-sync-mode": "automatic"。'),
+    "deployment.narrow-mirroring": (
+        "镜像策略可能遗漏队列",
+        "放宽匹配模式，或将导出的定义加入文件夹，以便检查您的队列。",
+    ),
+    "deployment.script-not-executable": (
+        "启动脚本不可执行",
+        "对脚本执行 'chmod +x' 并提交该改动，或将脚本交给其 shell 执行。",
+    ),
+    "deployment.daemon-never-started": ("启动脚本永远不会启动其程序", "删除一直等待的命令，并在前台运行最后一个程序。"),
+    "deployment.join-before-boot": (
+        "脚本在节点启动完成之前就将其加入集群",
+        "在 stop_app 之前添加 'until rabbitmqctl await_startup; do sleep 1; done'，或使用节点发现。",
+    ),
+    "deployment.overlapping-update": (
+        "更新时会有两个节点使用同一份数据",
+        "将 deploy.update_config.order 设为 stop-first。",
+    ),
+    "deployment.delayed-messages": (
+        "延迟消息只有一个副本",
+        "用带有 TTL 和 at-least-once 死信转发的仲裁队列来延迟消息；待插件中不再有消息之后才禁用插件。",
+    ),
+}

@@ -48,6 +48,8 @@ ERROR_MESSAGE = r"^(?:\w+\.)*(?:{class_names})\b[\s\S]*"
 """Matches ``pytest_rmqha.errors.ToolFailed: no answer``, given the class name ``ToolFailed``."""
 VERDICT_MESSAGE = rf"^{VERDICT_PREFIX}[\s\S]*"
 """Matches ``Verdict: INCOMPLETE. No promise has failed``."""
+TEST_LINE = "Test: {}\n"
+"""Begins the trace of a failed scenario, because a category can select tests only by their message or trace."""
 
 
 class SecretFilter:
@@ -155,6 +157,14 @@ def set_description(html: str) -> None:
     _find_result().descriptionHtml = html
 
 
+def set_failure(nodeid: str, message: str) -> None:
+    """Replace the exception by a plain message, if Allure counts the test as failed. The trace keeps the exception."""
+    result = _find_result()
+    if result.status == "failed" and result.statusDetails:
+        trace = result.statusDetails.trace or result.statusDetails.message or ""
+        result.statusDetails = StatusDetails(message=message, trace=TEST_LINE.format(nodeid) + trace)
+
+
 def label(*, ids: Sequence[str], chapter: str, titles: Mapping[str, str], kind: str) -> None:
     """Label the test with its kind (epic and severity), its chapter (feature) and its ids (stories and tags)."""
     if not _in_main_thread():
@@ -190,10 +200,15 @@ def categories() -> list[dict[str, Any]]:
     ]
 
 
-def write_categories(folder: str | None) -> None:
-    """Write ``categories.json``. Call this before anything can fail."""
-    if folder:
-        write_file(folder, CATEGORIES_FILE, json.dumps(categories(), indent=2) + "\n")
+def write_categories(folder: str | None, tests_by_cause: Mapping[str, Sequence[str]] | None = None) -> None:
+    """Write ``categories.json``: one for each cause with these node ids, and then the general ones."""
+    if not folder:
+        return
+    of_causes = []
+    for name, nodeids in (tests_by_cause or {}).items():
+        tests = "|".join(re.escape(TEST_LINE.format(nodeid)) for nodeid in nodeids)
+        of_causes.append({"name": name, "matchedStatuses": ["failed"], "traceRegex": rf"^(?:{tests})[\s\S]*"})
+    write_file(folder, CATEGORIES_FILE, json.dumps([*of_causes, *categories()], indent=2) + "\n")
 
 
 def write_environment(folder: str | None, facts: Mapping[str, object]) -> None:

@@ -52,8 +52,21 @@ def write_verdict(results: Path, manifest: Manifest, run_folder: Path) -> None:
     allure.write_file(results, RESULT_FILE, json.dumps(result))
     allure.write_file(results, GLOBALS_FILE, json.dumps({"attachments": attachments, "errors": errors}))
     allure.write_verdict_rows(results, _build_environment(doc, cover))
-    if not (results / allure.CATEGORIES_FILE).exists():
-        allure.write_categories(str(results))
+    allure.write_categories(str(results), _group_tests_by_cause(doc))
+
+
+def _group_tests_by_cause(doc: Document) -> dict[str, list[str]]:
+    """Return the failed tests by category. Allure gives a test only one, so its name has all of the test's causes."""
+    titles_by_test: dict[str, list[str]] = {}
+    for number, (cause, text) in enumerate(zip(doc.causes, doc.describe_causes(), strict=True), 1):
+        if cause.breaks_promise:
+            for nodeid in dict.fromkeys(problem.nodeid for problem in cause.problems if problem.nodeid):
+                titles_by_test.setdefault(nodeid, []).append(f"{number}. {text.title}")
+
+    tests_by_category: dict[str, list[str]] = {}
+    for nodeid, titles in titles_by_test.items():
+        tests_by_category.setdefault(sanitise("; ".join(titles)), []).append(nodeid)
+    return tests_by_category
 
 
 def has_results_of(results: Path, manifest: Manifest) -> bool:
@@ -101,7 +114,7 @@ def _build_result(doc: Document, cover: Cover, attachments: list[dict[str, str]]
         "name": title,
         "status": STATUSES[doc.verdict],
         "statusDetails": {"message": f"{title}. {sanitise(cover.sentences[0])}"},
-        "descriptionHtml": render("allure_verdict.html", cover=cover),
+        "descriptionHtml": render("allure_verdict.html", words=doc.words, cover=cover, causes=doc.describe_causes()),
         "attachments": attachments,
         "labels": labels,
         "start": now_ms,
@@ -121,6 +134,8 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
         "run": f"{doc.manifest.run}, {content.describe_period(doc)}",
         "summary": " | ".join(cover.sentences),
     }
+    for number, cause in enumerate(doc.describe_causes(), 1):
+        rows[f"cause {number}/{len(doc.causes)}"] = " | ".join(filter(None, [cause.title, cause.seen[0], cause.fix]))
     for cover_list in cover.lists:
         if not cover_list.is_routine:
             rows |= _build_list_rows(cover_list)

@@ -19,6 +19,7 @@ from pytest_rmqha.model.notes import (
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.results.untested import collect_notes, collect_untested
 
 SUBSTITUTION = "substitution"
@@ -44,7 +45,13 @@ def count_caveats(manifest: Manifest) -> dict[str, int]:
 
 def list_note_lines(manifest: Manifest, *, is_short: bool = False) -> list[str]:
     """Return a line for each note that qualifies the result, and then those for what was not tested."""
-    lines = summarise_notes(note for note in collect_notes(manifest) if note.kind != NOT_TESTED)
+    notes = [note for note in merge_notes(collect_notes(manifest)) if note.kind != NOT_TESTED]
+    risks = [note for note in notes if note.kind == KNOWN_RISK]
+    if is_short and len(risks) > 1 and overall_result(manifest).failed:  # the failures need the reader first
+        others = [note for note in notes if note.kind != KNOWN_RISK]
+        lines = [f"{len(risks)} known risks (see -v, or the report)", *summarise_notes(others)]
+    else:
+        lines = summarise_notes(notes)
     untested = list_untested_lines(ENGLISH, collect_untested(manifest), NAMES_IN_SUMMARY if is_short else MOST_NAMES)
     return lines + [f"not tested: {line}" for line in untested]
 

@@ -10,10 +10,11 @@ from pathlib import Path
 
 from pytest_rmqha.model.notes import Note, merge_notes
 from pytest_rmqha.procedures.upgrade.script.rendering import FILE_NAME as SCRIPT_NAME
+from pytest_rmqha.report.causes import CauseText, describe_cause
 from pytest_rmqha.report.caveats import describe_audit
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.upgrade import UpgradeView, view_upgrade
-from pytest_rmqha.results.causes import Change, list_changes
+from pytest_rmqha.results.causes import Cause, collect_causes
 from pytest_rmqha.results.compare.outcomes import NOT_RUN
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.former_names import EXPERIMENT, list_former_names
@@ -113,6 +114,10 @@ class Document:
         return [problem for problem in self.problems if problem.nodeid not in accepted]
 
     @cached_property
+    def causes(self) -> list[Cause]:
+        return collect_causes(self.manifest, self.unaccepted_problems)
+
+    @cached_property
     def untested(self) -> list[Untested]:
         return collect_untested(self.manifest)
 
@@ -191,9 +196,8 @@ class Document:
                 groups.setdefault(key, []).append(record)
         return list(groups.values())
 
-    def list_changes(self) -> list[Change]:
-        records = omit_upgrade_findings(self.promises)
-        return list_changes(record for record in records if self.result(record) != ACCEPTED)
+    def describe_causes(self) -> list[CauseText]:
+        return [describe_cause(self.words, self.manifest, cause) for cause in self.causes]
 
     def describe_open_item(self, item: OpenItem) -> str:
         if item.why is OpenReason.AUDIT:

@@ -1,184 +1,214 @@
-"""Ranks the problems of a run by their severity, and lists the changes that they call for."""
+"""Groups the problems of a run by their cause: one thing to change, with its lines and its effects.
+
+A problem belongs to each cause that its diagnosis names. One without a diagnosis gets an item of its own, so none is
+dropped. Causes only order the reports: no verdict depends on them.
+"""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum, auto
+from typing import NamedTuple
 
-from pytest_rmqha.base.location import MAX_SHOWN, Location
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.severity import Severity
-from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Error, ScenarioRecord
+from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.model import FAILED, Manifest, RunProblem, ScenarioRecord
+from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
-REVIEW = "Review the suspect lines."
-"""For lines without a fix, which only stored runs and the user's own scenarios have."""
-UPGRADE = "Use a RabbitMQ version without the bug that the failure names."
-READ_EVIDENCE = "The cause is unknown. Read the logs in the run's evidence folder."
+
+class CauseKind(StrEnum):
+    """The locales have a title for each kind but the first, under ``cause_VALUE``."""
+
+    RULE = auto()
+    FAILURE = auto()  # no rule explains it
+    BROKER_BUG = auto()
+    REFUSAL = auto()
+    NO_START = auto()
+    UNDECIDED = auto()
+    DEMONSTRATION = auto()
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
+class Effect:
+    """The problems that a cause has led to under one fault, the most serious first."""
+
+    problems: tuple[RunProblem, ...]
+    lost: int
+    unrecovered_faults: tuple[str, ...]
+    """The faults from which the clients of these problems did not recover until the repair."""
+
+    @property
+    def ids(self) -> list[str]:
+        return list_ids(self.problems)
+
+    @property
+    def longest_wait(self) -> RunProblem | None:
+        waits = [problem for problem in self.problems if problem.waited is not None]
+        return max(waits, key=lambda problem: (problem.needed_repair, problem.waited or 0.0), default=None)
+
+
+@dataclass(frozen=True, kw_only=True)
 class Cause:
-    """One problem of one test."""
-
-    record: ScenarioRecord
-    problem: Check | Error
-
-    @property
-    def severity(self) -> Severity:
-        if self.record.outcome != FAILED or self.record.kind != PROMISE:
-            return Severity.UNDECIDED
-        if isinstance(self.problem, Error):
-            return _rate_error(self.problem)
-        return _rate_check(self.problem)
-
-    @property
-    def size(self) -> float:
-        """The messages that were lost or the seconds that were measured, to compare causes of one severity."""
-        problem = self.problem
-        if isinstance(problem, Check) and problem.needed_repair:
-            return math.inf
-        if isinstance(problem, Check) and (problem.counts_lost or problem.unit == "s"):
-            return problem.value or 0.0
-        return 0.0
-
-
-def _rate_error(error: Error) -> Severity:
-    if error.stack_not_up:
-        return Severity.NO_START
-    if error.type == "InvariantNotUpheld":  # a wait for clients or for recovery ran out
-        return Severity.OUTAGE
-    return Severity.OTHER
-
-
-def _rate_check(check: Check) -> Severity:
-    if check.outcome != FAILED:
-        return Severity.UNDECIDED
-    if check.counts_lost:
-        return Severity.LOSS
-    if check.severity:
-        return check.severity
-    return Severity.OUTAGE if check.unit == "s" else Severity.OTHER
-
-
-@dataclass(frozen=True)
-class Change:
-    """A fix, the positions (``FILE:LINE``) at which it applies, and the scenarios whose problems suggest it."""
-
+    kind: CauseKind
+    rule: str
+    """The id of the rule that has its title, or ""."""
     fix: str
-    positions: tuple[str, ...]
-    ids: tuple[str, ...]
+    """The remedy, or "" if none is known."""
+    locations: tuple[Location, ...]
+    problems: tuple[RunProblem, ...]
+    effects: tuple[Effect, ...]
+    observed: tuple[str, ...]
+    """Unless a rule explains it: the state of the stack at the failure, and what the hosts reported."""
+
+    @property
+    def ids(self) -> list[str]:
+        return list_ids(self.problems)
+
+    @property
+    def positions(self) -> list[str]:
+        return list(dict.fromkeys(location.position for location in self.locations))
+
+    @property
+    def breaks_promise(self) -> bool:
+        return self.kind not in (CauseKind.UNDECIDED, CauseKind.DEMONSTRATION)
 
 
-@dataclass(frozen=True)
-class _SuggestedFix:
-    """A fix for one problem, with the ``FILE:LINE`` at which it applies if there is one."""
+class _Identity(NamedTuple):
+    """Problems that agree in these fields have the same cause. ``detail`` separates those without a remedy."""
 
-    text: str
-    position: str | None = None
+    kind: CauseKind
     rule: str = ""
+    fix: str = ""
+    detail: str = ""
 
 
-def list_problems(record: ScenarioRecord) -> list[Check | Error]:
-    """Return the problems of a test that did not pass, without those that are accepted. There is at least one."""
-    problems = [problem for problem in record.problems if not (isinstance(problem, Check) and problem.accepted)]
-    error = record.exception
-    if not problems:
-        return [error or Error("", "no reason was recorded")]
+def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = None) -> list[Cause]:
+    """Return the causes of these problems, worst first. By default, only an upgrade's findings are left out."""
+    if problems is None:
+        problems = [problem for problem in collect_problems(manifest) if problem.source != "upgrade"]
+    records = {record.nodeid: record for record in manifest.scenarios}
 
-    # A diagnosis that was made after the checks is attached to the exception only.
-    if error and error.repeats_check and not any(problem.locations for problem in problems):
-        first = problems[0]
-        problems[0] = replace(first, locations=error.locations, findings=first.findings or error.findings)
-    return problems
+    problems_by_cause: dict[_Identity, list[RunProblem]] = {}
+    locations_by_cause: dict[_Identity, list[Location]] = {}
+    for problem in problems:
+        for identity, locations in _attribute(problem, records).items():
+            problems_by_cause.setdefault(identity, []).append(problem)
+            locations_by_cause.setdefault(identity, []).extend(locations)
 
-
-def rank_causes(records: Iterable[ScenarioRecord]) -> list[Cause]:
-    """Return the problems of the promises that did not pass, the most serious first."""
-    return sort_causes(list_causes(record for record in records if record.kind == PROMISE))
-
-
-def list_causes(records: Iterable[ScenarioRecord]) -> list[Cause]:
-    causes: list[Cause] = []
-    for record in records:
-        if record.outcome not in SUCCESSFUL:
-            causes.extend(Cause(record, problem) for problem in list_problems(record))
-    return causes
-
-
-def sort_causes(causes: Iterable[Cause]) -> list[Cause]:
-    """Return the most serious first.
-
-    Within one severity, those that can lead to a loss come first, then the larger ones, then the catalogue's order.
-    """
-    return sorted(causes, key=_rank_cause)
+    causes = []
+    for identity, own_problems in problems_by_cause.items():
+        cause = Cause(
+            kind=identity.kind,
+            rule=identity.rule,
+            fix=identity.fix,
+            locations=tuple(dict.fromkeys(locations_by_cause[identity])),
+            problems=tuple(own_problems),
+            effects=tuple(_list_effects(own_problems, records, manifest)),
+            observed=() if identity.rule else _list_observations(own_problems, records),
+        )
+        causes.append(cause)
+    return sorted(causes, key=_rank)
 
 
-def _rank_cause(cause: Cause) -> tuple[object, ...]:
-    catalogue_place = min(place(name) for name in cause.record.ids)
-    is_urgent = any(_is_urgent(suggestion, cause) for suggestion in _list_fixes(cause))
-    return cause.severity.rank, not is_urgent, -cause.size, catalogue_place
+def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> dict[_Identity, list[Location]]:
+    """Return at least one cause of the problem, each with its lines."""
+    kind = _classify(problem, records.get(problem.nodeid))
+    if kind is CauseKind.BROKER_BUG:  # the configuration is not to blame
+        return {_Identity(kind): []}
+    if kind is CauseKind.DEMONSTRATION:  # its settings are unsafe on purpose, so there is nothing to change
+        return {_Identity(kind, detail=problem.message): list(problem.locations)}
+    if kind is CauseKind.UNDECIDED:
+        fixes = dict.fromkeys(location.fix for location in problem.locations if location.fix)
+        return {_Identity(kind, fix=problem.fix or " ".join(fixes), detail=problem.message): list(problem.locations)}
+
+    own_item = _Identity(kind, fix=problem.fix, detail="" if problem.fix else _name_experiment(problem, records))
+    causes: dict[_Identity, list[Location]] = {}
+    for location in problem.locations:
+        rule = RULES_BY_ID.get(location.rule)
+        if rule and kind is not CauseKind.REFUSAL:
+            identity = _Identity(CauseKind.RULE, rule=rule.cause, fix=rule.fix)
+        elif location.fix and not problem.fix:
+            identity = _Identity(kind, fix=location.fix)
+        else:
+            identity = own_item
+        causes.setdefault(identity, []).append(location)
+    return causes or {own_item: []}
 
 
-def list_changes(records: Iterable[ScenarioRecord]) -> list[Change]:
-    """Return each fix once. Those that prevent a loss come first; otherwise the most serious problem decides."""
-    positions_by_fix: dict[str, list[str]] = {}
-    ids_by_fix: dict[str, set[str]] = {}
-    urgent_fixes: set[str] = set()
-    for cause in rank_causes(records):
-        for suggestion in _list_fixes(cause):
-            if _is_urgent(suggestion, cause):
-                urgent_fixes.add(suggestion.text)
-            ids_by_fix.setdefault(suggestion.text, set()).update(cause.record.ids)
-            positions = positions_by_fix.setdefault(suggestion.text, [])
-            if suggestion.position and suggestion.position not in positions:
-                positions.append(suggestion.position)
-
-    changes = []
-    for fix, positions in positions_by_fix.items():
-        ids = sorted(ids_by_fix[fix], key=place)
-        changes.append(Change(fix, tuple(positions), tuple(ids)))
-    urgent_changes = [change for change in changes if change.fix in urgent_fixes]
-    other_changes = [change for change in changes if change.fix not in urgent_fixes]
-    return urgent_changes + other_changes
+def _classify(problem: RunProblem, record: ScenarioRecord | None) -> CauseKind:
+    if problem.source == "refusal":
+        return CauseKind.REFUSAL
+    if problem.kind != PROMISE and problem.result == FAILED:
+        return CauseKind.DEMONSTRATION
+    if problem.severity is Severity.UNDECIDED:
+        return CauseKind.UNDECIDED
+    # A bug in the logs may not explain a loss, so a line that can explain it is still named.
+    is_explained_loss = problem.severity is Severity.LOSS and bool(problem.locations)
+    if record and record.exception and record.exception.known_defects and not is_explained_loss:
+        return CauseKind.BROKER_BUG
+    return CauseKind.NO_START if problem.severity is Severity.NO_START else CauseKind.FAILURE
 
 
-def _is_urgent(suggestion: _SuggestedFix, cause: Cause) -> bool:
-    """Return whether the fix prevents a loss, or is needed for the stack to start at all."""
-    if cause.severity in (Severity.LOSS, Severity.NO_START):
-        return True
-    if cause.severity is Severity.UNDECIDED:
-        return False
-    if any(rule.id == suggestion.rule and rule.severity is Severity.LOSS for rule in ALL_RULES):
-        return True
-    return isinstance(cause.problem, Check) and cause.problem.risks_loss
+def _name_experiment(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> str:
+    """Return what the tests of one fault share. All tests of a stack that did not start share that."""
+    if problem.severity is Severity.NO_START:
+        return ""
+    record = records.get(problem.nodeid)
+    return record.measured.experiment if record and record.measured.experiment else problem.nodeid
 
 
-def _list_fixes(cause: Cause) -> list[_SuggestedFix]:
-    """Return the fixes for a problem. Every failed test gets at least one."""
-    record = cause.record
-    problem = cause.problem
-    if record.exception and record.exception.known_defects:
-        return [_SuggestedFix(UPGRADE)]
-    if isinstance(problem, Check) and problem.fix:
-        if not problem.locations:
-            return [_SuggestedFix(problem.fix)]
-        return [_SuggestedFix(problem.fix, location.position, location.rule) for location in problem.locations]
-    if problem.locations:
-        return _list_fixes_of_suspects(problem.locations)
+def _list_effects(
+    problems: Sequence[RunProblem], records: Mapping[str, ScenarioRecord], manifest: Manifest
+) -> Iterator[Effect]:
+    """Yield an effect for each experiment. The variants of one scenario, such as two kinds of cut, share one."""
+    by_experiment: dict[str, list[RunProblem]] = {}
+    for problem in problems:
+        by_experiment.setdefault(_name_experiment(problem, records), []).append(problem)
+    variants: dict[tuple[str, ...], list[str]] = {}
+    for experiment, shared in by_experiment.items():
+        variants.setdefault(tuple(list_ids(shared)[:1]), []).append(experiment)
 
-    has_other_advice = record.locations or any(check.fix for check in record.checks)
-    if record.outcome == FAILED and not has_other_advice:
-        return [_SuggestedFix(READ_EVIDENCE)]
-    return []
+    for experiments in variants.values():
+        combined: list[RunProblem] = []
+        unrecovered: list[str] = []
+        for experiment in experiments:
+            combined += by_experiment[experiment]
+            if any(problem.needed_repair for problem in by_experiment[experiment]):
+                unrecovered += [fault.fault for fault in manifest.outages.get(experiment, ()) if fault.needed_repair]
+        lost = sum(_count_lost(by_experiment[experiment]) for experiment in experiments)
+        yield Effect(problems=tuple(combined), lost=lost, unrecovered_faults=tuple(unrecovered))
 
 
-def _list_fixes_of_suspects(suspects: Sequence[Location]) -> list[_SuggestedFix]:
-    """Return the first few different fixes, with every position at which they apply."""
-    fixes = list(dict.fromkeys(suspect.fix for suspect in suspects if suspect.fix))
-    if not fixes:
-        return [_SuggestedFix(REVIEW, suspect.position) for suspect in suspects]
-    shown_fixes = fixes[:MAX_SHOWN]
-    shown_suspects = [suspect for suspect in suspects if suspect.fix in shown_fixes]
-    return [_SuggestedFix(suspect.fix, suspect.position, suspect.rule) for suspect in shown_suspects]
+def _count_lost(problems: Sequence[RunProblem]) -> int:
+    """Return the loss in one experiment. Its tests, and different checks of a test, count the same messages."""
+    lost_by_check: Counter[tuple[str, str]] = Counter()
+    for problem in problems:
+        lost_by_check[problem.nodeid, problem.name] += problem.lost
+    return max(lost_by_check.values())
+
+
+def _list_observations(problems: Sequence[RunProblem], records: Mapping[str, ScenarioRecord]) -> tuple[str, ...]:
+    texts: list[str] = []
+    for problem in problems:
+        if record := records.get(problem.nodeid):
+            texts += record.observed
+            texts += record.exception.known_defects if record.exception else ()
+        texts += problem.findings
+    return tuple(dict.fromkeys(texts))
+
+
+def _rank(cause: Cause) -> tuple[object, ...]:
+    """Order by harm. Measured figures vary between runs, so causes of equal harm keep the order of the catalogue."""
+    severity = min((problem.severity for problem in cause.problems), key=lambda severity: severity.rank)
+    risks_loss = any(problem.risks_loss for problem in cause.problems)
+    if cause.rule:
+        risks_loss = RULES_BY_ID[cause.rule].severity is Severity.LOSS
+    is_urgent = severity in (Severity.LOSS, Severity.NO_START) or risks_loss
+    never_recovers = any(problem.needed_repair for problem in cause.problems)
+    first_scenario = [place(name) for name in cause.ids[:1]]
+    return not cause.breaks_promise, not is_urgent, severity.rank, not never_recovers, first_scenario

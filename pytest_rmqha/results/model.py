@@ -50,6 +50,8 @@ SAFETY_CHECKS = frozenset({"nothing_confirmed_is_lost", "nothing_comes_from_nowh
 """The lease makes these for every scenario. Nothing that happens after a run can excuse a failure of one."""
 STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_at_most"})
 """The client records no stall below 0.25 s, so a value of 0 means "less than that"."""
+WAIT_CHECKS = STALL_CHECKS | {"quiet_clients_are_served_within", "new_connections_are_served_within"}
+"""These limit how long the load's clients wait. Chance decides which client an outage delays most."""
 NO_RECOVERY = "no recovery until the fault was repaired"
 """What reports say in place of the length of an outage that has ``needed_repair`` set."""
 IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False, "upgrade_first": False}
@@ -303,6 +305,8 @@ class ScenarioRecord:
     former_nodeid: str = ""
     """The node id that a renamed test had, or ""."""
     upgrade: UpgradeStepReport | None = None
+    observed: tuple[str, ...] = ()
+    """If the test has failed, what was abnormal during its faults, as sentences without a full stop."""
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:
@@ -421,6 +425,14 @@ class RunProblem:
     """The change to make, if the check itself knows it."""
     subjects: tuple[str, ...] = ()
     """The queues, balancers, ports or faults for which the check has failed, if it names them."""
+    lost: int = 0
+    """The confirmed messages that the check found missing."""
+    waited: Number | None = None
+    """The seconds for which the load's clients waited, if that is what has failed."""
+    needed_repair: bool = False
+    """Whether only the repair of the fault ended that wait."""
+    risks_loss: bool = False
+    """Whether messages can be lost, even if none was."""
 
     @property
     def is_undecided_part(self) -> bool:

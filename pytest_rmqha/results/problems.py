@@ -6,9 +6,19 @@ from collections.abc import Iterator
 from dataclasses import replace
 from itertools import zip_longest
 
+from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.model.severity import Severity
-from pytest_rmqha.results.causes import Cause, list_causes, sort_causes
-from pytest_rmqha.results.model import FAILED, Check, Error, Manifest, RunProblem, ScenarioRecord, name_outcome
+from pytest_rmqha.results.model import (
+    FAILED,
+    WAIT_CHECKS,
+    Check,
+    Error,
+    Manifest,
+    RunProblem,
+    ScenarioRecord,
+    name_outcome,
+)
+from pytest_rmqha.results.ranking import RatedProblem, rate_problems, sort_problems
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "LoadNotStarted", "UnsupportedSetting", "")
@@ -18,15 +28,15 @@ VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "LoadNotStarted", "Unsuppor
 def collect_problems(manifest: Manifest) -> list[RunProblem]:
     """Return the refused lines, the problems of the tests by their severity, and the failures of a resumed run."""
     records = manifest.scenarios
-    upgrade_causes = []
+    of_upgrade = []
     for record in records:
         checks = [check for check in list_repeating_checks([record]) if not check.accepted]
-        upgrade_causes += [Cause(record, check) for check in checks]
+        of_upgrade += [RatedProblem(record, check) for check in checks]
 
     problems = []
-    for cause in sort_causes([*upgrade_causes, *list_causes(omit_upgrade_findings(records))]):
-        problem = _to_problem(cause)
-        problems.append(replace(problem, source="upgrade") if cause in upgrade_causes else problem)
+    for rated in sort_problems([*of_upgrade, *rate_problems(omit_upgrade_findings(records))]):
+        problem = _to_problem(rated)
+        problems.append(replace(problem, source="upgrade") if rated in of_upgrade else problem)
     for record in records:
         problems += _list_further_errors(record)
     return [*_list_refusals(manifest), *dict.fromkeys(problems), *_list_earlier_failures(manifest)]
@@ -34,17 +44,16 @@ def collect_problems(manifest: Manifest) -> list[RunProblem]:
 
 def collect_test_problems(record: ScenarioRecord) -> list[RunProblem]:
     """Return the problems of one test in the order of its checks, for reports that are made before the run ends."""
-    return list(dict.fromkeys(_to_problem(cause) for cause in list_causes([record])))
+    return list(dict.fromkeys(_to_problem(rated) for rated in rate_problems([record])))
 
 
-def _to_problem(cause: Cause) -> RunProblem:
-    record = cause.record
-    reported = cause.problem
-    is_check = isinstance(reported, Check)
-    return RunProblem(
-        source="check" if is_check else "exception",
+def _to_problem(rated: RatedProblem) -> RunProblem:
+    record = rated.record
+    reported = rated.problem
+    problem = RunProblem(
+        source="check" if isinstance(reported, Check) else "exception",
         result=name_outcome(record.outcome),
-        severity=cause.severity,
+        severity=rated.severity,
         message=describe_problem(reported),
         name=reported.name if isinstance(reported, Check) else reported.type,
         ids=record.ids,
@@ -53,7 +62,22 @@ def _to_problem(cause: Cause) -> RunProblem:
         locations=reported.locations,
         findings=reported.findings,
         fix=reported.fix if isinstance(reported, Check) else "",
-        subjects=reported.subjects.failed if isinstance(reported, Check) and reported.outcome == FAILED else (),
+        risks_loss=rated.risks_loss,
+    )
+    if isinstance(reported, Check) and reported.outcome == FAILED:
+        return _add_harm(problem, reported)
+    return problem
+
+
+def _add_harm(problem: RunProblem, check: Check) -> RunProblem:
+    # An application may log a message as sent that no broker has confirmed.
+    counts_confirmed = check.counts_lost and check.name != APPLICATION_LOSS
+    return replace(
+        problem,
+        subjects=check.subjects.failed,
+        lost=int(check.value or 0) if counts_confirmed else 0,
+        waited=check.value if check.name in WAIT_CHECKS else None,
+        needed_repair=check.needed_repair,
     )
 
 
@@ -70,7 +94,7 @@ def describe_problem(problem: Check | Error) -> str:
 
 def _list_further_errors(record: ScenarioRecord) -> list[RunProblem]:
     texts = record.exception.further_errors if record.exception else ()
-    return [_to_problem(Cause(record, Error("", text))) for text in texts]
+    return [_to_problem(RatedProblem(record, Error("", text))) for text in texts]
 
 
 def _list_refusals(manifest: Manifest) -> Iterator[RunProblem]:

@@ -15,8 +15,8 @@ from pytest_rmqha.procedures.upgrade.findings import (
     UpgradeImpact,
     UpgradeStepReport,
 )
-from pytest_rmqha.results.causes import list_problems
 from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Check, RunbookStep, ScenarioRecord, name_outcome
+from pytest_rmqha.results.ranking import list_problems
 
 NOT_RUN = "not_run"
 """The result of a step whose test has no record."""

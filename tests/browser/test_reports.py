@@ -171,3 +171,10 @@ def test_document_links_to_the_plot_of_a_failure(page: Page, build_reports: Buil
     page.locator(".failure").get_by_role("link", name=".svg").click()
 
     expect(page.locator("svg:root")).to_contain_text("test_publishing")
+
+
+@pytest.mark.slow
+def test_allure_has_a_category_for_each_cause(page: Page, build_reports: BuildReports) -> None:
+    page.goto(build_reports("NOT SAFE").allure.as_uri())
+
+    expect(page.locator(".widget", has_text="Categories").get_by_text("1. Promise not kept: ")).to_be_visible()

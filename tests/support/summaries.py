@@ -34,3 +34,9 @@ def make_failed_record(name: str, *checks: Check, exception: Error | None = None
 def summarise(*records: ScenarioRecord, width: int = 100, verbose: bool = False, **more: Any) -> list[str]:
     manifest = Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **more})
     return format_summary(manifest, Path("reports/r/verdict.html"), width, verbose=verbose)
+
+
+def read_first_row(lines: list[str]) -> str:
+    """Return the first row of a summary's table of faults."""
+    heading = next(index for index, line in enumerate(lines) if line.startswith("fault  "))
+    return lines[heading + 1]

@@ -12,9 +12,9 @@ from pathlib import Path
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.procedures.fix.trials import START, Failure, OpenTest, Trial
-from pytest_rmqha.results.causes import list_problems
 from pytest_rmqha.results.exit_code import INTERRUPTED
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Check, Error, Manifest, ScenarioRecord
+from pytest_rmqha.results.ranking import list_problems
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.scenarios.catalogue import PROMISE

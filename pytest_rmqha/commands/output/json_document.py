@@ -18,10 +18,11 @@ from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind, s
 from pytest_rmqha.deployment.describe import COLUMNS
 from pytest_rmqha.model.notes import CLIENT_LIMIT
 from pytest_rmqha.procedures.upgrade.blockers import UpgradeBlocker
+from pytest_rmqha.report.causes import describe_cause
 from pytest_rmqha.report.known_failures import draft_run
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
-from pytest_rmqha.results.causes import list_changes
+from pytest_rmqha.results.causes import Cause, collect_causes
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
 from pytest_rmqha.results.known.comparison import ComparedFailure, compare_run
@@ -125,7 +126,8 @@ def _describe_blocker(blocker: UpgradeBlocker) -> Document:
 def describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
     records = manifest.scenarios
     report = folder / DOCUMENT
-    changes = [{"fix": change.fix, "lines": change.positions, "ids": change.ids} for change in list_changes(records)]
+    causes = [_describe_cause(manifest, cause) for cause in collect_causes(manifest)]
+    changes = [{"fix": cause["fix"], "lines": cause["lines"], "ids": cause["ids"]} for cause in causes if cause["fix"]]
     return {
         "verdict": name_result(overall_result(manifest)),
         "summary": spell_options(command, " ".join(format_final_lines(manifest))),
@@ -135,7 +137,22 @@ def describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
         "problems": _describe_problems(collect_problems(manifest)),
         "untested": [_describe_untested(item) for item in collect_untested(manifest)],
         "client_limit": next((note.text for note in collect_notes(manifest) if note.kind == CLIENT_LIMIT), None),
+        "causes": causes,
         "changes": changes,
+    }
+
+
+def _describe_cause(manifest: Manifest, cause: Cause) -> Document:
+    text = describe_cause(ENGLISH, manifest, cause)
+    return {
+        "kind": cause.kind.value,
+        "rule": cause.rule or None,
+        "title": text.title,
+        "lines": cause.positions,
+        "ids": cause.ids,
+        "seen": text.seen,
+        "state": text.state,
+        "fix": text.fix,
     }
 
 

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
 
-from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.procedures.upgrade.findings import ReleaseNote
 from pytest_rmqha.report.caveats import list_assumptions, list_note_lines, list_substitutions
@@ -20,12 +18,17 @@ from pytest_rmqha.report.known_failures import (
     state_run_result,
 )
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects, list_suspects
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.comparison import compare_run
-from pytest_rmqha.results.model import ACCEPTED, FAILED, Check, Error, FileChange, Manifest, RunbookStep, RunProblem
-from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
+from pytest_rmqha.results.model import (
+    ACCEPTED,
+    FAILED,
+    UNDECIDED,
+    FileChange,
+    Manifest,
+    RunbookStep,
+)
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 """Matches a character that Markdown, HTML or a mention would interpret, such as ``*`` or ``@``."""
@@ -38,12 +41,6 @@ MAX_FINDINGS = 25
 """For each impact of an upgrade."""
 
 
-class _FailureCells(NamedTuple):
-    result: str
-    what_happened: str
-    where_to_look: tuple[Location, ...]
-
-
 def format_markdown(doc: Document) -> str:
     manifest = doc.manifest
     verdict = doc.words(f"verdict_{doc.verdict}")
@@ -51,16 +48,13 @@ def format_markdown(doc: Document) -> str:
     paragraphs += [_escape(line) for line in format_final_lines(manifest, doc.overall)]
     paragraphs.append(doc.describe_counts())
 
-    paragraphs += [f"- {_format_code(line)}" for line in _list_refusals(doc)]
+    paragraphs += _format_causes(doc)
     if manifest.baseline:
         paragraphs += _format_known_failures(doc)
     if doc.upgrade:
         paragraphs += _format_upgrade(doc.upgrade)
         paragraphs += _format_checklist(doc.upgrade)
-    if failures := _format_failures(doc):
-        paragraphs.append(failures)
-    if fixes := _format_fixes(doc):
-        paragraphs.append(fixes)
+    paragraphs += _format_checks(doc)
     if doc.upgrade and doc.upgrade.result.has_runbook:
         paragraphs += _format_runbook(doc.upgrade)
 
@@ -83,10 +77,6 @@ def _format_known_failures(doc: Document) -> Iterator[str]:
     if draft := draft_run(doc.manifest).splitlines():
         content = _format_block(draft, "yaml") if len(draft) <= MAX_DRAFT_LINES else _format_code(DRAFT)
         yield f"<details><summary>{words('known_draft')}</summary>\n\n{content}\n</details>"
-
-
-def _list_refusals(doc: Document) -> list[str]:
-    return [problem.message for problem in doc.problems if problem.source == "refusal"]
 
 
 def _list_notes(manifest: Manifest) -> list[str]:
@@ -166,74 +156,45 @@ def _format_runbook_entry(words: Words, number: int, entry: RunbookStep) -> Iter
         yield _format_block([sanitise(command) for command in entry.commands], "sh")
 
 
-def _format_failures(doc: Document) -> str:
-    """Return the table of the tests that did not pass, or "". Those with the same cells share a row."""
-    ids_by_cells: dict[_FailureCells, list[str]] = {}
-    for ids, cells in _list_failure_rows(doc):
-        ids_by_cells.setdefault(cells, []).extend(ids)
-    if not ids_by_cells:
-        return ""
-
-    heads = [doc.words(key) for key in ("promise", "result", "what_happened", "where_to_look")]
-    lines = [_format_row(heads), "|---|---|---|---|"]
-    explained = ExplainedSuspects()
-    for cells, ids in ids_by_cells.items():
-        suspects = _format_suspects(doc.words, explained.add(ids, cells.where_to_look))
-        lines.append(_format_row([_format_titles(doc, ids), cells.result, cells.what_happened, suspects]))
-    return "\n".join(lines)
-
-
-def _list_failure_rows(doc: Document) -> Iterator[tuple[Sequence[str], _FailureCells]]:
-    """Yield the ids and the cells of each test with problems, the most serious first, and then of accepted ones."""
-    problems_by_test: dict[str, list[RunProblem]] = {}
-    for problem in doc.unaccepted_problems:
-        if problem.nodeid:
-            problems_by_test.setdefault(problem.nodeid, []).append(problem)
-    for problems in problems_by_test.values():
-        first = problems[0]
-        result = doc.words(first.result)
-        if first.kind == DEMONSTRATION:
-            result += f" ({doc.words('demonstration').lower()})"
-        yield first.ids, _build_cells(result, problems)
-
+def _format_checks(doc: Document) -> Iterator[str]:
+    """Yield the accepted failures, and a collapsed list of the checks behind the causes."""
     for record in doc.promises:
         if doc.result(record) == ACCEPTED:
-            yield record.ids, _build_cells(doc.words(ACCEPTED), doc.list_problems(record))
+            for problem in doc.list_problems(record):
+                yield _format_check(doc, record.ids, ACCEPTED, problem.summary)
+
+    lines = []
+    for problem in doc.unaccepted_problems:
+        if problem.ids:
+            result = UNDECIDED if problem.is_undecided_part else problem.result
+            lines.append(_format_check(doc, problem.ids, result, problem.summary))
+    if lines:
+        content = "\n".join(dict.fromkeys(lines))
+        yield f"<details><summary>{doc.words('failed_checks')}</summary>\n\n{content}\n</details>"
 
 
-def _build_cells(result: str, problems: Sequence[RunProblem | Check | Error]) -> _FailureCells:
-    messages = dict.fromkeys(_escape(problem.summary) for problem in problems)
-    return _FailureCells(result=result, what_happened="<br>".join(messages), where_to_look=list_suspects(problems))
-
-
-def _format_suspects(words: Words, suspects: DividedSuspects) -> str:
-    parts = [_escape(repetition.describe(words)) for repetition in suspects.repetitions]
-    for location in suspects.new:
-        code = _format_code(str(location))
-        parts.append(code.replace("|", "\\|"))  # a bar ends the cell even inside a code span
-    return "<br>".join(parts)
-
-
-def _format_titles(doc: Document, ids: Sequence[str]) -> str:
-    return "<br>".join(f"**{_escape(name)}** {_escape(doc.title(name))}" for name in dict.fromkeys(ids))
+def _format_check(doc: Document, ids: Sequence[str], result: str, message: str) -> str:
+    titles = "; ".join(f"**{_escape(name)}** {_escape(doc.title(name))}" for name in ids)
+    return f"- {titles} ({doc.words(result)}): {_escape(message)}"
 
 
 def _format_row(cells: Iterable[str]) -> str:
     return "| " + " | ".join(cells) + " |"
 
 
-def _format_fixes(doc: Document) -> str:
-    """Return the numbered list of what to change, or ""."""
-    changes = doc.list_changes()
-    if not changes:
-        return ""
-
-    lines = [f"### {doc.words('what_to_change')}", ""]
-    for number, change in enumerate(changes, 1):
-        ids = _escape(" ".join(change.ids))
-        positions = "".join(f" {_format_code(position)}" for position in change.positions)
-        lines.append(f"{number}. **{ids}**: {_escape(change.fix)}{positions}")
-    return "\n".join(lines)
+def _format_causes(doc: Document) -> Iterator[str]:
+    if doc.causes:
+        yield f"### {doc.words('causes')}"
+    for number, cause in enumerate(doc.describe_causes(), 1):
+        parts = [f"{number}. **{_escape(cause.title)}**"]
+        for line in cause.lines:
+            quote = _format_code(f"{line.positions}: {line.text}")
+            parts.append(f"{quote} ({_escape(line.why)})" if line.why else quote)
+        if cause.more_lines:
+            parts.append(cause.more_lines)
+        for label, texts in cause.rows:
+            parts.append(f"**{doc.words(label)}** " + "<br>".join(map(_escape, texts)))
+        yield "<br>".join(parts)
 
 
 def _format_change(doc: Document, change: FileChange) -> str:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, Note
+from pytest_rmqha.report.causes import CauseText
 from pytest_rmqha.report.caveats import SENTENCES, count_caveats, describe_scope, list_assumptions, list_substitutions
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.html import content
@@ -20,7 +21,7 @@ from pytest_rmqha.report.load import describe_load, find_lowest_load
 from pytest_rmqha.report.text_width import count_columns
 from pytest_rmqha.report.untested import describe_general_limits, describe_untested
 from pytest_rmqha.results.experiments import list_ids
-from pytest_rmqha.results.model import ACCEPTED, RunProblem
+from pytest_rmqha.results.model import ACCEPTED
 from pytest_rmqha.results.overall import OpenItem, OpenReason
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 
@@ -32,8 +33,11 @@ CONTENTS_LINES = 10
 USUAL_ENTRY_LINES = 2
 MAX_ENTRY_LINES = 5
 MAX_ENTRIES = 6
-MAX_IDS = 12
-MAX_IDS_OF_CAUSE = 4
+MAX_CAUSES = 12
+CAUSE_DETAIL_LINES = 4
+"""In print, a cause's first suspect line and its worst effect get a line each, and its remedy gets two."""
+DIAGRAM_LINES = 8
+"""The lines that the causes gain, apart from their heading, by taking the place of the diagram."""
 MAX_NAMES = 2
 
 
@@ -74,11 +78,20 @@ class CoverList:
 
 
 @dataclass(frozen=True)
+class PrintedCause:
+    """A screen shows all of a cause. Paper shows only its title and its position, unless it ``has_details``."""
+
+    text: CauseText
+    has_details: bool
+
+
+@dataclass(frozen=True)
 class Cover:
     """On a crowded page, the link of each list stands beside it, which saves a line."""
 
     sentences: list[str]
     figures: list[Figure]
+    causes: list[PrintedCause]
     facts: list[tuple[str, str]]
     lists: list[CoverList]
     is_crowded: bool
@@ -92,6 +105,12 @@ def build_cover(doc: Document) -> Cover:
 
     for cover_list in lists:
         cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
+    causes = []
+    if doc.causes:
+        budget += DIAGRAM_LINES
+        causes = _fit_causes(doc.describe_causes(), budget - _count_used_lines(lists, is_crowded=True))
+        budget -= sum(1 + CAUSE_DETAIL_LINES if cause.has_details else 1 for cause in causes)
+
     is_crowded = _count_used_lines(lists, is_crowded=False) > budget
     for is_routine in (False, True):
         claimants = [cover_list for cover_list in lists if cover_list.is_routine is is_routine]
@@ -99,6 +118,7 @@ def build_cover(doc: Document) -> Cover:
     return Cover(
         sentences=sentences,
         figures=list(_list_figures(doc)),
+        causes=causes,
         facts=list(_list_facts(doc)),
         lists=lists,
         is_crowded=is_crowded,
@@ -116,16 +136,11 @@ def _list_sentences(doc: Document) -> Iterator[str]:
 
     # A failed upgrade says nothing against the stack as it runs today.
     summary = "upgrade_failed" if upgrade and upgrade.precedes_gate and doc.overall.failed else doc.verdict
-    yield words(f"summary_{summary}", profile=manifest.setting("profile"), ids=_format_ids(doc, doc.overall.failed))
+    yield words(f"summary_{summary}", profile=manifest.setting("profile"), n=len(doc.overall.failed))
     yield doc.describe_counts()
     if manifest.cluster:
         yield words("servers_tested", cluster=manifest.cluster)
     yield from describe_scope(words, manifest)
-
-
-def _format_ids(doc: Document, ids: Sequence[str]) -> str:
-    text = " ".join(ids[:MAX_IDS])
-    return doc.words("and_more", shown=text, n=len(ids) - MAX_IDS) if len(ids) > MAX_IDS else text
 
 
 def _list_figures(doc: Document) -> Iterator[Figure]:
@@ -164,8 +179,9 @@ def _build_loss_figure(doc: Document) -> Figure:
     if impact.unverified:
         reasons = [experiment.why_undecided for experiment in impact.experiments if experiment.undecided]
         details.append(words("messages_undecided", n=f"{impact.unverified:,}", why=reasons[0]))
-    if lossy_ids := [list_ids(experiment.records)[0] for experiment in impact.experiments if experiment.lost]:
-        details.append(_format_ids(doc, lossy_ids))
+    for experiment in impact.experiments:
+        if experiment.lost:
+            details.append(f"{list_ids(experiment.records)[0]}: {experiment.title}")
     value = words("not_measured") if impact.lost is None else f"{impact.lost:,}"
     return Figure(value, words("messages_lost"), "; ".join(details))
 
@@ -202,8 +218,6 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
         findings = _list_upgrade_findings(doc)
         is_blocked = doc.upgrade.result.is_blocked
         yield CoverList(words("cover_findings"), "upgrade", findings, count=len(findings), is_alarming=is_blocked)
-    causes = _list_causes(doc)
-    yield CoverList(words("cover_causes"), "failures", causes, count=len(causes), is_alarming=bool(doc.overall.failed))
     open_items = _list_open_items(doc)
     yield CoverList(words("open"), "open", open_items, least_entries=len(open_items), most_entries=len(open_items))
     accepted = _list_accepted(doc)
@@ -233,21 +247,15 @@ def _list_upgrade_findings(doc: Document) -> list[str]:
     return texts
 
 
-def _list_causes(doc: Document) -> list[str]:
-    """Return each problem once, the most serious first, with its scenarios and its first suspect line."""
-    problems_by_text: dict[str, list[RunProblem]] = {}
-    for problem in doc.unaccepted_problems:
-        text = problem.message.partition("\n")[0]
-        if problem.locations and problem.source != "refusal":  # a refusal begins with its line
-            text = f"{problem.locations[0].position}: {text}"
-        problems_by_text.setdefault(text, []).append(problem)
-
-    causes = []
-    for text, problems in problems_by_text.items():
-        ids = list_ids(problems)
-        shown_ids = " ".join(ids[:MAX_IDS_OF_CAUSE]) + (" …" if len(ids) > MAX_IDS_OF_CAUSE else "")
-        causes.append(f"{shown_ids} · {text}" if ids else text)
-    return causes
+def _fit_causes(causes: Sequence[CauseText], budget: float) -> list[PrintedCause]:
+    """Give a line to as many titles as possible, and the rest of the budget to the details of the worst causes."""
+    count = min(len(causes), MAX_CAUSES, max(1, int(budget) - CAUSE_DETAIL_LINES))
+    remaining = budget - count
+    printed = []
+    for cause in causes[:count]:
+        remaining -= CAUSE_DETAIL_LINES
+        printed.append(PrintedCause(cause, has_details=remaining >= 0))
+    return printed
 
 
 def _list_open_items(doc: Document) -> list[str]:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_rmqha.report.locales import breaking_changes_zh, texts_en, texts_zh
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.report.locales import breaking_changes_zh, causes_zh, texts_en, texts_zh
 from pytest_rmqha.scenarios import catalogue
 
 
@@ -19,6 +20,10 @@ class Words:
     phases: Mapping[str, str]
     chapters: Mapping[int, str]
     titles: Mapping[str, str]
+    situations: Mapping[str, str]
+    """What a scenario is about, in a few words that stand beside its id."""
+    causes: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    """Translations only: the title and the remedy, by the id of the rule."""
     breaking_changes: Mapping[str, str] = field(default_factory=dict)
     """Translations only: the English texts are in the manifest."""
     untested: Mapping[str, str] = field(default_factory=dict)
@@ -47,6 +52,11 @@ class Words:
     def check(self, name: str) -> str:
         return self.checks.get(name, name.replace("_", " "))
 
+    def cause(self, rule_id: str) -> tuple[str, str]:
+        """Return the title and the remedy of a rule."""
+        rule = RULES_BY_ID[rule_id]
+        return self.causes.get(rule.cause, (rule.title, rule.fix))
+
     def note(self, text: str) -> str:
         return self.notes.get(text, text)
 
@@ -65,6 +75,7 @@ ENGLISH = Words(
     phases=texts_en.PHASES,
     chapters=catalogue.CHAPTERS,
     titles={name: scenario.title for name, scenario in catalogue.CATALOGUE.items()},
+    situations={name: scenario.situation for name, scenario in catalogue.CATALOGUE.items()},
 )
 CHINESE = Words(
     lang="zh-Hans",
@@ -73,6 +84,8 @@ CHINESE = Words(
     phases=texts_zh.PHASES,
     chapters={**ENGLISH.chapters, **texts_zh.CHAPTERS},
     titles={**ENGLISH.titles, **texts_zh.TITLES},
+    situations=texts_zh.TITLES,
+    causes=causes_zh.CAUSES_ZH,
     breaking_changes=breaking_changes_zh.TEXTS,
     untested=texts_zh.UNTESTED,
     notes=texts_zh.NOTES,

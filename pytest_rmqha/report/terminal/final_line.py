@@ -16,10 +16,12 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.report.causes import describe_cause
 from pytest_rmqha.report.caveats import describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.repeated_suspects import list_suspects
 from pytest_rmqha.report.upgrade import view_upgrade
+from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, SKIPPED, SUCCESSFUL, Manifest, RunProblem, ScenarioRecord
@@ -30,9 +32,8 @@ from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 MAX_IDS = 8
-UNKNOWN_CAUSE = "The cause is unknown."
 MAX_REASON = 140
-"""A longer failure message is shortened. The list of failures has all of it."""
+"""A longer failure message is shortened. The report has all of it."""
 
 
 def name_result(result: OverallResult) -> str:
@@ -336,23 +337,19 @@ def _describe_failure(manifest: Manifest, failed: Sequence[ScenarioRecord]) -> l
         return sentences
 
     lossy_experiments = _list_lossy_experiments(manifest, blamed)
-    cause = _find_main_cause(manifest, blamed, lossy_experiments)
-    if lossy_experiments:
-        text = f"{summary}: {_describe_loss(blamed, lossy_experiments)}."
-    elif cause.severity is Severity.NO_START:
-        text = "the stack did not start with this configuration."
-    else:
-        has_other_failures = len(ids) > len(cause.ids)
-        if has_other_failures:
-            summary += "; the most serious is " + " ".join(cause.ids)
-        text = f"{summary}{_format_reason(cause.message)}."
+    problem = _find_worst_problem(manifest, blamed, lossy_experiments)
+    causes = [cause for cause in collect_causes(manifest) if cause.breaks_promise]
+    if problem.severity is Severity.NO_START and not lossy_experiments:
+        return ["the stack did not start with this configuration.", *_refer_to(problem.locations)]
+    if len(causes) > 1 and len(ids) > 1:
+        loss = f", and {_describe_loss(blamed, lossy_experiments)}" if lossy_experiments else ""
+        title = describe_cause(ENGLISH, manifest, causes[0]).title
+        sentences = [f"{len(ids)} promises failed{loss}.", f'The worst of {len(causes)} causes is "{title}".']
+        return sentences + _refer_to(causes[0].locations)
 
-    # The suspects of another failure would not explain this one.
-    same_test = [problem for problem in collect_problems(manifest) if problem.nodeid == cause.nodeid]
-    suspects = cause.locations or list_suspects(same_test)
-    if not suspects and not any(problem.fix for problem in same_test):
-        return [text, UNKNOWN_CAUSE]
-    return [text, *_refer_to(suspects)]
+    reason = _describe_loss(blamed, lossy_experiments) if lossy_experiments else problem.message
+    same_test = [other for other in collect_problems(manifest) if other.nodeid == problem.nodeid]
+    return [f"{summary}{_format_reason(reason)}.", *_refer_to(problem.locations or list_suspects(same_test))]
 
 
 def _get_known_defects(record: ScenarioRecord) -> tuple[str, ...]:
@@ -371,7 +368,7 @@ def _select_tests(records: Sequence[ScenarioRecord], experiment: Experiment) -> 
     return [record for record in records if record.nodeid in nodeids]
 
 
-def _find_main_cause(
+def _find_worst_problem(
     manifest: Manifest, failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]
 ) -> RunProblem:
     """Return the most serious problem. If messages were lost, it is one of the experiment that lost most."""

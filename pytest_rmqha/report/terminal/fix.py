@@ -18,7 +18,7 @@ from pytest_rmqha.procedures.fix.search import SearchResult
 from pytest_rmqha.procedures.fix.trials import Failure
 from pytest_rmqha.procedures.fix.workspace import Revision
 from pytest_rmqha.report.terminal.edit_diff import format_diff
-from pytest_rmqha.results.causes import list_changes
+from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.model import Manifest
 
 MAX_NAMES = 8
@@ -194,7 +194,7 @@ def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
     taken_up = {repair.rule.fix for repair in drafted} | {rule.fix for rule in outcome.settled_by_decisions}
     obstacles = {rule.fix: outcome.not_editable[rule.id] for rule in ALL_RULES if rule.id in outcome.not_editable}
 
-    changes = list_changes(gate.scenarios)
+    changes = [cause for cause in collect_causes(gate) if cause.fix]
     advised = {change.fix for change in changes}
     suggestions = [_describe_defect(finding) for finding in outcome.without_edit if _get_advice(finding) not in advised]
     for change in changes:

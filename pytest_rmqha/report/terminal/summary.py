@@ -1,4 +1,4 @@
-"""Formats the summary of a run: the table of faults, the failures, the notes, what to change and the final line."""
+"""Formats the summary of a run: the causes of its failures, the table of faults, the notes and the final line."""
 
 from __future__ import annotations
 
@@ -7,23 +7,24 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.base.location import MAX_SHOWN, Diagnosis
+from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
-from pytest_rmqha.model.expectations.scenarios import describe_test
-from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report.campaign import sum_coverage
+from pytest_rmqha.report.causes import describe_cause, name_scenario
 from pytest_rmqha.report.caveats import list_note_lines
 from pytest_rmqha.report.document import describe_counts
 from pytest_rmqha.report.known_failures import DRAFT, draft_run, format_items, state_run_result
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
+from pytest_rmqha.report.terminal.causes import format_cause
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
-from pytest_rmqha.results.causes import list_changes
+from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
@@ -41,8 +42,7 @@ from pytest_rmqha.results.model import (
     worst,
 )
 from pytest_rmqha.results.problems import collect_problems
-from pytest_rmqha.results.upgrade import omit_upgrade_findings
-from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS, DEMONSTRATION, place
+from pytest_rmqha.scenarios.catalogue import CHAPTERS, DEMONSTRATION, place
 
 DESELECTED = {
     "profile": "by profile",
@@ -75,18 +75,18 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     records = manifest.scenarios
     experiments = group_experiments(records)
 
-    blocks = [_format_faults(experiments, width)]
+    blocks = _format_causes(manifest, width)
+    blocks.append(_format_faults(experiments, width))
     blocks += [format_rollout(record) for record in records if record.runbook and not record.upgrade]
     blocks.append(_format_campaign(manifest, width))
-    blocks += _format_failures(manifest, width, verbose)
     if verbose and records:
+        blocks += _format_checks(manifest, width)
         blocks.append(_format_measurements(experiments, width))
         blocks.append(_format_chapters(records))
 
     notes = [*_list_notes(manifest, experiments, verbose), *_list_counts(manifest, verbose)]
     blocks.append(wrap_all(notes, width) + _format_commands(manifest))
     blocks += format_upgrade(manifest, width, verbose=verbose)
-    blocks.append(_format_changes(omit_upgrade_findings(records), width))
     blocks.append(_format_servers(manifest, width))
     blocks.append(_format_known_failures(manifest, document, width))
     blocks.append(_format_ending(manifest, document, width))
@@ -206,27 +206,23 @@ def _format_campaign(manifest: Manifest, width: int) -> list[str]:
     return lines
 
 
-def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[list[str]]:
-    """Yield a block for each problem, with all the tests that have it. Each suspect line is explained once."""
-    problems = collect_problems(manifest)
-    yield wrap_all([f"refused: {problem.message}" for problem in problems if problem.source == "refusal"], width)
+def _format_causes(manifest: Manifest, width: int) -> list[list[str]]:
+    blocks = []
+    for number, cause in enumerate(collect_causes(manifest), 1):
+        blocks.append(format_cause(number, describe_cause(ENGLISH, manifest, cause), width))
+    if blocks:
+        blocks[0].insert(0, "causes, worst first:")
+    return blocks
 
+
+def _format_checks(manifest: Manifest, width: int) -> Iterator[list[str]]:
+    """Yield a block for each problem, with all the tests that have it. Each suspect line is explained once."""
     explained = ExplainedSuspects()
-    tests_per_id = Counter(name for record in manifest.scenarios for name in record.ids)
-    for problem, tests in _group_by_problem(problems).items():
+    for problem, tests in _group_by_problem(collect_problems(manifest)).items():
         lines = wrap_all(_list_headings(tests, problem.result, manifest), width, rest="    ")
         lines += wrap_all([problem.message, *problem.diagnosis.findings], width, first="  ")
-
-        locations = problem.diagnosis.locations
-        first_locations = locations if verbose else locations[:MAX_SHOWN]
-        lines += _format_suspects(explained.add(list_ids(tests), first_locations), width, verbose)
-        if hidden := len(locations) - len(first_locations):
-            lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
-
-        for test in tests:
-            # An id that several tests share does not say which of them failed.
-            if verbose or any(tests_per_id[name] > 1 for name in test.ids):
-                lines.append(f"  test: {_name_test(test.nodeid, manifest)}")
+        lines += _format_suspects(explained.add(list_ids(tests), problem.diagnosis.locations), width)
+        lines += [f"  test: {_name_test(test.nodeid, manifest)}" for test in tests]
         yield lines
 
 
@@ -252,7 +248,7 @@ def _group_by_problem(problems: Sequence[RunProblem]) -> dict[_SharedProblem, li
     return groups
 
 
-def _format_suspects(suspects: DividedSuspects, width: int, verbose: bool) -> list[str]:
+def _format_suspects(suspects: DividedSuspects, width: int) -> list[str]:
     indent = "      "
     lines = []
     for repetition in suspects.repetitions:
@@ -261,7 +257,7 @@ def _format_suspects(suspects: DividedSuspects, width: int, verbose: bool) -> li
         lines += wrap(location.text, width, first=sanitise(f"  {location.position}: "), rest=indent)
         if location.why:
             lines += wrap(location.why, width, first="    Why: ", rest=indent)
-        if location.fix and verbose:
+        if location.fix:
             lines += wrap(location.fix, width, first="    Fix: ", rest=indent)
     return lines
 
@@ -283,30 +279,8 @@ def _list_headings(tests: Sequence[RunProblem], result: str, manifest: Manifest)
     for name in ids:
         first_test = next(test for test in tests if name in test.ids)
         kind = " (demonstration)" if first_test.kind == DEMONSTRATION else ""
-        title = _find_scenario_title(name, first_test, manifest)
+        title = name_scenario(ENGLISH, manifest, name, first_test.nodeid)
         yield f"{name}{kind} {predicate}: {title}"
-
-
-def _find_scenario_title(name: str, test: RunProblem, manifest: Manifest) -> str:
-    """Return the title of a shipped or user-defined scenario. Without one, derive it from the name of its test."""
-    title = CATALOGUE[name].title if name in CATALOGUE else manifest.own_scenarios.get(name)
-    return title or describe_test(test.nodeid)
-
-
-def _format_changes(records: Sequence[ScenarioRecord], width: int) -> list[str]:
-    changes = list_changes(records)
-    if not changes:
-        return []
-
-    indent = "     "
-    lines = ["what to change, most serious first:"]
-    for number, change in enumerate(changes, 1):
-        scope = "affects " + " ".join(change.ids)
-        if change.positions:
-            scope = f"in {format_list(change.positions, MAX_SHOWN)}; {scope}"
-        lines += wrap(change.fix, width, first=f"{number:>3}. ", rest=indent)
-        lines += wrap(scope, width, first=indent, rest=indent)
-    return lines
 
 
 def _format_measurements(experiments: Sequence[Experiment], width: int) -> list[str]:

@@ -11,10 +11,8 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.verdict import FINISHES
 from pytest_rmqha.config.source.yaml_reader import UNICODE_SPACES
 from pytest_rmqha.model.known_failures import WAITS, FailureKey, FileDefect, Race
-from pytest_rmqha.results.model import FAILED, PASSED, STALL_CHECKS, SUCCESSFUL, UNDECIDED, Check, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, WAIT_CHECKS, Check, ScenarioRecord
 
-WAIT_CHECKS = STALL_CHECKS | {"quiet_clients_are_served_within", "new_connections_are_served_within"}
-"""These share the name ``WAITS``."""
 NEAR_LIMIT = 0.5
 """In a failed test, a wait beyond this share of its limit may exceed the limit in the next run."""
 FAILURE_TYPES = ("InvariantNotUpheld", "AssertionError", "Failed")

@@ -47,6 +47,8 @@ def finish(item: pytest.Item, record: ScenarioRecord) -> None:
     if step := record.upgrade:
         ids = " ".join(record.ids)
         allure.set_title(f"{ids}: step {step.number} of {step.step_count}: {step.title}")
+    if problems := collect_test_problems(record):
+        allure.set_failure(record.nodeid, "\n".join(sanitise(problem.message) for problem in problems))
     run = item.config.stash[RUN]
     experiment = record.measured.experiment
     titles = {scenario.id: scenario.title for scenario in item.stash[MARKS].scenarios}

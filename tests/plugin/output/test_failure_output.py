@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.results.causes import READ_EVIDENCE, list_changes
+from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.mutation.edits import OwnCopy, Replaced
 from tests.mutation.mutant import write_reference
@@ -87,9 +87,8 @@ def advise(session, pytester):
             edit.apply(folder)
         in_session("--rmq-config=config", "--rmq-version=4.3", "-p", "tests.plugin.without_engine")
         [reports] = (pytester.path / "reports").glob("*/")
-        return {
-            change.fix: change.positions for change in list_changes(read_manifest(reports, asked_by="a test").scenarios)
-        }
+        causes = collect_causes(read_manifest(reports, asked_by="a test"))
+        return {cause.fix: tuple(cause.positions) for cause in causes}
 
     return run
 
@@ -101,7 +100,7 @@ def test_without_evidence_the_cause_is_unknown_although_the_balancers_differ(adv
         statement, OwnCopy("lb2", "haproxy.cfg"), Replaced("lb2/haproxy.cfg", "0.0.0.0:5672", "0.0.0.0:5673")
     )
 
-    assert changes == {READ_EVIDENCE: ()}
+    assert changes == {"": ()}
 
 
 @pytest.mark.slow

@@ -105,7 +105,7 @@ def test_passing_run_shows_only_what_was_not_tested(
     assert (issue["severity"], issue["description"]) == ("info", f"not tested: {UNTESTED}")
 
 
-def test_summary_shows_the_result_the_failed_rows_and_the_change(
+def test_summary_shows_the_result_the_causes_and_the_change(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     lines = ["-default_pass = 0ldS3cret", "+heartbeat = 0", "+# ```"]
@@ -117,9 +117,9 @@ def test_summary_shows_the_result_the_failed_rows_and_the_change(
     out = run_report(capsys, "summary", write_run(tmp_path, manifest))
 
     assert out.startswith("## ✕ RabbitMQ: NOT SAFE\n\nNOT SAFE: ")
-    row = next(line for line in out.splitlines() if line.startswith("| **G2**"))
-    assert "| failed | a \\<b\\>\\|client stayed connected" in row
-    assert "`rmq/rabbitmq.conf:2: heartbeat = 0 (0 never notices, two to three are waited)`" in row
+    cause = next(line for line in out.splitlines() if line.startswith("1. **"))
+    assert "a \\<b\\>\\|client stayed connected" in cause
+    assert "rabbitmq.conf:2: heartbeat = 0` (0 never notices, two to three are waited)" in cause
     assert "<summary>rabbitmq.conf of rmq1 rmq2</summary>\n\n````diff\n-default_pass = ***\n+heartbeat = 0\n" in out
     assert "S3cret" not in out
 

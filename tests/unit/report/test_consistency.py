@@ -13,7 +13,7 @@ from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.cover import build_cover
 from pytest_rmqha.results.model import Check, Error, Manifest, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
-from tests.support.summaries import LOSS, make_failed_record, make_record, summarise
+from tests.support.summaries import LOSS, make_failed_record, make_record, read_first_row, summarise
 
 NO_LOSS = Check("nothing_confirmed_is_lost", "passed", "", 0, "messages", 0, total=90)
 STALL = Check("publishing_stalls_for_at_most", "passed", "", 12.0, "s", 15)
@@ -52,7 +52,7 @@ def test_a_loss_that_no_promise_forbids_is_not_shown_as_zero(tmp_path: Path) -> 
 def test_the_losses_of_a_parametrised_test_add_up(tmp_path: Path) -> None:
     records = [replace(make_failed_record("N1", lost=3), nodeid=f"t.py::test_it[{n}]") for n in (1, 2)]
 
-    assert render(tmp_path, *records)[0][1] == summarise(*records)[1].split()[-3] == "6"
+    assert render(tmp_path, *records)[0][1] == read_first_row(summarise(*records)).split()[-3] == "6"
 
 
 @pytest.mark.parametrize("outcome", ["undecided", "harness", "failed"])
@@ -61,7 +61,7 @@ def test_a_workload_without_confirms_has_not_lost_zero_messages(tmp_path: Path, 
     unmeasured = replace(make_record("N1", outage=30.0), outcome=outcome, checks=(empty,))
 
     assert render(tmp_path, unmeasured)[0][1] == "not measured"
-    assert summarise(unmeasured)[1].split()[-4] == "-"
+    assert read_first_row(summarise(unmeasured)).split()[-4] == "-"
 
 
 def test_an_accepted_check_does_not_hide_the_error_that_failed_the_test(tmp_path: Path) -> None:
@@ -69,7 +69,7 @@ def test_an_accepted_check_does_not_hide_the_error_that_failed_the_test(tmp_path
     audited = make_failed_record("N1", accepted, exception=Error("InvariantNotUpheld", "rmq2 crashed"))
 
     assert "rmq2 crashed" in render(tmp_path, audited)[1]
-    assert "  rmq2 crashed" in summarise(audited)
+    assert "    Seen: queue leader killed: rmq2 crashed (N1)" in summarise(audited)
 
 
 def test_a_check_with_a_limit_does_not_hide_the_other_checks(tmp_path: Path) -> None:
@@ -83,12 +83,10 @@ def test_a_check_with_a_limit_does_not_hide_the_other_checks(tmp_path: Path) -> 
 
 def test_the_markdown_summary_shows_the_fix(tmp_path: Path) -> None:
     manifest = Manifest(run="r", settings={}, scenarios=[make_failed_record("G4", LOSS)], left_out=[])
-    assert "\n1. **G4**: remove it `my stack/topology.json:21`\n" in format_markdown(
-        build_document(manifest, tmp_path, "en")
-    )
+    assert "<br>**Fix:** remove it\n" in format_markdown(build_document(manifest, tmp_path, "en"))
 
 
 def test_undecided_check_of_a_failed_test_is_not_headed_as_a_failure() -> None:
     lines = summarise(make_failed_record("V12", LOSS, Check("connecting", "undecided", "not judged")), width=200)
 
-    assert lines[lines.index("  not judged") - 1].startswith("V12 has an undecided check: ")
+    assert lines[lines.index("    Seen: not judged") - 1].startswith(" 2. Undecided: ")

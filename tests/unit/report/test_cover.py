@@ -76,7 +76,8 @@ def test_cover_has_the_most_serious_problem_first_and_the_terms_of_a_deviation(t
 
     cover = read_cover(tmp_path, manifest, deviations=[deviation])
 
-    assert "Problems (2) see section 2 N2 · my stack/topology.json:21: 54 were lost G1 · too slow Accepted" in cover
+    assert "Causes, worst first (2) see section 1" in cover
+    assert cover.index("my stack/topology.json:21") < cover.index("54 were lost (N2)") < cover.index("too slow (G1)")
     assert "V1 · accepted by A. Rossi until 2027-01-01: old switch; late VIP" in cover
 
 
@@ -91,11 +92,12 @@ def test_long_lists_are_cut_but_no_kind_and_no_open_item_is_hidden(tmp_path: Pat
 
     cover = build_cover(page.write(manifest, tmp_path, lang=lang))
 
-    open_items = cover.lists[1]
-    assert len(cover.lists) == 6 and all(cover_list.shown for cover_list in cover.lists)
+    open_items = cover.lists[0]
+    assert len(cover.lists) == 5 and all(cover_list.shown for cover_list in cover.lists)
     assert (len(open_items.shown), open_items.omitted) == (3, 0)
     assert sum(sum(cover_list.lines) for cover_list in cover.lists) + len(cover.sentences) <= LINES
-    assert cover.lists[0].omitted == 20 - len(cover.lists[0].shown) > 0
+    assert len(cover.causes) < 20
+    assert cover.causes[0].has_details and not cover.causes[-1].has_details
 
 
 def test_every_section_is_in_the_contents_and_every_link_has_a_target(tmp_path: Path) -> None:

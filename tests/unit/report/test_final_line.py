@@ -155,13 +155,13 @@ def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Des
 
     first, last = render_final_lines(record("N1", FAILED, reason="x"), left_out=left_out).splitlines()
     assert first == f"The run is also incomplete: {gaps}."
-    assert last == "NOT SAFE: 1 promise failed (N1): x. The cause is unknown."
+    assert last == "NOT SAFE: 1 promise failed (N1): x."
 
 
 def test_a_long_reason_is_shortened_between_words() -> None:
     assert (
         render_final_lines(record("N1", FAILED, reason="word " * 40))
-        == f"NOT SAFE: 1 promise failed (N1): {'word ' * 27}[...]. The cause is unknown."
+        == f"NOT SAFE: 1 promise failed (N1): {'word ' * 27}[...]."
     )
 
 

@@ -1,12 +1,10 @@
-"""A suspect line that several failures share is explained once in each report."""
+"""A suspect line that several failures share is explained once in each list of checks."""
 
 from dataclasses import replace
 
 import pytest
 
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.report.ci.markdown import format_markdown
-from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.results.model import Manifest
 from tests.support.summaries import LIMIT, LOSS, make_failed_record, summarise
@@ -19,15 +17,13 @@ RECORDS = [
 ]
 
 
-@pytest.fixture(params=["terminal", "Markdown", "HTML"])
+@pytest.fixture(params=["terminal", "HTML"])
 def report(request, tmp_path):
     manifest = Manifest(run="r", settings={}, scenarios=RECORDS, left_out=[])
     if request.param == "terminal":
-        return "\n".join(summarise(*RECORDS))
-    if request.param == "Markdown":
-        return format_markdown(build_document(manifest, tmp_path, "en"))
+        return "\n".join(summarise(*RECORDS, verbose=True)).partition("\nfault  ")[2]
     page.write(manifest, tmp_path)
-    return (tmp_path / "verdict.html").read_text()
+    return (tmp_path / "verdict.html").read_text().partition("</nav>")[2]
 
 
 def test_shared_cause_is_given_once(report):

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.results.model import Deselected, Error
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
-from tests.support.summaries import LIMIT, LOSS, make_failed_record, make_record, summarise
+from tests.support.summaries import LIMIT, LOSS, make_failed_record, make_record, read_first_row, summarise
 
 
 def test_safe_run_is_summarised() -> None:
@@ -49,14 +49,14 @@ def test_safe_run_is_summarised() -> None:
 def test_tests_with_the_same_problem_are_shown_once() -> None:
     lines = summarise(*(make_failed_record(name, LOSS, play="kill", lost=54) for name in ("G4", "G5")))
 
-    assert lines[1].split()[-3:] == ["54", "-", "FAILED"]
-    assert lines[3:10] == [
-        "G4 failed: each durable queue survives the loss of its home node",
-        "G5 failed: the remaining brokers can serve all clients when one is down",
-        "  54 were lost",
-        "  rmq1 logged x",
-        '  my stack/topology.json:21: "x-delivery-limit": 0',
-        "    Why: a redelivery drops the message",
+    assert read_first_row(lines).split()[-3:] == ["54", "-", "FAILED"]
+    assert lines[:7] == [
+        "causes, worst first:",
+        " 1. Promise not kept: each durable queue survives the loss of its home node",
+        '    my stack/topology.json:21   "x-delivery-limit": 0 (a redelivery drops the message)',
+        "    Seen: queue's home node killed: 54 were lost (G4, G5)",
+        "    State: rmq1 logged x",
+        "    Fix:  remove it",
         "",
     ]
 
@@ -65,14 +65,16 @@ def test_a_stack_that_did_not_start_is_one_row_and_one_failure() -> None:
     error = Error("InvariantNotUpheld", "two VIP holders", stack_not_up=True)
     lines = summarise(*(make_failed_record(name, exception=error) for name in ("G1", "N1", "N2", "V1")))
 
-    assert lines[1].startswith("stack not started (G1 N1 N2 V1) ")
-    assert lines[2:6] == ["", "4 scenarios failed: G1 N1 N2 V1", "  two VIP holders", ""]
+    assert read_first_row(lines).startswith("stack not started (G1 N1 N2 V1) ")
+    assert lines[1:3] == [" 1. The stack does not start", "    Seen: two VIP holders"]
+    assert not any(line.startswith(" 2. ") for line in lines)
 
 
 def test_an_exception_that_is_not_a_check_is_shown_too() -> None:
     lines = summarise(make_failed_record("N1", LOSS, exception=Error("KeyError", "'q'")))
 
-    assert {"  54 were lost", "  KeyError: 'q'"} <= set(lines)
+    assert "    Seen: queue leader killed: 54 were lost (N1)" in lines
+    assert "    Seen: queue leader killed: KeyError: 'q' (N1)" in lines
 
 
 def test_text_is_wrapped_without_breaking_a_path() -> None:
@@ -81,7 +83,7 @@ def test_text_is_wrapped_without_breaking_a_path() -> None:
 
     assert " ".join(lines[:-1]).count("word") == 50
     assert all(len(line) <= 60 or location.position in line for line in lines)
-    assert any(line.startswith(f"  {location.position}: ") for line in lines)
+    assert any(line.startswith(f"    {location.position}   ") for line in lines)
     assert lines[-1].startswith("NOT SAFE: ")
 
 

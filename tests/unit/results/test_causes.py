@@ -1,4 +1,4 @@
-"""The order of a run's problems, the list of what to change, and the final line that follows from them."""
+"""The order of a run's problems, the list of their causes, and the final line that follows from them."""
 
 import math
 from dataclasses import replace
@@ -8,15 +8,7 @@ import pytest
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.document import AcceptedFailure, build_document
-from pytest_rmqha.report.html import page
-from pytest_rmqha.results.causes import (
-    READ_EVIDENCE,
-    REVIEW,
-    UPGRADE,
-    Change,
-    list_changes,
-    rank_causes,
-)
+from pytest_rmqha.results.causes import CauseKind, collect_causes
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.manifest import parse_manifest
@@ -43,17 +35,27 @@ RISK = make_failed_record(
 LOST = make_failed_record("P3", fail("own", suspect(6, "Pause."), value=3, unit="messages", limit=0, total=9), lost=3)
 
 
-def test_loss_comes_before_outages_risks_and_exposure():
-    ranked = rank_causes([OPEN, RISK, SLOW, NEVER, LOST])
+def build_manifest(*records):
+    return Manifest(run="r", settings={}, scenarios=list(records), left_out=[])
 
-    assert [cause.record for cause in ranked] == [LOST, NEVER, SLOW, RISK, OPEN]
+
+def list_causes(*records):
+    return collect_causes(build_manifest(*records))
+
+
+def rank_scenarios(*records):
+    return [problem.ids[0] for problem in collect_problems(build_manifest(*records))]
+
+
+def test_loss_comes_before_outages_risks_and_exposure():
+    assert rank_scenarios(OPEN, RISK, SLOW, NEVER, LOST) == ["P3", "V4", "V2", "G3", "G9"]
 
 
 def test_outage_that_can_lead_to_a_loss_comes_before_a_longer_one():
     strategy = Location("rabbitmq.conf", fix="Use pause_minority.", rule="rabbitmq.no-partition-strategy")
     split = make_failed_record("P2", fail("stalls", strategy, value=5, unit="s"))
 
-    assert [cause.record for cause in rank_causes([NEVER, split])] == [split, NEVER]
+    assert rank_scenarios(NEVER, split) == ["P2", "V4"]
 
 
 def test_changes_that_prevent_a_loss_come_before_those_for_outages():
@@ -61,10 +63,10 @@ def test_changes_that_prevent_a_loss_come_before_those_for_outages():
     strategy = Location("rabbitmq.conf", fix="Use pause_minority.", rule="rabbitmq.no-partition-strategy")
     split = make_failed_record("P1", fail("stalls", ticktime, strategy, value=5, unit="s"))
 
-    fixes = [change.fix for change in list_changes([OPEN, RISK, SLOW, split, LOST])]
+    names = [cause.rule or cause.fix for cause in list_causes(OPEN, RISK, SLOW, split, LOST)]
 
-    assert fixes[:3] == ["Pause.", "Use pause_minority.", "Replicate."]
-    assert fixes[3:] == ["Lower net_ticktime.", "Check faster.", "Require a login."]
+    assert names[:3] == ["Pause.", "rabbitmq.partition-strategy", "Replicate."]
+    assert names[3:] == ["rabbitmq.long-ticktime", "Check faster.", "Require a login."]
 
 
 def test_run_that_stored_no_severities_is_ranked_as_before():
@@ -77,24 +79,35 @@ def test_run_that_stored_no_severities_is_ranked_as_before():
     manifest = parse_manifest(stored)
 
     assert [problem.severity for problem in collect_problems(manifest)] == ["outage", "risk", "exposure"]
-    assert list_changes(manifest.scenarios)[0].fix == "Replicate."
+    assert collect_causes(manifest)[0].fix == "Replicate."
 
 
-def test_summary_ends_with_each_fix_once_and_the_most_serious_cause():
-    lines = summarise(OPEN, SLOW, NEVER)
+def test_each_remedy_is_one_cause_with_all_its_lines():
+    causes = list_causes(OPEN, SLOW, NEVER)
 
-    assert lines[-9:-1] == [
-        "what to change, most serious first:",
-        "  1. Check faster.",
-        "     in a.cfg:3, a.cfg:2; affects V2 V4",
-        "  2. Track it.",
-        "     in a.cfg:4; affects V4",
-        "  3. Require a login.",
-        "     in a.cfg:1; affects G9",
-        "",
+    assert [(cause.fix, cause.positions, cause.ids) for cause in causes] == [
+        ("Check faster.", ["a.cfg:3", "a.cfg:2"], ["V2", "V4"]),
+        ("Track it.", ["a.cfg:4"], ["V4"]),
+        ("Require a login.", ["a.cfg:1"], ["G9"]),
     ]
-    assert "\n".join(lines).count("Check faster.") == 1
-    assert "(G9 V2 V4); the most serious is V4: moves was seen. See a.cfg:3." in lines[-1]
+
+
+def test_order_of_causes_does_not_follow_the_measured_times():
+    def list_fixes(seconds):
+        other = make_failed_record("V4", fail("stalls", suspect(4, "Track it."), value=seconds, unit="s"))
+        return [cause.fix for cause in list_causes(SLOW, other)]
+
+    assert list_fixes(11) == list_fixes(13)
+
+
+def test_loss_counts_once_for_the_tests_of_an_experiment_and_adds_up_over_experiments():
+    def lose(name, test, experiment, count):
+        check = replace(LOST.checks[0], value=count)
+        return replace(make_failed_record(name, check, play=experiment), nodeid=test)
+
+    [cause] = list_causes(lose("P2", "a", "silent", 7), lose("P3", "b", "silent", 7), lose("P2", "c", "clean", 2))
+
+    assert [effect.lost for effect in cause.effects] == [9]
 
 
 def test_final_line_does_not_borrow_the_suspect_of_a_lesser_failure():
@@ -102,31 +115,39 @@ def test_final_line_does_not_borrow_the_suspect_of_a_lesser_failure():
 
 
 @pytest.mark.parametrize(
-    ("test", "change"),
+    ("test", "advice"),
     [
-        (make_failed_record("G13", fail("alone", fix="Add a proxy.")), Change("Add a proxy.", (), ("G13",))),
-        (make_failed_record("G16", fail("ports", Location("a.cfg", 1))), Change(REVIEW, ("a.cfg:1",), ("G16",))),
-        (make_failed_record("N1", fail("unknown")), Change(READ_EVIDENCE, (), ("N1",))),
-        (replace(OPEN, exception=Error("", "hangs", known_defects=("a bug",))), Change(UPGRADE, (), ("G9",))),
+        (make_failed_record("G13", fail("alone", fix="Add a proxy.")), "Add a proxy."),
+        (make_failed_record("G16", fail("ports", Location("a.cfg", 1))), "Review these lines."),
+        (make_failed_record("N1", fail("unknown")), "No rule knows a remedy."),
+        (replace(OPEN, exception=Error("", "hangs", known_defects=("a bug",))), "Use a version of RabbitMQ without"),
     ],
 )
-def test_every_failure_gets_advice(test, change):
-    assert list_changes([test]) == [change]
+def test_every_failure_gets_advice(test, advice):
+    [line] = [line for line in summarise(test) if "Fix:" in line]
+
+    assert advice in line
 
 
-def test_nothing_is_advised_for_demonstrations_passes_or_harness_errors():
+def test_bug_in_the_logs_does_not_hide_the_line_that_explains_a_loss():
+    causes = list_causes(replace(LOST, exception=Error("", "hangs", known_defects=("a bug",))))
+
+    assert [(cause.kind, cause.fix) for cause in causes] == [(CauseKind.FAILURE, "Pause."), (CauseKind.BROKER_BUG, "")]
+
+
+def test_nothing_is_advised_for_demonstrations_or_harness_errors():
     harness = replace(make_record("N2"), outcome="harness", exception=Error("ToolFailed", "no answer"))
 
-    assert list_changes([replace(LOST, kind=DEMONSTRATION), make_record("N1"), harness]) == []
+    summary = "\n".join(summarise(replace(LOST, kind=DEMONSTRATION), make_record("N1"), harness))
+
+    assert "Seen: ToolFailed: no answer" in summary and "Seen: own was seen" in summary
+    assert "Fix:" not in summary
 
 
-def test_document_lists_the_changes_except_for_accepted_failures(tmp_path):
-    manifest = Manifest(run="r", settings={}, scenarios=[OPEN, SLOW], left_out=[])
-    page.write(manifest, tmp_path)
+def test_accepted_failure_is_no_cause(tmp_path):
+    document = build_document(build_manifest(OPEN, SLOW), tmp_path, "en", [AcceptedFailure(SLOW.nodeid, "agreed")])
 
-    assert "<b>V2</b>: Check faster. <code>a.cfg:2</code>" in (tmp_path / "verdict.html").read_text()
-    accepted = build_document(manifest, tmp_path, "en", [AcceptedFailure(SLOW.nodeid, "agreed")])
-    assert [change.ids for change in accepted.list_changes()] == [("G9",)]
+    assert [cause.ids for cause in document.causes] == [["G9"]]
 
 
 @pytest.mark.parametrize(

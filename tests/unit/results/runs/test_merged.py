@@ -308,7 +308,7 @@ def test_command_writes_and_prints_the_merged_result(tmp_path: Path, capsys: pyt
     assert code == 1
     output = capsys.readouterr().out
     assert "queue leader killed (N1) 0 1.5 s passed" in " ".join(output.split())
-    assert "N2 failed: " in output
+    assert "Promise not kept: a stopped queue leader" in output
     assert "merged: 2 runs\n" in output
     assert output.splitlines()[-1].startswith("NOT SAFE: 1 promise failed (N2)")
     assert json.loads((destination / "manifest.json").read_text())["merged"] == ["run-1", "run-2"]

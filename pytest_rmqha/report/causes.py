@@ -1,0 +1,157 @@
+"""Words the causes of a run. The terminal, the CI summary, the sign-off document and Allure show these texts."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import PurePath
+from typing import NamedTuple
+
+from pytest_rmqha.base.location import MAX_SHOWN
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.model.expectations.scenarios import describe_test
+from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.results.causes import Cause, CauseKind, Effect
+from pytest_rmqha.results.model import Manifest
+
+MAX_IDS = 8
+MAX_MESSAGE = 160
+"""A rule's title says what is wrong, so the message beneath it can be shortened."""
+
+
+class QuotedLine(NamedTuple):
+    """A line that is the same at all of its ``positions``. Under a rule's title, it needs no ``why``."""
+
+    positions: str
+    text: str
+    why: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class CauseText:
+    title: str
+    lines: list[QuotedLine]
+    more_lines: str
+    """Counts the lines that are left out, if there are any."""
+    seen: list[str]
+    state: list[str]
+    fix: str
+
+    @property
+    def rows(self) -> list[tuple[str, list[str]]]:
+        """The key of each label that has texts, with those texts."""
+        rows = {"label_seen": self.seen, "label_state": self.state, "label_fix": [self.fix] if self.fix else []}
+        return [(label, texts) for label, texts in rows.items() if texts]
+
+
+def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
+    lines = _quote_lines(words, manifest, cause)
+    omitted = len(lines) - MAX_SHOWN
+    return CauseText(
+        title=_find_title(words, manifest, cause),
+        lines=lines[:MAX_SHOWN],
+        more_lines=words.count("n_more_lines", omitted) if omitted > 0 else "",
+        seen=list(dict.fromkeys(_list_seen(words, manifest, cause))),
+        state=list(cause.observed),
+        fix=_find_fix(words, cause),
+    )
+
+
+def _find_title(words: Words, manifest: Manifest, cause: Cause) -> str:
+    if cause.rule:
+        title, _ = words.cause(cause.rule)
+        return title
+    worst = cause.problems[0]
+    promise = name_scenario(words, manifest, worst.ids[0], worst.nodeid) if worst.ids else ""
+    if cause.breaks_promise:
+        return words(f"cause_{cause.kind}", promise=promise)
+    if len(cause.ids) > 1:
+        promise = words("and_more", shown=promise, n=len(cause.ids) - 1)
+    return words(f"cause_{cause.kind}", promise=promise, ids=_format_list(words, cause.ids, MAX_IDS))
+
+
+def name_scenario(words: Words, manifest: Manifest, name: str, nodeid: str) -> str:
+    """Return the title of a shipped or user-defined scenario. Without one, derive it from the name of its test."""
+    return words.title(name) or manifest.own_scenarios.get(name) or describe_test(nodeid)
+
+
+def _find_fix(words: Words, cause: Cause) -> str:
+    if cause.rule:
+        _, fix = words.cause(cause.rule)
+        return fix
+    if cause.kind is CauseKind.BROKER_BUG:
+        return words("fix_broker_bug")
+    if cause.fix or not cause.breaks_promise:
+        return cause.fix
+    return words("fix_review" if cause.locations else "fix_read_logs")
+
+
+def _quote_lines(words: Words, manifest: Manifest, cause: Cause) -> list[QuotedLine]:
+    if cause.kind is CauseKind.REFUSAL:  # each message begins with its line
+        return []
+    folder = f"{PurePath(manifest.own_folder).name}/" if manifest.own_folder else ""
+    positions_by_line: dict[tuple[str, str], dict[str, None]] = {}
+    for location in cause.locations:
+        why = "" if cause.rule else location.why
+        positions_by_line.setdefault((location.text, why), {})[location.position.removeprefix(folder)] = None
+
+    lines = []
+    for (text, why), positions in positions_by_line.items():
+        lines.append(QuotedLine(_format_list(words, list(positions), MAX_SHOWN), text, why))
+    return lines
+
+
+def _list_seen(words: Words, manifest: Manifest, cause: Cause) -> list[str]:
+    """Under a rule, return only the worst that happened. Without one, any message may be the clue."""
+    if cause.problems[0].severity in (Severity.NO_START, Severity.UNDECIDED):  # no fault has led to these
+        return [problem.message for problem in cause.problems]
+
+    if cause.rule:
+        losses = [effect for effect in cause.effects if effect.lost]
+        harms = [_describe_harm(words, manifest, effect) for effect in losses or cause.effects[:1]]
+        return [_add_ids(words, words("semicolon").join(harms), cause.ids)]
+
+    texts = []
+    for effect in cause.effects:
+        first, *others = _list_messages(effect)
+        harm = words("cause_effect", fault=_name_fault(words, manifest, effect), harm=first)
+        texts += [_add_ids(words, harm, effect.ids), *others]
+    return texts
+
+
+def _describe_harm(words: Words, manifest: Manifest, effect: Effect) -> str:
+    """Return the fault, and the worst that the clients experienced under it."""
+    worst = effect.problems[0]
+    is_outage = worst.severity is Severity.OUTAGE
+    if effect.lost:
+        harm = words("n_lost_one" if effect.lost == 1 else "n_lost", n=f"{effect.lost:,}")
+    elif is_outage and effect.unrecovered_faults:
+        return words("harm_no_recovery", fault=effect.unrecovered_faults[0])
+    elif is_outage and effect.longest_wait and effect.longest_wait.waited:
+        harm = words("harm_wait", time=words.seconds(effect.longest_wait.waited))
+    else:
+        harm = textwrap.shorten(clean(worst.message), MAX_MESSAGE, placeholder=" [...]")
+    return words("cause_effect", fault=_name_fault(words, manifest, effect), harm=harm)
+
+
+def _list_messages(effect: Effect) -> list[str]:
+    """Return each message once. The clients' waits describe one outage, so the longest stands for them all."""
+    longest_wait = effect.longest_wait
+    problems = [problem for problem in effect.problems if problem.waited is None or problem is longest_wait]
+    return list(dict.fromkeys(problem.message for problem in problems))
+
+
+def _name_fault(words: Words, manifest: Manifest, effect: Effect) -> str:
+    worst = effect.problems[0]
+    return words.situations.get(worst.ids[0]) or name_scenario(words, manifest, worst.ids[0], worst.nodeid)
+
+
+def _add_ids(words: Words, text: str, ids: Sequence[str]) -> str:
+    return words("with_ids", text=text, ids=_format_list(words, ids, MAX_IDS))
+
+
+def _format_list(words: Words, items: Sequence[str], most: int) -> str:
+    shown = ", ".join(items[:most])
+    return words("and_more", shown=shown, n=len(items) - most) if len(items) > most else shown

@@ -1,0 +1,37 @@
+"""Formats the numbered list of causes with which the summary of a run begins."""
+
+from __future__ import annotations
+
+from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.base.text_layout import wrap
+from pytest_rmqha.report.causes import CauseText, QuotedLine
+from pytest_rmqha.report.locales.translator import ENGLISH
+
+INDENT = "    "
+HANGING = "  "
+LABEL_WIDTH = len("Seen:")
+
+
+def format_cause(number: int, cause: CauseText, width: int) -> list[str]:
+    lines = wrap(cause.title, width, first=f"{number:>2}. ", rest=INDENT)
+    for line in cause.lines:
+        lines += _format_line(line, width)
+    if cause.more_lines:
+        lines.append(f"{INDENT}{cause.more_lines} (-v)")
+
+    for label, texts in cause.rows:
+        prefix = f"{INDENT}{ENGLISH(label):<{LABEL_WIDTH}} "
+        margin = " " * len(prefix)
+        continuation = margin + HANGING if len(texts) > 1 else margin
+        for text in texts:
+            lines += wrap(text, width, first=prefix, rest=continuation)
+            prefix = margin
+    return lines
+
+
+def _format_line(line: QuotedLine, width: int) -> list[str]:
+    text = f"{line.text} ({line.why})" if line.why else line.text
+    continuation = INDENT + HANGING
+    if len(line.positions) > width // 2 and ", " in line.positions:  # a single path is never broken
+        return wrap(f"{line.positions}: {text}", width, first=INDENT, rest=continuation)
+    return wrap(text, width, first=sanitise(f"{INDENT}{line.positions}   "), rest=continuation)

@@ -193,9 +193,17 @@ class RecordedNote(str):
     __slots__ = ()
 
 
+def describe_error(error: BaseException) -> str:
+    """Return the message of an error. Name its class only if the harness has failed, or if there is no message."""
+    name = type(error).__name__
+    if isinstance(error, AssertionError | NoVerdict | StackNotUp):
+        return str(error) or name
+    return f"{name}: {error}"
+
+
 def add_further_error(error: BaseException, label: str, other: BaseException) -> None:
     """Attach a second error to the one that is raised: as a note for the traceback, and for the run's problems."""
-    text = f"{label}: {type(other).__name__}: {other}"
+    text = f"{label}: {describe_error(other)}"
     error.add_note(text)
     vars(error).setdefault("further_errors", {}).update({text: other, **get_further_errors(other)})
 

@@ -143,7 +143,7 @@ class CompanionRun(FaultSharing):
 
         is_finished = self._progress is _Progress.FINISHED
         if not is_finished and self._error is None:
-            self._error = Withdrawn(f"it could not follow the fault of {self._lead.name} to its end")
+            self._error = Withdrawn("it could not follow the fault that it shared with another test to its end")
         try:
             with self._keeping_error(), self._resources:
                 if isinstance(lead_error, ENDS_THE_SESSION):

@@ -29,6 +29,7 @@ from pytest_rmqha.errors import (
     StackNotUp,
     add_further_error,
 )
+from pytest_rmqha.execution.abnormal_state import find_single_copies
 from pytest_rmqha.execution.failure_causes import (
     add_diagnosis,
     blame_version,
@@ -72,7 +73,7 @@ def lease(
     stack.leases += 1
     vhost = VHOST_PREFIX + PUNCTUATION.sub("-", name)[:MAX_NAME_IN_VHOST]
     _prepare(stack, name, vhost)
-    started = stack.timeline.add(EventKind.SCENARIO_BEGIN, name).at
+    started = stack.timeline.add(EventKind.SCENARIO_BEGIN, name, single_copies=find_single_copies(stack)).at
     stage = Stage(
         name=name,
         stack=stack,
@@ -97,7 +98,7 @@ def _prepare(stack: ManagedStack, name: str, vhost: str) -> None:
     try:
         with stack.timeline.waiting(f"{STEADY_STATE} before"):
             stack.steady.wait(
-                within=STEADY_BEFORE, error=StackNotUp, what=f"steady state before {name}", when=f"before {name}"
+                within=STEADY_BEFORE, error=StackNotUp, what=f"steady state before {name}", when="before the test"
             )
         _make_vhost(stack, vhost)
     except BaseException as error:
@@ -303,7 +304,7 @@ def _await_steady(stack: ManagedStack, stage: Stage, limit: Budget) -> None:
                 within=within,
                 error=InvariantNotUpheld,
                 what=f"steady state after {stage.name}",
-                when=f"after {stage.name}",
+                when="after the test",
                 may_end_early=_is_left_alone(stage),
             )
     except InvariantNotUpheld as error:

@@ -11,6 +11,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.execution.abnormal_state import describe_abnormal_state
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
@@ -46,6 +47,8 @@ class Observed:
     """Whether ``error`` is a failure of the harness before the first fault, so that the attempt has shown nothing."""
     first_error: BaseException | None = None
     """If this is a second attempt, the error that ended the first."""
+    abnormal_state: tuple[str, ...] = ()
+    """What was abnormal during the faults, apart from their victims."""
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
@@ -76,6 +79,7 @@ class Observed:
             overload=stage.overload,
             load=stage.load,
             safety=stage.safety,
+            abnormal_state=describe_abnormal_state(stage, events),
         )
 
     @property

@@ -145,7 +145,7 @@ class Balancer(HostedMember):
         return frozenset(
             server
             for server, address in addresses.items()
-            if server in in_service and _belongs_to(broker, server, address, port)
+            if server in in_service and belongs_to(broker, server, address, port)
         )
 
     def sees(self, broker: Node) -> frozenset[str]:
@@ -157,7 +157,7 @@ class Balancer(HostedMember):
             return frozenset()
 
 
-def _belongs_to(broker: Node, server: str, address: str, port: int | None) -> bool:
+def belongs_to(broker: Node, server: str, address: str, port: int | None) -> bool:
     """Return whether HAProxy's "backend/server" at this address is the broker. Without a ``port``, any matches."""
     host, _, server_port = address.rpartition(":")
     if not host:

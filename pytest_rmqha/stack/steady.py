@@ -62,6 +62,8 @@ class SteadyState:
     """By vhost and name, the number of members that each quorum queue had before any fault, and must keep."""
     is_starting: bool = False
     """Whether the stack has yet to be healthy for the first time. A quorum queue may then have any size."""
+    last_queues: list[Mapping[str, Any]] = field(default_factory=list, repr=False, compare=False)
+    """The entries of ``/api/queues`` that the last check has read."""
 
     def problems(self, *, metadata: bool = True) -> list[Problem]:
         """Return the current problems. Pass ``metadata=False`` for mixed versions, whose exports differ."""
@@ -105,7 +107,7 @@ class SteadyState:
     ) -> None:
         """Wait until the stack is healthy, or raise ``error`` with the remaining problems.
 
-        ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs
+        ``what`` labels the wait in the status line; ``when`` ("after the test") goes into the error. ``check`` runs
         before each poll and may raise to end the wait. ``metadata`` is passed to ``problems``, and ``extend`` to
         ``await_match``. Set ``may_end_early`` only if nothing will drain a queue or restart a broker.
 
@@ -226,7 +228,9 @@ class SteadyState:
         node = self.cluster.any_answering()
         running = node.running_peers()
         problems: list[Problem] = []
-        for queue in node.api.queues():
+        queues = node.api.queues()
+        self.last_queues[:] = queues
+        for queue in queues:
             if len(problems) >= MAX_QUEUE_PROBLEMS:
                 break
             if not self.covers_vhost(str(queue["vhost"])):

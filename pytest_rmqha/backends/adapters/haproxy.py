@@ -6,11 +6,11 @@ import csv
 import io
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from http import HTTPStatus
 from http.client import HTTPException
-from typing import TypeVar
+from typing import Protocol, TypeVar, runtime_checkable
 
 from pytest_rmqha.backends.adapters.polled_page import PolledPage
 from pytest_rmqha.base.waiting import truncate
@@ -23,6 +23,7 @@ IGNORED = ("FRONTEND", "BACKEND")
 COLUMNS = ("pxname", "svname", "status")
 SERVER = "2"  # column "type": 0 frontend, 1 backend, 2 server, 3 listener (HAProxy management guide, 9.1)
 CHANGING = re.compile(r"\w+ \d+/\d+")  # "UP 1/3" is going down, and "DOWN 1/2" is coming up
+CHECK_STEP = re.compile(r".* at step (\d+)")  # "TCPCHK did not match content (regex) at step 6"
 
 # The statistics page that the harness adds to each balancer.
 STATS_PORT = 18888
@@ -88,6 +89,32 @@ def _normalise_state(state: str) -> str:
     return state.removeprefix("* ").split(" ")[0]
 
 
+class LastReading:
+    """The statistics that were read last. They say why a server is DOWN, wherever HAProxy sends its log."""
+
+    def __init__(self) -> None:
+        self.text = ""
+
+    def describe_check(self, server: str) -> dict[str, str]:
+        """Return the address of a "backend/server", the result of its last check, and the step that failed.
+
+        The result is one of HAProxy's fixed phrases. Its free text is left out, because that can quote the check.
+        """
+        text = self.text  # another thread may replace it
+        step = CHECK_STEP.match(_parse_column(text, "last_chk")[server])
+        return {
+            "address": _parse_column(text, "addr")[server],
+            "check": _parse_column(text, "check_desc")[server],
+            "step": step[1] if step else "",
+        }
+
+
+@runtime_checkable
+class KeepsLastReading(Protocol):
+    @property
+    def last_reading(self) -> LastReading: ...
+
+
 @dataclass(frozen=True)
 class StatisticsPage:
     """The statistics page of one balancer. A frozen HAProxy causes ToolFailed after ``timeout`` seconds."""
@@ -98,6 +125,7 @@ class StatisticsPage:
     port: int = 8888
     uri: str = "/haproxy-stats"
     timeout: float = 1.5
+    last_reading: LastReading = field(default_factory=LastReading, init=False, repr=False, compare=False)
 
     def states(self) -> Mapping[str, str]:
         return self._read_column("status")
@@ -126,6 +154,7 @@ class StatisticsPage:
             raise ToolFailed(f"statistics page of {self.host}: {type(error).__name__}") from error
         if response.status != HTTPStatus.OK:
             raise ToolFailed(f"statistics page of {self.host}: HTTP {response.status}")
+        self.last_reading.text = response.text
         try:
             return parse_page(response.text)
         except ToolFailed as error:

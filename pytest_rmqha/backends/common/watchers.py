@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.backends.adapters.address_monitor import COMMAND, AddressMonitor
 from pytest_rmqha.backends.adapters.frames import FramedSocket
+from pytest_rmqha.backends.adapters.haproxy import KeepsLastReading
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.errors import ToolFailed
@@ -51,7 +52,8 @@ class Watchers:
         watches = []
         for balancer in self.balancers:
             probe = functools.partial(_read_backend_states, balancer)
-            watches.append(Watch(balancer.service, self.timeline, EventKind.BACKEND, probe))
+            describe = functools.partial(_describe_backend_state, balancer)
+            watches.append(Watch(balancer.service, self.timeline, EventKind.BACKEND, probe, describe=describe))
         if self.vip is not None:
             watches += self._make_vip_watches(self.vip, VIP_INTERVAL)
         for vip in self.other_vips:
@@ -102,12 +104,25 @@ def _read_backend_states(balancer: Balancer) -> Mapping[str, str]:
     return {f"{balancer}/{server}": state for server, state in balancer.backends().items()}
 
 
+def _describe_backend_state(balancer: Balancer, subject: str, state: str) -> Mapping[str, str]:
+    """Return why a server is DOWN, without a further request."""
+    if state != "DOWN" or not isinstance(balancer.page, KeepsLastReading):
+        return {}
+    try:
+        return balancer.page.last_reading.describe_check(subject.removeprefix(f"{balancer}/"))
+    except (ToolFailed, KeyError):
+        return {}
+
+
 def _read_vip_state(vip: Vip, balancer: Balancer) -> Mapping[str, str]:
     return {str(balancer): HELD if vip.held_by(balancer) else NOT_HELD}
 
 
 class Watch:
-    """Polls ``probe``, which maps subjects to states, in a thread and records each change as an event."""
+    """Polls ``probe``, which maps subjects to states, in a thread and records each change as an event.
+
+    ``describe(subject, state)`` returns further data for that event. It must neither block nor raise.
+    """
 
     def __init__(
         self,
@@ -116,12 +131,14 @@ class Watch:
         kind: str,
         probe: Callable[[], Mapping[str, str]],
         every: float | Callable[[], float] = 0.25,
+        describe: Callable[[str, str], Mapping[str, str]] = lambda _subject, _state: {},
     ) -> None:
         self.name = name
         self._timeline = timeline
         self._kind = kind
         self._probe = probe
         self._every = every
+        self._describe = describe
         self.last: dict[str, str] = {}  # the last recorded state of each subject
         self._probing_since: float | None = None  # None between two probes
         self._stop = threading.Event()
@@ -180,7 +197,7 @@ class Watch:
         since = self._probing_since
         if since is not None:
             self._record_gap(since)
-        fresh = Watch(self.name, self._timeline, self._kind, self._probe, self._every)
+        fresh = Watch(self.name, self._timeline, self._kind, self._probe, self._every, self._describe)
         fresh.start()
         return fresh
 
@@ -195,4 +212,4 @@ class Watch:
         if self._kind == EventKind.VIP:
             self._timeline.add(EventKind.VIP, self.name, state, at, member=subject, held=state == HELD)
         else:
-            self._timeline.add(self._kind, subject, state, at, state=state)
+            self._timeline.add(self._kind, subject, state, at, state=state, **self._describe(subject, state))

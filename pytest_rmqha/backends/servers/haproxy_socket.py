@@ -6,7 +6,7 @@ import csv
 import io
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 
 from pytest_rmqha.backends.adapters import haproxy
@@ -43,6 +43,7 @@ class StatisticsSocket:
     """HAProxy's view of its frontends and servers. Each method raises ToolFailed if it does not answer."""
 
     host: Survey
+    last_reading: haproxy.LastReading = field(default_factory=haproxy.LastReading, init=False, compare=False)
 
     def states(self) -> Mapping[str, str]:
         return self._read_column("status")
@@ -74,7 +75,9 @@ class StatisticsSocket:
         return states
 
     def _read_column(self, column: str) -> Mapping[str, str]:
-        return haproxy.parse(self._request(self._path, "show stat", "pxname"), column)
+        text = self._request(self._path, "show stat", "pxname")
+        self.last_reading.text = text
+        return haproxy.parse(text, column)
 
     def _request(self, path: str, command: str, first_column: str) -> str:
         """Return the answer from its header on."""

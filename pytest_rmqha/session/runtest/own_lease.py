@@ -17,6 +17,7 @@ from pytest_rmqha.errors import (
     DiagnosedError,
     RecordedNote,
     add_further_error,
+    describe_error,
     get_further_errors,
 )
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
@@ -145,7 +146,7 @@ def _choose_error(deferred: BaseException | None, later: BaseException | None) -
         worst = later
         other = deferred
     if other is deferred and not get_further_errors(other):  # it says no more than its recorded checks
-        worst.add_note(RecordedNote(f"Also: {type(other).__name__}: {other}"))
+        worst.add_note(RecordedNote(f"Also: {describe_error(other)}"))
     else:
         add_further_error(worst, "Also", other)
     return worst

@@ -47,6 +47,7 @@ from pytest_rmqha.session.agreement import accept_deviations, compares_failures
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.runtest import inapplicable
 from pytest_rmqha.session.runtest.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
+from pytest_rmqha.session.runtest.observations import OBSERVED
 from pytest_rmqha.session.stash import CHOSEN, DESELECTED, MEASURED, RECORDS, RUN, SETTINGS
 
 MAX_MESSAGE = 2000
@@ -294,6 +295,8 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         campaign=item.stash.get(CAMPAIGN, None),
         former_nodeid=find_former_nodeid(item.nodeid),
     )
+    if record.outcome == FAILED and OBSERVED in item.stash:
+        record = replace(record, observed=item.stash[OBSERVED].abnormal_state)
     faults = item.config.stash[RUN].facts.get("outages", {}).get(record.measured.experiment, ())
     return mark_test(record, mark_faults(faults, [record]))
 

@@ -37,6 +37,9 @@ def observe(request, monkeypatch):
 
 def experiment(stage):
     publish(stage, lost=0 if "sound" in CASE else 10, holds=lambda _: "undrained" in CASE)
+    if "marked" in CASE:
+        stage.timeline.add("fault.injected", "rmq2 killed", targets=["rmq2"])
+        stage.timeline.add("backend", "lb1/amqp/rmq1", "DOWN", state="DOWN")
     if "aborts" in CASE:
         raise NoVerdict("the experiment was aborted")
     if "withheld" in CASE:
@@ -59,6 +62,7 @@ def test_it(observe):
     if "silent" not in CASE:
         judge(Verdict(Outcome.HELD, "recovers", "it recovered"))
 """
+MARKED = "HAProxy on lb1 marked rmq1 DOWN, which the fault had not targeted"
 LOSS = "10 of 20 confirmed messages were lost"
 
 
@@ -153,3 +157,9 @@ def test_shipped_file_sets_the_marker_itself_so_that_a_copy_keeps_it(file, monke
 
     marks = declared if isinstance(declared, list) else [declared]
     assert "rmq_safety_checks" in [mark.name for mark in marks]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("case", "expected"), [("sound marked", ()), ("sound marked fails", (MARKED,))])
+def test_only_a_failed_test_records_the_abnormal_state(run, case, expected):
+    assert [record.observed for record in run(case).scenarios] == [expected]

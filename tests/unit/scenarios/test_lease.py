@@ -78,7 +78,7 @@ def test_long_scenario_name_is_shortened_for_the_vhost(stack: FakeStack) -> None
 def test_unsteady_stack_is_not_leased(world: World, stack: FakeStack) -> None:
     world.apis[2].seen["rabbit@host1"]["running"] = False
 
-    with pytest.raises(StackNotUp, match=r"within 60 s before test_x.*rmq3: sees"), open_lease(stack):
+    with pytest.raises(StackNotUp, match=r"within 60 s before the test.*rmq3: sees"), open_lease(stack):
         pytest.fail("the scenario must not run")
     assert world.apis[0].wrote == []
     assert [event.kind for event in stack.timeline.events] == ["wait.begin", "wait.end"]
@@ -114,7 +114,7 @@ def test_active_faults_are_healed_before_the_vhost_is_deleted(
 
 def test_stack_that_does_not_recover_fails_the_scenario(world: World, stack: FakeStack) -> None:
     with (
-        pytest.raises(InvariantNotUpheld, match=r"within 60 s after test_x.*: no balancer holds the VIP"),
+        pytest.raises(InvariantNotUpheld, match=r"within 60 s after the test.*: no balancer holds the VIP"),
         open_lease(stack),
     ):
         world.holders.clear()
@@ -278,9 +278,7 @@ def test_failed_dump_or_teardown_does_not_hide_the_error(world: World, stack: Fa
         raise InvariantNotUpheld("lost")
 
     (note,) = caught.value.__notes__
-    assert note.startswith(
-        "The stack was also unhealthy afterwards: InvariantNotUpheld: the stack did not become healthy"
-    )
+    assert note.startswith("The stack was also unhealthy afterwards: the stack did not become healthy")
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
@@ -592,6 +590,6 @@ def test_repairs_of_a_guard_count_against_the_time_for_steady_state(
     clock = FakeClock()
     monkeypatch.setattr("pytest_rmqha.execution.leasing.now", clock.now)
 
-    with pytest.raises(InvariantNotUpheld, match=f"within {time_left} s after test_x"), open_lease(stack):
+    with pytest.raises(InvariantNotUpheld, match=f"within {time_left} s after the test"), open_lease(stack):
         stack.guard = Mock(after_heal=lambda: clock.sleep(repair_time))
         world.holders.clear()

@@ -10,6 +10,7 @@ from experiments.workloads.queue_load import Messages
 from experiments.workloads.queue_loss import IF_INTENDED, SHOWN, QueueLoss, describe_represented
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
+from pytest_rmqha.config.diagnosis.replication import find_replication_rule
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
 from pytest_rmqha.model.queues.plan import ABSENCE, Target, list_represented
 from pytest_rmqha.model.queues.queue import Queue
@@ -81,6 +82,7 @@ class QueueChecks:
     """Turns observations of the user's queues into verdicts, with a diagnosis from the files of ``stack``."""
 
     stack: LeasedStack
+    loss_symptom: Symptom = Symptom.FAILOVER_LOSS
 
     def check_replicas(self, queues: Sequence[Queue], brokers: int) -> Verdict:
         """Check that each queue has enough synchronised replicas for a cluster of this size."""
@@ -116,7 +118,7 @@ class QueueChecks:
             slowest = max(delay or 0.0 for delay in kill.led_after.values())
             queues = format_count(len(kill.led_after), "queue")
             reason = f"{queues} had a new leader after {slowest:.1f} s (limit {limit})"
-        diagnosis = self.diagnose_replication(kill.leaderless)
+        diagnosis = self.diagnose_leaderless(kill)
         return mark_time_limit(
             check(
                 "each_queue_gets_a_new_leader",
@@ -133,8 +135,13 @@ class QueueChecks:
         """Check that every replica caught up in time after the killed broker had returned."""
         late = format_list([f"{queue} {state}" for queue, state in kill.behind.items()], SHOWN, "; ")
         when = f"{SYNCED_WITHIN} after {kill.victim} returned"
-        reason = f"not synchronised {when}: {late}" if late else f"every replica was synchronised at most {when}"
+        reason = (
+            f"a replica had not caught up {when}: {late}" if late else f"every replica was synchronised at most {when}"
+        )
         reason += describe_represented(_find_targets(kill, kill.behind))
+        if late and diagnosis:
+            locations = self._loss.select_suspects(diagnosis.locations, _add_kinds(kill, kill.behind))
+            diagnosis = replace(diagnosis, locations=locations)
         return mark_time_limit(
             check("in_sync_after_the_return", not late, reason, diagnosis, severity=Severity.RISK, risks_loss=True),
             SYNCED_WITHIN,
@@ -174,14 +181,14 @@ class QueueChecks:
     def check_timers(self, targets: Sequence[Target], absence: float, situation: str) -> Verdict:
         """Compare the timers that are too long to wait for with the longest time that consumers may be away."""
         expiring = [target for target in targets if ABSENCE <= target.retention(absence) < absence]
+        cause = situation.replace("_", " ")
+        away = f"consumers may be away for {absence:g} s ({cause})"
         if expiring:
             problems = [_describe_expiry(target, absence) for target in expiring]
-            finding = f"{format_list(problems, SHOWN, '; ')}. {IF_INTENDED}"
+            reason = f"{format_list(problems, SHOWN, '; ')}, but {away}. {IF_INTENDED}"
         else:
-            finding = "no message or queue expires in that time"
+            reason = f"{away}: no message or queue expires in that time"
 
-        cause = situation.replace("_", " ")
-        reason = f"consumers may be away for {absence:g} s ({cause}): {finding}"
         diagnosis = Diagnosis(self._loss.locate_limits(expiring, absence))
         return check(
             "confirmed_messages_wait_for_the_longest_outage",
@@ -246,14 +253,20 @@ class QueueChecks:
         verdict = check(name, not too_short, reason, diagnosis, severity=Severity.RISK, risks_loss=True)
         return verdict.about(too_short, dropping)
 
-    def diagnose_replication(self, queues: Sequence[Queue]) -> Diagnosis | None:
+    def diagnose_leaderless(self, kill: Round) -> Diagnosis | None:
+        """Return the lines that have left queues without a leader, or None if each got one."""
+        return self.diagnose_replication(_add_kinds(kill, kill.leaderless), Symptom.NO_LEADER)
+
+    def diagnose_replication(self, queues: Sequence[Queue], *further: Symptom) -> Diagnosis | None:
         """Return the lines that decide how the queues are replicated, or None if there is no queue."""
         if not queues:
             return None
-        is_unmirrored = queues[0].type == "classic" and "ha-mode" not in queues[0].effective_policy
-        unapplied = self._loss.locate_unapplied_mirroring(queues)
-        symptom = Symptom.POLICY if is_unmirrored else Symptom.REPLICAS
-        return Diagnosis((*unapplied, *self._loss.add_declarations(self.stack.suspects([symptom]), queues)))
+        symptoms = []
+        if not all(find_replication_rule(queue, self.stack.series) for queue in queues):
+            symptoms += [Symptom.REPLICAS, *further]
+        if any(len(queue.replicas.in_sync) < len(queue.replicas.members) for queue in queues):
+            symptoms.append(Symptom.SYNCHRONISED)
+        return Diagnosis(self._loss.explain(queues, self.stack.suspects(symptoms)))
 
     def _check_loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
         """Check the streams for loss. Without one, a queue that confirmed nothing makes the verdict undecided."""
@@ -268,4 +281,4 @@ class QueueChecks:
 
     @property
     def _loss(self) -> QueueLoss:
-        return QueueLoss(self.stack)
+        return QueueLoss(self.stack, self.loss_symptom)

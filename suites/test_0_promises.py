@@ -14,7 +14,13 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from experiments.baseline.balancer_failover import LONGEST_WATCH, Takeover, fail_over_each_balancer, name_turn
+from experiments.baseline.balancer_failover import (
+    LONGEST_WATCH,
+    Takeover,
+    TakeoverCause,
+    fail_over_each_balancer,
+    name_turn,
+)
 from experiments.baseline.declared_resources import DeclaredResources, inspect_agreed_resources, judge_resources
 from experiments.baseline.entry_ports import try_ports_without_each_broker
 from experiments.baseline.full_queues import fill_bounded_queues, list_fill_coverage
@@ -31,6 +37,7 @@ from experiments.baseline.queue_leader_killed import (
     CROWD_WITHIN,
     SERVED_WITHIN,
     LeaderKills,
+    Round,
     kill_leaders_of_user_queues,
 )
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
@@ -44,6 +51,7 @@ from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.user_queues import read_inventory, user_queues
 from queue_checks import QueueChecks, list_overflow_risks
 
+from pytest_rmqha.config.diagnosis.stack_check import locate_defect
 from pytest_rmqha.testing import (
     ASSUMPTION,
     BALANCER_FAILOVER,
@@ -58,6 +66,7 @@ from pytest_rmqha.testing import (
     Checker,
     Count,
     Diagnoser,
+    Diagnosis,
     Event,
     EventKind,
     HarnessError,
@@ -91,6 +100,8 @@ from pytest_rmqha.testing import (
     verify,
     with_grace,
 )
+from pytest_rmqha.testing.checks import diagnose_all, rule_out
+from pytest_rmqha.testing.oracle import PROXY_CHECKS, STALL_SYMPTOMS
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
 
@@ -249,7 +260,7 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
     exposed = baseline.open_endpoints
     probed = format_count(baseline.endpoints_answered, "endpoint")
     if exposed:
-        reason = f"{probed} probed; all must require a valid login, but {'; '.join(exposed.values())}"
+        reason = f"{'; '.join(exposed.values())} ({probed} probed; all must require a valid login)"
         diagnosis = rmq_diagnose(Symptom.OPEN_ENDPOINTS)
     else:
         reason = f"{probed} probed; all require a valid login"
@@ -370,7 +381,7 @@ def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_
             queues.check_synchronised(kill, rmq_diagnose(Symptom.SYNCHRONISED)),
             queues.check_live_messages(kill),
         )
-        verify(kill.history, *build_checkers_except_loss(rmq_budget, rmq_diagnose))
+        verify(kill.history, *build_checkers_except_loss(rmq_budget, choose_diagnoser(kill, queues, rmq_diagnose)))
     require_every_kind(kills)
 
 
@@ -409,8 +420,7 @@ def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagno
     for kill in kills.rounds:
         outcome = "served" if kill.served_again else "not served"
         reason = f"publishers were {outcome} within {with_grace(SERVED_WITHIN)} while {kill.victim} was down"
-        has_leaders = len(kill.leaderless) < len(kill.led_after)  # without any, no balancer can serve a publisher
-        diagnosis = rmq_diagnose(Symptom.SESSIONS) if has_leaders else queues.diagnose_replication(kill.leaderless)
+        diagnosis = diagnose_all(choose_diagnoser(kill, queues, rmq_diagnose), STALL_SYMPTOMS[BROKER_KILL])
         publishers = check("survivors_serve_publishers", kill.served_again, reason, diagnosis)
 
         reason = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was down; all are required"
@@ -422,9 +432,17 @@ def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagno
             mark_time_limit(publishers, SERVED_WITHIN),
             queues.check_live_messages(kill),
         )
-        verify(kill.history, *build_checkers_except_loss(rmq_budget, rmq_diagnose))
+        verify(kill.history, *build_checkers_except_loss(rmq_budget, choose_diagnoser(kill, queues, rmq_diagnose)))
     reason = "the health checks were still reacting when the broker had to return. Shorten their intervals"
     require_testable(all(kill.has_settled for kill in kills.rounds), reason)
+
+
+def choose_diagnoser(kill: Round, queues: QueueChecks, diagnose: Diagnoser) -> Diagnoser:
+    """Return the diagnoser of the clients' waits. If no queue had a leader, no balancer could have served them."""
+    if len(kill.leaderless) < len(kill.led_after):
+        return diagnose
+    diagnosis = queues.diagnose_leaderless(kill)
+    return lambda _symptom, host=None: diagnosis
 
 
 def build_checkers_except_loss(budget: Budgets, diagnose: Diagnoser) -> list[Checker]:
@@ -459,8 +477,11 @@ def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_bu
     for takeover in failovers.turns:
         verdicts += check_takeover(takeover, limit, rmq_diagnose, failovers.untried)
     judge(*verdicts)
+    symptoms = [Symptom.TAKE_OVER]
+    if any(takeover.served is False for takeover in failovers.turns):
+        symptoms.append(Symptom.CONNECTIONS_SERVED)
     for history in failovers.histories:
-        verify(history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+        verify(history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose, symptoms=symptoms))
 
 
 def check_takeover(
@@ -468,8 +489,10 @@ def check_takeover(
 ) -> Iterator[Verdict]:
     """Check that a successor took the VIP in time, and then served its clients."""
     successor = " or ".join(takeover.successors)
-    cause = f"{takeover.address}; fault on {takeover.failed}: {takeover.how}"
+    cause = f"fault on {takeover.failed}, which held {takeover.address}: {takeover.how}"
     took = math.inf if takeover.taken_after is None else takeover.taken_after
+    if takeover.how is not TakeoverCause.HAPROXY_FROZEN:
+        diagnose = rule_out(diagnose, *PROXY_CHECKS)
     diagnosis = diagnose(Symptom.TAKE_OVER, takeover.slow_hosts) if took >= limit.seconds else None
     in_time = check_time(
         "the_vip_is_taken_over", took, limit, successor, "take over the VIP", diagnosis=diagnosis, detail=cause
@@ -561,7 +584,11 @@ def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> V
     # An outage is the proxy's only if the same clients are served once it is back.
     workload.await_progress(within=RESUMED_WITHIN, deliveries=False, streams=streams)
     stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what=f"a healthy stack after the return of {proxy}")
-    return _check_service(proxy, within, is_served=is_served, is_alone=is_alone).about_one(proxy)
+    verdict = _check_service(proxy, within, is_served=is_served, is_alone=is_alone).about_one(proxy)
+    if is_served or not is_alone:
+        return verdict
+    locations = locate_defect("deployment.single-proxy", stage.stack.configuration, stage.stack.series)
+    return blame(verdict, Diagnosis(locations))
 
 
 def start_and_await_publishers(

@@ -5,6 +5,7 @@ from experiments.balancers.reload import reload_haproxy, require_reload
 
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
+    Symptom,
     build_checkers,
     check_vip_stays,
     judge,
@@ -32,4 +33,4 @@ def test_reload_of_haproxy_loses_no_messages_and_keeps_the_vip(
     rmq_note(*reload.list_risks(), *reload.untried)
     if vip_checks := check_vip_stays(reload.holders, reload.vip_moves):
         judge(*vip_checks)
-    verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+    verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose, symptoms=[Symptom.RELOAD]))

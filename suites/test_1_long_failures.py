@@ -17,6 +17,7 @@ from pytest_rmqha.testing import (
     EventKind,
     Fault,
     Node,
+    Symptom,
     Verdict,
     build_checkers,
     build_safety_checkers,
@@ -161,7 +162,11 @@ def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage,
             rejoined_after = time_rejoin(rmq_stage, restarted_at, seconds(30))
 
     judge(check_rejoin(str(victim), rejoined_after, rmq_budget.of(REJOIN, "recovery"), needs_restart))
-    verify(workload.history, *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=tick_time))
+    symptoms = [Symptom.SILENT_PEER, Symptom.FROZEN_BROKER, Symptom.KEPT_SESSIONS]
+    verify(
+        workload.history,
+        *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=tick_time, symptoms=symptoms),
+    )
 
 
 def check_rejoin(victim: str, after: float, limit: Budget, was_restarted: bool) -> Verdict:

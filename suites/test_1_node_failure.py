@@ -49,7 +49,6 @@ from pytest_rmqha.testing import (
     find_event,
     find_stream,
     format_groups,
-    format_list,
     format_names,
     format_remaining,
     frozen,
@@ -65,6 +64,7 @@ from pytest_rmqha.testing import (
     stopped,
     verify,
 )
+from pytest_rmqha.testing.checks import diagnose_all
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority")]
 
@@ -167,11 +167,9 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     leader_stays = check("a_queue_led_elsewhere_is_untouched", before == after, reason, timed=True)
 
     missing = sorted(set(kill.clients_on_victim) - kill.reconnected)
-    reason = f"clients of {kill.victim} must all reconnect; {len(missing)} of {len(kill.clients_on_victim)} did not"
-    if missing:
-        reason += f": {format_list(missing)}"
+    reason = f"{len(missing)} of {len(kill.clients_on_victim)} clients of the killed {kill.victim} did not reconnect"
     count = Count(len(missing), "clients")
-    diagnosis = rmq_diagnose(Symptom.SESSIONS)
+    diagnosis = diagnose_all(rmq_diagnose, [Symptom.NOT_RETRIED, Symptom.DEAD_BROKER])
     clients_reconnect = check("clients_of_the_killed_node_reconnect", not missing, reason, diagnosis, count, timed=True)
 
     limit = rmq_budget.of(BROKER_KILL, "connecting")
@@ -222,11 +220,11 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_obs
 
         leaders = (before.leader, kill.during[queue].leader, kill.after[queue].leader)
         succession = ", then ".join(leader or "unknown" for leader in leaders)
-        reason = f"the leader of {queue} must not change; it was {succession}"
+        reason = f"the leader of a test queue was {succession}; it must not change"
         judge(check("the_leader_stays", set(leaders) == {before.leader}, reason, timed=True))
 
         in_sync = kill.after[queue].in_sync
-        reason = f"{kill.victim} must resynchronise {queue}; synchronised: {format_names(in_sync)}"
+        reason = f"a test queue was synchronised on {format_names(in_sync)}; {kill.victim} must be among them"
         judge(check("follower_resynchronises", kill.victim in in_sync, reason))
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
@@ -374,7 +372,7 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
     )
     require(
         leader_before == victim.name,
-        f"ha.load was led by {leader_before or 'no node'}, not by the frozen {victim.name}",
+        f"the test queue was led by {leader_before or 'no node'}, not by the frozen {victim.name}",
     )
 
     stalled = measure_longest_stall(workload, "ha.load", frozen_at, resumed_at)
@@ -384,7 +382,7 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
     require(felt_the_freeze or was_replaced, f"the frozen leader's publisher stalled for only {stalled:.1f} s")
 
     if rmq_stage.series.has_mirrors:
-        reason = f"the frozen {leader_before} must still lead ha.load; {leader_after or 'no node'} does"
+        reason = f"the frozen {leader_before} must still lead the test queue; {leader_after or 'no node'} does"
         judge(check("the_leader_stays", leader_after == victim.name, reason, timed=True))
     reason = f"the freeze must not cause a partition; partitions by node: {format_groups(partitions)}"
     judge(check("a_short_freeze_is_no_partition", not any(partitions.values()), reason, timed=True))

@@ -39,6 +39,7 @@ from experiments.partitions.isolated_backend import (
 from experiments.partitions.split import SplitRepair, check_no_repair, publish_on_each_side
 from experiments.waits import await_counter
 
+from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.testing import (
     BROKER_KILL,
     CLEAN_PARTITION,
@@ -78,7 +79,6 @@ from pytest_rmqha.testing import (
     judge,
     loss_is_seen,
     measure_stall_after,
-    new_connections_are_served_within,
     observes,
     one_way_cut,
     pair_cut,
@@ -87,6 +87,8 @@ from pytest_rmqha.testing import (
     slowed,
     verify,
 )
+from pytest_rmqha.testing.checks import diagnose_all
+from pytest_rmqha.testing.oracle import STALL_SYMPTOMS, build_connection_checker
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "links")]
 
@@ -110,23 +112,29 @@ READ_RAFT_TERM = (
     '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
 )
 """Erlang that returns the highest Raft term among the members of a quorum queue."""
-HANG_ADVICE = (
-    "the balancers show the isolated broker as UP, so clients that are routed to it hang. "
-    "Use a health check that writes to the metadata store (see docs/draining-an-isolated-node.md)"
-)
+PAUSE_SYMPTOMS = (Symptom.WRONG_PAUSE, Symptom.SLOW_PAUSE)
 
 
 def judge_minority_pause(
-    paused_after: float, others_answered: bool, limit: Budget, diagnose: Diagnoser, repair: str = ""
+    paused_after: float,
+    others_answered: bool,
+    limit: Budget,
+    diagnose: Diagnoser,
+    repair: str = "",
+    tick_time: float = 0.0,
 ) -> None:
-    diagnosis = diagnose(Symptom.PARTITION)
+    """Check that only the isolated broker paused, and in time. ``tick_time`` is given only for a silent cut."""
+    symptoms: list[Symptom] = [*PAUSE_SYMPTOMS]
+    if tick_time and (math.isfinite(paused_after) or LATEST * tick_time >= limit.seconds):
+        symptoms.append(Symptom.SILENT_PEER)
+    diagnosis = diagnose_all(diagnose, symptoms)
     how_many = "every" if others_answered else "not every"
     answered = f"{how_many} broker in the majority responded; all must"
     judge(
         check_time(
             "an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis=diagnosis
         ),
-        check("majority_keeps_serving", others_answered, answered, diagnosis, timed=True),
+        check("majority_keeps_serving", others_answered, answered, diagnose(Symptom.WRONG_PAUSE), timed=True),
         *check_no_repair(repair, diagnose),
     )
 
@@ -139,7 +147,7 @@ def verify_clients(history: History, paused_after: float, diagnose: Diagnoser, *
     if math.isfinite(paused_after):
         verify(history, *checkers)
     else:
-        verify(history, *build_safety_checkers(diagnose))
+        verify(history, *build_safety_checkers(diagnose, is_partition=True))
 
 
 @pytest.mark.rmq_requires("mnesia")
@@ -179,7 +187,7 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
     judge_minority_pause(paused_after, others_answered, limit, rmq_diagnose, repair.reason)
 
     history = omit_misrouted(rmq_stage, workload.history)
-    served = new_connections_are_served_within(rmq_budget.of(CLEAN_PARTITION, "connecting"))
+    served = build_connection_checker(rmq_budget, CLEAN_PARTITION, rmq_diagnose)
     verify_clients(
         history, paused_after, rmq_diagnose, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served
     )
@@ -194,13 +202,15 @@ def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_o
     isolation = rmq_observe(isolate_broker_silently)
 
     limit = rmq_budget.of(SILENT_PARTITION, "noticed")
-    judge_minority_pause(isolation.paused_after, isolation.others_answered, limit, rmq_diagnose, isolation.repair)
+    judge_minority_pause(
+        isolation.paused_after, isolation.others_answered, limit, rmq_diagnose, isolation.repair, isolation.tick_time
+    )
     verify_clients(
         isolation.through_the_vip,
         isolation.paused_after,
         rmq_diagnose,
         *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=isolation.tick_time),
-        new_connections_are_served_within(rmq_budget.of(SILENT_PARTITION, "connecting")),
+        build_connection_checker(rmq_budget, SILENT_PARTITION, rmq_diagnose),
     )
 
 
@@ -217,7 +227,7 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     reason = f"{format_count(lost, 'confirmed message')} lost (limit 0)"
     if not lost:  # a leader that loses messages goes on confirming until it restarts, long after this count
         reason += f"; while isolated, the leader gave {format_count(isolation.confirmed_while_cut, 'confirm')}"
-    diagnosis = diagnose(Symptom.PARTITION)
+    diagnosis = diagnose(Symptom.LOSS)
     return check("what_a_minority_confirms_survives", not lost, reason, diagnosis, Count(lost, "messages"))
 
 
@@ -342,7 +352,7 @@ def run_partial_partition(
                 await_lasting_service(stage, workload, since=find_injection_time(stage.events))
         workload.await_progress(within=seconds(30))
 
-    diagnosis = diagnose(Symptom.PARTITION)
+    diagnosis = diagnose_all(diagnose, PAUSE_SYMPTOMS)
     reason = f"the link between {second} and {third} was cut; paused brokers: {format_names(paused)}; {expectation}"
     if keeps_serving:
         pair_verdict = check("disconnected_pair_keeps_serving", not paused, reason, diagnosis, timed=True)
@@ -355,7 +365,10 @@ def run_partial_partition(
         verdicts.append(check_recovery(stage, workload.history, budget.of(CLEAN_PARTITION, "recovery"), diagnosis))
     judge(*verdicts)
 
-    checkers = build_checkers(budget, CLEAN_PARTITION, diagnose) if keeps_serving else build_safety_checkers(diagnose)
+    if keeps_serving:
+        checkers = build_checkers(budget, CLEAN_PARTITION, diagnose, symptoms=STALL_SYMPTOMS[ISOLATED_BROKER])
+    else:
+        checkers = build_safety_checkers(diagnose, is_partition=True)
     verify(workload.history, *checkers)
 
 
@@ -434,7 +447,7 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(r
         check_leader_stays(first_leader, last_leader, diagnosis),
         check_few_elections(elections, held_for, diagnosis),
     )
-    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=[Symptom.WRONGLY_DOWN]))
 
 
 @dataclasses.dataclass
@@ -468,7 +481,7 @@ def check_no_missing_peer(status: ClusterStatusPolls, diagnosis: Diagnosis | Non
 
 
 def check_leader_stays(first: str | None, last: str | None, diagnosis: Diagnosis | None) -> Verdict:
-    reason = f"ha.load was led by {first or 'no node'}, then by {last or 'no node'}; its leader must not change"
+    reason = f"a test queue was led by {first or 'no node'}, then by {last or 'no node'}; its leader must not change"
     return check("the_leader_stays", first == last, reason, diagnosis, timed=True)
 
 
@@ -586,7 +599,7 @@ def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diag
         check("third_broker_does_not_pause", paused <= {str(sender), str(receiver)}, reason, diagnosis, timed=True),
         check_recovery(rmq_stage, workload.history, rmq_budget.of(SILENT_PARTITION, "recovery"), diagnosis),
     )
-    verify(workload.history, *build_safety_checkers(rmq_diagnose))
+    verify(workload.history, *build_safety_checkers(rmq_diagnose, is_partition=True))
 
 
 def read_toxics(stage: Stage, sender: Node, receiver: Node) -> dict[str, tuple[str, ...]]:
@@ -621,11 +634,11 @@ def describe_new_clients(isolation: IsolatedBackend) -> str:
     else:
         state = f"went DOWN after {isolation.drained_after:.1f} s"
 
-    served = NEWCOMERS - len(isolation.waiting)
-    text = f"{served} of {NEWCOMERS} new clients were served (all are required) while {victim} was isolated; it {state}"
-    if isolation.waiting and isolation.drained_after is None:
-        text += f"; {HANG_ADVICE}"
-    return text
+    if isolation.waiting:
+        outcome = f"{len(isolation.waiting)} of {NEWCOMERS} new clients were not served"
+    else:
+        outcome = f"all {NEWCOMERS} new clients were served"
+    return f"{outcome} while {victim} was isolated; it {state}"
 
 
 def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose: Diagnoser) -> None:
@@ -634,10 +647,10 @@ def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose:
     require(isolation.held, f"no client was connected to {isolation.victim} when it was cut off")
 
     new_clients = describe_new_clients(isolation)
-    others = f"healthy brokers must stay UP; marked DOWN: {format_names(isolation.others)}"
+    others = f"healthy brokers that HAProxy marked DOWN: {format_names(isolation.others)}; all must stay UP"
     judge(
         check("new_clients_are_served", not isolation.waiting, new_clients, diagnosis, timed=True),
-        check("nobody_else_is_drained", not isolation.others, others, diagnosis, timed=True),
+        check("nobody_else_is_drained", not isolation.others, others, diagnose(Symptom.WRONGLY_DOWN), timed=True),
     )
     verify(isolation.through_the_vip, *build_checkers(budget, ISOLATED_BROKER, diagnose))
 
@@ -751,5 +764,5 @@ def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rm
             pass  # the fault is over as soon as it has been injected
         workload.await_progress(within=seconds(30))
 
-    served = new_connections_are_served_within(rmq_budget.of(CLEAN_PARTITION, "connecting"))
+    served = build_connection_checker(rmq_budget, CLEAN_PARTITION, rmq_diagnose)
     verify(workload.history, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served)

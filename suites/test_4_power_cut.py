@@ -75,7 +75,7 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
         rmq_note(Note(TESTED, "its leader's host lost power", (str(target.queue),)))
     for target in led_elsewhere:
         rmq_note(Note(NOT_TESTED, "a power cut on its leader's host alone", (str(target.queue),)))
-    judge_power_cut(rmq_stage, outage, rmq_budget, rmq_diagnose)
+    judge_power_cut(rmq_stage, outage, rmq_budget, rmq_diagnose, has_survivors=True)
 
 
 @pytest.mark.rmq_scenario(
@@ -134,7 +134,9 @@ def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):
     judge(check("classic_queue_loses_messages", lost > 0, reason))
 
 
-def judge_power_cut(stage: Stage, outage: PowerCut, budget: Budgets, diagnose: Diagnoser) -> None:
+def judge_power_cut(
+    stage: Stage, outage: PowerCut, budget: Budgets, diagnose: Diagnoser, *, has_survivors: bool = False
+) -> None:
     """Check that the stack booted by itself, serves publishers again, and has kept its messages and definitions."""
     if outage.problems:
         reason = f"the stack did not become healthy after its boot: {format_list(outage.problems, separator='; ')}"
@@ -146,14 +148,14 @@ def judge_power_cut(stage: Stage, outage: PowerCut, budget: Budgets, diagnose: D
 
     if outage.problems and not outage.lacks_only_replicas:
         stage.abandon_stack()
-        judge(*check_loss(stage, outage), healthy)
+        judge(*check_loss(stage, outage, has_survivors=has_survivors), healthy)
         raise NoVerdict("the publishers and the definitions were not checked, because the stack did not recover")
 
     outcome = "served" if outage.is_served else "not served"
     served = f"publishers were {outcome} within {SERVED_WITHIN} of the stack's recovery"
     stall = None if outage.is_served else diagnose_stall(outage, diagnose)
     judge(
-        *check_loss(stage, outage),
+        *check_loss(stage, outage, has_survivors=has_survivors),
         healthy,
         mark_time_limit(check("publishers_are_served_again", outage.is_served, served, stall), SERVED_WITHIN),
     )

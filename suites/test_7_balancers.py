@@ -62,7 +62,6 @@ from pytest_rmqha.testing import (
     UnsupportedSetting,
     Verdict,
     Workload,
-    attach_diagnosis,
     balancer_host_killed,
     blame,
     build_checkers,
@@ -83,7 +82,6 @@ from pytest_rmqha.testing import (
     judge,
     keepalived_stopped,
     matches_in_time,
-    new_connections_are_served_within,
     observes,
     one_holder_outside_transitions,
     poll_until,
@@ -92,6 +90,8 @@ from pytest_rmqha.testing import (
     verify,
     with_grace,
 )
+from pytest_rmqha.testing.checks import combine_diagnoses, rule_out
+from pytest_rmqha.testing.oracle import PROXY_CHECKS, STALL_SYMPTOMS, build_connection_checker
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("quorum")]
 
@@ -102,6 +102,8 @@ EXPECTED_OUTAGE = 12.0  # seconds; longer than any outage that a balancer promis
 
 DOWN_WITHIN = seconds(15)
 MOVED_WITHIN = seconds(2)
+
+SPLIT_BRAIN = (Symptom.ONE_HOLDER,)
 
 CONFIGURATION = "/etc/keepalived/keepalived.conf"
 PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)  # "    priority 101"
@@ -126,7 +128,8 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
         workload.await_progress(within=seconds(15))
 
     rmq_note(*describe_preemption(rmq_stage, old_holder))
-    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, situation=BALANCER_HANDOVER)
+    diagnose = rule_out(rmq_diagnose, *PROXY_CHECKS)
+    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, diagnose, situation=BALANCER_HANDOVER)
 
 
 @pytest.mark.rmq_scenario(
@@ -145,7 +148,8 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
         await_preemption(rmq_stage)
         workload.await_progress(within=seconds(15))
 
-    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, situation=BALANCER_FAILOVER)
+    diagnose = rule_out(rmq_diagnose, *PROXY_CHECKS)
+    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, diagnose, situation=BALANCER_FAILOVER)
 
 
 def judge_failover(
@@ -170,8 +174,8 @@ def judge_failover(
 
 def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser) -> None:
     """Check that clients lost nothing, and were served again within the limits of a balancer's failover."""
-    served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
-    served = attach_diagnosis(served, diagnose, Symptom.CONNECTIONS_SERVED)
+    symptoms = [Symptom.TAKE_OVER, Symptom.CONNECTIONS_SERVED]
+    served = build_connection_checker(budget, BALANCER_FAILOVER, diagnose, symptoms=symptoms)
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)
 
 
@@ -188,15 +192,16 @@ def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_
 
     old_holder = run_failover(rmq_stage, workload, kill.make_fault)
 
+    diagnose = rule_out(rmq_diagnose, Symptom.FROZEN_PROXY)
     if kill.was_restarted and rmq_stage.count_vip_moves() == 0:
         text = "the VIP's move after a kill of HAProxy, which something on the host started again first"
         rmq_note(Note(NOT_TESTED, text, (str(old_holder),)))
         limit = rmq_budget.of(BALANCER_FAILOVER, "failover")
         judge(check_one_holder(measure_failover(rmq_stage, old_holder), limit, rmq_budget))
-        judge_clients(workload.history, rmq_budget, rmq_diagnose)
+        judge_clients(workload.history, rmq_budget, diagnose)
         return
     rmq_note(*describe_preemption(rmq_stage, old_holder))
-    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, situation=BALANCER_FAILOVER)
+    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, diagnose, situation=BALANCER_FAILOVER)
 
 
 def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
@@ -236,7 +241,7 @@ def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budg
 
     reason = f"holders of the VIP while VRRP was dropped: {format_names(split.during)}; expected 2"
     judge(check("two_holders_are_seen", len(split.during) == 2, reason, timed=True))
-    verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=SPLIT_BRAIN))
 
 
 @pytest.mark.rmq_scenario("V6", kind="promise")
@@ -273,14 +278,14 @@ def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Dia
         split.served_again_after,
         budget.of(BALANCER_FAILOVER, "recovery"),
         subject="publishers",
-        action="resume after the split",
+        action="resume after the split in which both balancers held the VIP",
         diagnosis=diagnosis,
         history=split.history,
     )
     judge(*verdicts, resumed)
 
-    served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
-    verify(split.history, *build_checkers(budget, BROKER_KILL, diagnose), served)
+    served = build_connection_checker(budget, BROKER_KILL, diagnose, symptoms=SPLIT_BRAIN)
+    verify(split.history, *build_checkers(budget, BROKER_KILL, diagnose, symptoms=SPLIT_BRAIN), served)
 
 
 def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
@@ -317,7 +322,13 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
         more = f", for a kill just after a health check; this kill: {format_seconds(kill.backend_down_after)}"
     judge(
         check_marked_down(
-            "a_killed_broker_is_marked_down", kill.slowest_detection, limit, rmq_diagnose, action=action, more=more
+            "a_killed_broker_is_marked_down",
+            kill.slowest_detection,
+            limit,
+            rmq_diagnose,
+            symptom=Symptom.DEAD_BROKER,
+            action=action,
+            more=more,
         ),
         check_healthy_brokers_stay_up(kill.others_stayed_up, rmq_diagnose),
     )
@@ -332,13 +343,22 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
 
 
 def check_other_sessions_stay(disconnected: Sequence[str], diagnose: Diagnoser) -> Verdict:
-    reason = f"clients of other brokers must stay connected; disconnected: {format_names(disconnected)}"
+    reason = f"the kill disconnected {format_count(len(disconnected), 'client')} of other brokers (limit 0)"
     count = Count(len(disconnected), "clients")
-    return check("only_its_own_sessions_break", not disconnected, reason, diagnose(Symptom.SESSIONS), count, timed=True)
+    return check(
+        "only_its_own_sessions_break", not disconnected, reason, diagnose(Symptom.WRONGLY_DOWN), count, timed=True
+    )
 
 
 def check_marked_down(
-    name: str, seconds_by_host: Mapping[str, float], limit: Budget, diagnose: Diagnoser, *, action: str, more: str = ""
+    name: str,
+    seconds_by_host: Mapping[str, float],
+    limit: Budget,
+    diagnose: Diagnoser,
+    *,
+    symptom: Symptom,
+    action: str,
+    more: str = "",
 ) -> Verdict:
     """Check that even the slowest balancer marked a broker DOWN in time. ``more`` follows the times in the reason."""
     late_hosts = [host for host, took in seconds_by_host.items() if took >= limit.seconds]
@@ -348,7 +368,7 @@ def check_marked_down(
         limit,
         subject="HAProxy",
         action=action,
-        diagnosis=diagnose(Symptom.MARKED_DOWN, host=late_hosts),
+        diagnosis=diagnose(symptom, host=late_hosts),
         detail=format_seconds(seconds_by_host) + more,
     ).about(late_hosts, seconds_by_host)
 
@@ -356,7 +376,7 @@ def check_marked_down(
 def check_healthy_brokers_stay_up(stayed_up: bool, diagnose: Diagnoser) -> Verdict:
     subject = "no healthy broker" if stayed_up else "a healthy broker"
     reason = f"{subject} was marked DOWN; all must stay UP"
-    return check("no_other_is_marked_down", stayed_up, reason, diagnose(Symptom.MARKED_DOWN), timed=True)
+    return check("no_other_is_marked_down", stayed_up, reason, diagnose(Symptom.WRONGLY_DOWN), timed=True)
 
 
 def freeze_broker(stage: Stage, victim: Node) -> Fault:
@@ -418,17 +438,27 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
     limit = rmq_budget.of(BROKER_FREEZE, "noticed")
     action = f"mark the AMQP port of the frozen {victim} DOWN on every balancer"
     # Its other ports may have other health checks, so their states are only reported.
-    more = f"; its other ports: {format_groups(other_ports)}"
+    more = f"; its other ports: {format_groups(other_ports)}" if any(other_ports.values()) else ""
+    stayed_up = any(math.isinf(took) for host, took in down_after.items() if host in serving_balancers)
     judge(
-        check_marked_down("a_frozen_broker_is_marked_down", down_after, limit, rmq_diagnose, action=action, more=more),
-        check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose),
+        check_marked_down(
+            "a_frozen_broker_is_marked_down",
+            down_after,
+            limit,
+            rmq_diagnose,
+            symptom=Symptom.FROZEN_BROKER,
+            action=action,
+            more=more,
+        ),
+        check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose, stayed_up=stayed_up),
         check_healthy_servers_stay_up(wrongly_down, rmq_diagnose),
     )
     if unmoved_clients:  # their waits ended with the heal, and chance decided which other clients shared them
         verify(workload.history, *build_safety_checkers(rmq_diagnose))
         return
-    served = new_connections_are_served_within(rmq_budget.of(BROKER_KILL, "connecting"))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose), served)
+    symptoms = STALL_SYMPTOMS[BROKER_FREEZE]
+    served = build_connection_checker(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms)
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms), served)
 
 
 def read_states_of_other_ports(broker: Node, amqp: Mapping[Balancer, frozenset[str]]) -> dict[str, frozenset[str]]:
@@ -440,10 +470,17 @@ def read_states_of_other_ports(broker: Node, amqp: Mapping[Balancer, frozenset[s
     return states
 
 
-def check_clients_move(victim: Node, unmoved: set[str], balancers: Sequence[str], diagnose: Diagnoser) -> Verdict:
+def check_clients_move(
+    victim: Node, unmoved: set[str], balancers: Sequence[str], diagnose: Diagnoser, *, stayed_up: bool
+) -> Verdict:
     """Check that no client stayed on the frozen broker. The ``balancers`` that serve clients must disconnect them."""
-    reason = f"clients of the frozen {victim} must move within {MOVED_WITHIN}; not moved: {format_names(unmoved)}"
-    diagnosis = diagnose(Symptom.SESSIONS, host=balancers if unmoved else None)
+    reason = f"{format_count(len(unmoved), 'client')} stayed connected to the frozen {victim}"
+    diagnosis = diagnose(Symptom.KEPT_SESSIONS, host=balancers if unmoved else None)
+    if stayed_up:
+        reason += ", which HAProxy had not marked DOWN"
+        diagnosis = combine_diagnoses([diagnose(Symptom.FROZEN_BROKER), diagnosis])
+    else:
+        reason += f" for more than {MOVED_WITHIN} after HAProxy had marked it DOWN"
     return check(
         "its_clients_move",
         not unmoved,
@@ -457,9 +494,9 @@ def check_clients_move(victim: Node, unmoved: set[str], balancers: Sequence[str]
 
 def check_healthy_servers_stay_up(down: set[str], diagnose: Diagnoser) -> Verdict:
     """Check that no server of a healthy broker went ``down``. Each is written "balancer/backend/server"."""
-    reason = f"healthy brokers must stay UP; marked DOWN: {format_names(down)}"
+    reason = f"healthy brokers that HAProxy marked DOWN: {format_names(down)}; all must stay UP"
     balancers = {server.partition("/")[0] for server in down}
-    diagnosis = diagnose(Symptom.MARKED_DOWN, host=balancers)
+    diagnosis = diagnose(Symptom.WRONGLY_DOWN, host=balancers)
     return check("no_other_is_marked_down", not down, reason, diagnosis, Count(len(down), "servers"), timed=True)
 
 
@@ -544,7 +581,7 @@ def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_bu
         f"expected {split.before} and its peer"
     )
     judge(check("two_holders_are_seen", len(split.during) == 2 and split.before in split.during, reason, timed=True))
-    verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=SPLIT_BRAIN))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -756,5 +793,6 @@ def judge_return(
 ) -> None:
     """Check that the VIP had one holder and clients were served, from the master's failure until after its return."""
     judge(one_holder_outside_transitions(tuple(stage.timeline.events), VIP_TRANSITION, window=window))
-    served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
+    diagnose = rule_out(diagnose, *PROXY_CHECKS)
+    served = build_connection_checker(budget, BALANCER_FAILOVER, diagnose)
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)

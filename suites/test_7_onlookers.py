@@ -199,7 +199,7 @@ def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budg
     page_count = sum(len(snapshot.pages) for snapshot in monitoring.snapshots.values())
     pages = format_count(page_count, "statistics page")
     reason = f"{pages} must match the brokers; mismatches: {format_findings(mismatches)}"
-    diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host=wrong_balancers)
+    diagnosis = rmq_diagnose(Symptom.DEAD_BROKER, host=wrong_balancers)
     count = Count(len(mismatches), "pages")
     judge(check("statistics_match_state", not mismatches, reason, diagnosis, count, timed=True))
     verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))

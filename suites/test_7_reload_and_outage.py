@@ -63,7 +63,7 @@ def test_reloading_haproxy_keeps_the_established_sessions(request, rmq_observe, 
 
     rmq_note(*reload.list_risks(), *reload.untried)
     judge(check_sessions(reload, rmq_diagnose), *check_vip_stays(reload.holders, reload.vip_moves))
-    verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+    verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose, symptoms=[Symptom.RELOAD]))
 
 
 def check_sessions(reload: Reload, diagnose: Diagnoser) -> Verdict:

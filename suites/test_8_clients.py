@@ -45,6 +45,8 @@ from pytest_rmqha.testing import (
     seconds,
     verify,
 )
+from pytest_rmqha.testing.checks import diagnose_all, rule_out
+from pytest_rmqha.testing.oracle import PROXY_CHECKS
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
 
@@ -112,7 +114,7 @@ def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_bu
     publisher = rmq_observe(kill_leader_node).default_publisher
 
     limit = rmq_budget.of(BROKER_KILL, "publishing")
-    diagnosis = rmq_diagnose(Symptom.SESSIONS)
+    diagnosis = diagnose_all(rmq_diagnose, [Symptom.NOT_RETRIED, Symptom.DEAD_BROKER])
     recovered = check("default_publisher_recovers", publisher.served_at_last, describe_outage(publisher), timed=True)
     in_time = check_time(
         "default_publisher_resumes_in_time",
@@ -193,7 +195,7 @@ def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(rmq_stage, r
     require(reconnected_consumers, "no consumer had to subscribe again when the VIP moved")
 
     judge(check_no_stale_subscription(expiry, expected=subscriptions))
-    verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+    verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rule_out(rmq_diagnose, *PROXY_CHECKS)))
 
 
 @dataclasses.dataclass(frozen=True)

@@ -87,7 +87,7 @@ def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: Histor
     if workload.check_loss:
         yield workload.check_loss(history)
     else:
-        yield _diagnose(stage, nothing_confirmed_is_lost(history), Symptom.LOSS)
+        yield _diagnose(stage, nothing_confirmed_is_lost(history), choose_loss_symptom(stage))
 
 
 def _excuse_queued_messages(workload: Workload, batch: Batch, history: History) -> History:
@@ -158,7 +158,7 @@ def _check_phantoms(history: History) -> Iterator[Verdict]:
 def _check_stated_load(stage: Stage) -> Iterator[Verdict]:
     if stage.load and stage.load.history:
         yield from _check_phantoms(stage.load.history)
-        yield _diagnose(stage, nothing_confirmed_is_lost(stage.load.history), Symptom.LOSS)
+        yield _diagnose(stage, nothing_confirmed_is_lost(stage.load.history), choose_loss_symptom(stage))
 
 
 def _check_applications(stage: Stage) -> Iterator[Verdict]:
@@ -182,6 +182,12 @@ def _list_expected_splits(stage: Stage) -> Iterator[Window]:
         later_heals = [heal for heal in heals if heal.subject == injection.subject and heal.at > injection.at]
         ends = [heal.ended for heal in later_heals]
         yield injection.at, min(ends, default=math.inf)  # a fault that was never healed has no end
+
+
+def choose_loss_symptom(stage: Stage) -> Symptom:
+    """Return a symptom that includes the partition strategy only if the scenario has cut links between brokers."""
+    has_partition = any(Symptom.HEALED in fault.measures for fault in stage.chaos.confirmed)
+    return Symptom.LOSS if has_partition else Symptom.FAILOVER_LOSS
 
 
 def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:

@@ -8,10 +8,11 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple, Protocol
 
-from pytest_rmqha.base.location import Diagnosis
+from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
+from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.objectives import describe_tick_time_cost
@@ -49,6 +50,44 @@ def make_diagnoser(stack: LeasedStack) -> Diagnoser:
         return replace(stack.diagnose([symptom], hosts), symptoms=(symptom,))
 
     return diagnose
+
+
+def diagnose_all(diagnose: Diagnoser, symptoms: Iterable[Symptom]) -> Diagnosis:
+    """Diagnose a failure to which several mechanisms can contribute."""
+    return combine_diagnoses(diagnose(symptom) for symptom in symptoms)
+
+
+def combine_diagnoses(diagnoses: Iterable[Diagnosis | None]) -> Diagnosis:
+    """Return one diagnosis that has each line, finding and symptom once."""
+    locations: dict[tuple[str, str], Location] = {}
+    findings: list[str] = []
+    symptoms: list[str] = []
+    for diagnosis in filter(None, diagnoses):
+        for location in diagnosis.locations:
+            locations.setdefault((location.position, location.text), location)
+        findings += diagnosis.findings
+        symptoms += diagnosis.symptoms
+    return Diagnosis(
+        locations=tuple(locations.values()),
+        findings=tuple(dict.fromkeys(findings)),
+        symptoms=tuple(dict.fromkeys(symptoms)),
+    )
+
+
+def rule_out(diagnose: Diagnoser, *symptoms: Symptom) -> Diagnoser:
+    """Return a diagnoser that never blames the lines of these symptoms, for a fault that cannot have them."""
+    rule_ids: set[str] = set()
+    for impossible in symptoms:
+        rule_ids.update(rule.id for rule in RULES[impossible])
+
+    def diagnose_rest(symptom: Symptom, host: str | Iterable[str] | None = None) -> Diagnosis | None:
+        diagnosis = diagnose(symptom, host=host)
+        if not diagnosis:
+            return None
+        locations = tuple(location for location in diagnosis.locations if location.rule not in rule_ids)
+        return replace(diagnosis, locations=locations)
+
+    return diagnose_rest
 
 
 def check(
@@ -131,13 +170,16 @@ def blame(verdict: Verdict, diagnosis: Diagnosis | None) -> Verdict:
     return replace(verdict, locations=diagnosis.locations, findings=diagnosis.findings, symptoms=diagnosis.symptoms)
 
 
-def attach_diagnosis(checker: Checker, blamed: Diagnoser, symptom: Symptom) -> Checker:
-    """Wrap a checker so that its failures carry the suspect lines for ``symptom``."""
-    diagnosis = blamed(symptom)
+def attach_diagnosis(checker: Checker, blamed: Diagnoser, symptom: Symptom | Iterable[Symptom]) -> Checker:
+    """Wrap a checker so that its failures carry the suspect lines for one ``symptom``, or for several."""
+    symptoms = [Symptom(symptom)] if isinstance(symptom, str) else list(symptom)
 
     @functools.wraps(checker)
     def run(history: History) -> Verdict:
-        return blame(checker(history), diagnosis)
+        verdict = checker(history)
+        if verdict.outcome is not Outcome.BROKEN:
+            return verdict
+        return blame(verdict, diagnose_all(blamed, symptoms))
 
     return run
 

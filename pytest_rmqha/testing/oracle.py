@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import pytest
 
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.availability import (
     delivery_stalls_for_at_most,
+    new_connections_are_served_within,
     publishing_stalls_for_at_most,
     quiet_clients_are_served_within,
 )
@@ -21,6 +22,7 @@ from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
 from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
+from pytest_rmqha.model import objectives
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.expectations.problems import Symptom
@@ -35,6 +37,23 @@ INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, redeliver
 """The safety checkers that apply even where a loss is expected."""
 UNIVERSAL: tuple[Checker, ...] = (nothing_confirmed_is_lost, *INTEGRITY_CHECKERS)
 
+_STOPPED_BROKER = (Symptom.DEAD_BROKER, Symptom.NOT_RETRIED, Symptom.NO_LEADER)  # it closes its sessions itself
+STALL_SYMPTOMS: Mapping[str, tuple[Symptom, ...]] = {
+    objectives.BROKER_KILL: _STOPPED_BROKER,
+    objectives.BROKER_FREEZE: (Symptom.FROZEN_BROKER, Symptom.KEPT_SESSIONS),
+    objectives.BALANCER_FAILOVER: (Symptom.TAKE_OVER,),
+    objectives.BALANCER_HANDOVER: (Symptom.TAKE_OVER,),
+    objectives.CLEAN_PARTITION: (Symptom.WRONG_PAUSE, Symptom.SLOW_PAUSE, *_STOPPED_BROKER),
+    objectives.SILENT_PARTITION: (Symptom.PARTITION, *_STOPPED_BROKER),
+    objectives.ISOLATED_BROKER: (Symptom.ISOLATED_BROKER, Symptom.KEPT_SESSIONS, Symptom.DEAD_BROKER),
+    objectives.COLD_START: (Symptom.CLUSTER_FORMATION, Symptom.NOT_MARKED_UP, Symptom.NO_LEADER),
+    objectives.FAULT_ELSEWHERE: (),
+}
+"""The mechanisms that can keep clients waiting, by situation."""
+PROXY_CHECKS = (Symptom.DEAD_PROXY, Symptom.FROZEN_PROXY)
+"""keepalived's checks of HAProxy play no part when keepalived itself has ended."""
+_PARTITIONS = (objectives.CLEAN_PARTITION, objectives.SILENT_PARTITION, objectives.ISOLATED_BROKER)
+
 
 def build_checkers(
     budget: Budgets,
@@ -44,16 +63,32 @@ def build_checkers(
     prober: bool = True,
     stall: Budget | None = None,
     tick_time: float = 0.0,
+    symptoms: Sequence[Symptom] | None = None,
 ) -> tuple[Checker, ...]:
     """Return the safety checkers, and limits on the longest gaps between confirms, deliveries and connections.
 
     ``prober`` says whether the workload had a prober. ``stall`` overrides the publishers' limit where the scenario
     itself prolongs the outage. ``tick_time`` is the brokers' ``net_ticktime``, where it determined the outage.
+    ``symptoms`` explain a stall, where the fault only borrows the limits of ``situation``.
     """
     availability = build_availability_checkers(budget, situation, prober=prober, stall=stall, tick_time=tick_time)
-    safety = build_safety_checkers(blamed)
-    diagnosed = [attach_diagnosis(checker, blamed, Symptom.STALL) for checker in availability]
+    safety = build_safety_checkers(blamed, is_partition=situation in _PARTITIONS)
+    diagnosed = [attach_diagnosis(checker, blamed, _choose_symptoms(situation, symptoms)) for checker in availability]
     return (*safety, *diagnosed)
+
+
+def build_connection_checker(
+    budget: Budgets, situation: str, blamed: Diagnoser, *, symptoms: Sequence[Symptom] | None = None
+) -> Checker:
+    """Return the limit on every client's time to connect. The arguments are those of ``build_checkers``."""
+    checker = new_connections_are_served_within(budget.of(situation, "connecting"))
+    return attach_diagnosis(checker, blamed, _choose_symptoms(situation, symptoms))
+
+
+def _choose_symptoms(situation: str, stated: Sequence[Symptom] | None) -> Sequence[Symptom]:
+    if stated is not None:
+        return stated
+    return STALL_SYMPTOMS.get(situation, (Symptom.STALL,))
 
 
 def build_availability_checkers(
@@ -73,9 +108,10 @@ def build_availability_checkers(
     return checkers
 
 
-def build_safety_checkers(blamed: Diagnoser = skip_diagnosis) -> tuple[Checker, ...]:
+def build_safety_checkers(blamed: Diagnoser = skip_diagnosis, *, is_partition: bool = False) -> tuple[Checker, ...]:
     """Return only the safety checkers, for a workload that is allowed to stall."""
-    return (attach_diagnosis(nothing_confirmed_is_lost, blamed, Symptom.LOSS), *INTEGRITY_CHECKERS)
+    symptom = Symptom.LOSS if is_partition else Symptom.FAILOVER_LOSS
+    return (attach_diagnosis(nothing_confirmed_is_lost, blamed, symptom), *INTEGRITY_CHECKERS)
 
 
 def count_lost(stream: Stream) -> int:

@@ -17,6 +17,7 @@ from experiments.workloads.user_queues import collect_affected_queues, load_acce
 from pytest_rmqha.checkers.forced_stops import list_forced_stop_notes
 from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode
+from pytest_rmqha.execution.safety import choose_loss_symptom
 from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.model.queues.plan import Target
 from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
@@ -274,7 +275,8 @@ def _check_messages(stage: Stage, load: QueueLoad) -> list[Verdict]:
         verdicts.append(Verdict(Outcome.UNDECIDED, RAN, str(error)))
     load.mark_unread()
 
-    loss = QueueChecks(stage.stack).check_all_messages(load.workload.history, load.targets, "in this schedule")
+    checks = QueueChecks(stage.stack, choose_loss_symptom(stage))
+    loss = checks.check_all_messages(load.workload.history, load.targets, "in this schedule")
     unsynchronised = stage.stack.suspects([Symptom.SYNCHRONISED]) if loss.outcome is Outcome.BROKEN else ()
     locations = tuple(dict.fromkeys([*loss.locations, *unsynchronised]))
     return [replace(loss, locations=locations), *verdicts]

@@ -7,11 +7,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.diagnosis.rules.definitions_dropping import DROPS_MESSAGES
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import (
     Entry,
     find_entry_line,
+    is_mirroring_policy,
     iter_policies,
     matches_queue,
     read_definitions,
@@ -21,6 +24,10 @@ from pytest_rmqha.model.queues.queue import Queue
 
 DROPPING_LIMITS = ("message-ttl", "expires", "max-length", "max-length-bytes")
 """A location of one of these names the rule for them, so that ``rmqha fix`` finds its edit."""
+_BLAMED_KEYS = ("name", "queue-type", "quorum-initial-group-size", *DROPPING_LIMITS)
+"""The keys of a queue's own entry at which rules report."""
+_NOT_SHOWN = ""
+"""The fix of a location that is only compared with the suspects."""
 
 
 @dataclass(frozen=True)
@@ -55,6 +62,48 @@ def locate_settings(
                 if spelling in source.settings:
                     locations.append(source.locate_key(spelling, why, fix))
     return locations
+
+
+def omit_other_queues(
+    suspects: Sequence[Location], files: Sequence[ConfigFile], queues: Sequence[Queue]
+) -> list[Location]:
+    """Leave out the lines of the definitions that give none of these queues a setting.
+
+    All stay if the files say nothing about the queues, because a test queue copies one of the user's policies.
+    """
+    own_positions: set[str] = set()
+    for queue in queues:
+        lines = locate_settings(files, queue, [*_BLAMED_KEYS, *queue.effective_policy], why="", fix=_NOT_SHOWN)
+        own_positions.update(line.position for line in lines)
+
+    kept = []
+    for suspect in suspects:
+        is_in_definitions = suspect.rule.startswith("definitions.")
+        if not is_in_definitions or not own_positions or suspect.position in own_positions:
+            kept.append(suspect)
+    return kept
+
+
+def is_about_missing_policy(suspect: Location) -> bool:
+    return suspect.rule in RULES_BY_ID and RULES_BY_ID[suspect.rule].cause == UNMIRRORED_QUEUE
+
+
+def omit_working_policies(suspects: Sequence[Location], files: Sequence[ConfigFile]) -> list[Location]:
+    """Leave out the pattern and the vhost of each policy that mirrors a declared queue: they are right for that one."""
+    queues: list[Entry] = []
+    for file in files:
+        queues += read_definitions(file).get("queues", [])
+
+    working = set()
+    for file in files:
+        for policy in read_definitions(file).get("policies", []):
+            if not is_mirroring_policy(policy) or not any(matches_queue(policy, queue) for queue in queues):
+                continue
+            source = _SettingsSource(file=file, section="policies", entry=policy, settings=policy)
+            for key in policy.keys() & {"pattern", "vhost"}:
+                line = source.locate_key(key, why="", fix=_NOT_SHOWN)
+                working.add((line.position, line.text))
+    return [suspect for suspect in suspects if (suspect.position, suspect.text) not in working]
 
 
 def _find_sources(file: ConfigFile, queue: Queue) -> Iterator[_SettingsSource]:

@@ -11,6 +11,17 @@ REDECLARE = "A queue's type cannot change: drain and delete the queue first, and
 CLASSIC_ARGUMENTS = ("x-max-priority", "x-queue-mode", "x-queue-version", "x-queue-master-locator")
 """Quorum queues reject or ignore these."""
 ADD_REPLICA = {"quorum": "rabbitmq-queues add_member", "stream": "rabbitmq-streams add_replica"}
+CLASSIC_QUEUE = "definitions.classic-queue"
+UNMIRRORED_QUEUE = "definitions.unmirrored-queue"
+
+
+def find_replication_rule(queue: Queue, series: Series) -> str:
+    """Return the id of the rule whose remedy replicates the queue, or "" if its type or its policy already does."""
+    if queue.type != "classic":
+        return ""
+    if not Series(series.name).has_mirrors:
+        return CLASSIC_QUEUE
+    return "" if "ha-mode" in queue.effective_policy else UNMIRRORED_QUEUE
 
 
 def advise_replication(queue: Queue, series: Series) -> str:

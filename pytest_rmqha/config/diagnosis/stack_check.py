@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.import_problems import list_import_problems
 from pytest_rmqha.config.diagnosis.rule import Match, Rule
-from pytest_rmqha.config.diagnosis.rules import WARNING_RULES
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID, WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.subjects import DEFINITIONS, name_subject
-from pytest_rmqha.config.diagnosis.suspects import find_matches
+from pytest_rmqha.config.diagnosis.suspects import find_matches, locate_match
 from pytest_rmqha.config.lint.consistency import list_unchecked
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import Files
@@ -45,6 +46,12 @@ def match_configuration(rules: Iterable[Rule], files: Configuration, series: Ser
         members.append([files.imported])
     facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
     return find_matches(rules, members, series, facts=facts)
+
+
+def locate_defect(rule_id: str, files: Configuration, series: Series) -> tuple[Location, ...]:
+    """Return the lines at which the plan reports a rule, for a check that has observed its defect."""
+    matches = match_configuration([RULES_BY_ID[rule_id]], files, series)
+    return tuple(dict.fromkeys(locate_match(match) for match in matches))
 
 
 def check_member_files(

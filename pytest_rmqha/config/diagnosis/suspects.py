@@ -114,7 +114,8 @@ def locate_match(match: Match) -> Location:
     """Return a match as a failure lists it, with secrets masked."""
     rule = match.rule
     if match.file is None:
-        return Location(rule.file, text=match.text, why=rule.message, fix=rule.fix, rule=rule.id)
+        text = f"{match.text} on the brokers that have no such file"
+        return Location(rule.file, text=text, why=rule.message, fix=rule.fix, rule=rule.id)
     return locate(match.file, match.number, match.text, why=rule.message, fix=rule.fix, rule=rule.id)
 
 

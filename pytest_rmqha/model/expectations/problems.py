@@ -46,6 +46,20 @@ class Symptom(StrEnum):
     DROPPED = "dropped"  # a TTL or a length limit discards messages
     LOST_DECLARATIONS = "declared things"  # declared queues or exchanges disappear
 
+    # Each of these is one mechanism of a symptom above, for a check that knows its fault.
+    DEAD_BROKER = "dead broker"  # HAProxy is late to notice a broker whose ports are closed
+    FROZEN_BROKER = "frozen broker"  # HAProxy is late to notice a broker that accepts connections, but hangs
+    WRONGLY_DOWN = "wrongly down"  # HAProxy marks a healthy broker DOWN
+    KEPT_SESSIONS = "kept sessions"  # clients stay connected to a broker that is DOWN
+    NOT_RETRIED = "not retried"  # a connection to a dead broker is not passed on to another in time
+    NO_LEADER = "no leader"  # no mirror may replace a queue's leader
+    FAILOVER_LOSS = "failover loss"  # confirmed messages are lost without a partition
+    WRONG_PAUSE = "wrong pause"  # the minority does not pause in a partition, or the majority does
+    SLOW_PAUSE = "slow pause"  # a broker that has noticed a partition takes long to pause
+    SILENT_PEER = "silent peer"  # the brokers are late to notice a peer that has fallen silent
+    DEAD_PROXY = "dead proxy"  # keepalived keeps the VIP although HAProxy has exited
+    FROZEN_PROXY = "frozen proxy"  # keepalived's check notices an HAProxy that has exited, but not one that hangs
+
     # Released names.
     FORMED = CLUSTER_FORMATION
     UP = NOT_MARKED_UP

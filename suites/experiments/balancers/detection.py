@@ -13,6 +13,7 @@ from experiments.balancers.reaction import read_timers
 from experiments.events import find_last_injection, list_down_events
 from pytest_rmqha.config.haproxy.check_timers import CheckTimers
 from pytest_rmqha.testing import Budget, Connect, Diagnoser, History, Stage, Symptom, Verdict, check_time, format_count
+from pytest_rmqha.testing.checks import diagnose_all
 
 TOLERANCE = 0.1  # seconds by which the clocks of the run and of HAProxy may differ
 DYING = 1.0  # seconds after a kill in which a connection may fail although the broker had accepted it
@@ -97,7 +98,7 @@ def check_misrouted(
         limit,
         subject="the entry point",
         action="serve every new connection again",
-        diagnosis=diagnose(Symptom.SESSIONS),
+        diagnosis=diagnose_all(diagnose, [Symptom.NOT_RETRIED, Symptom.DEAD_BROKER]),
         detail=f"{failures} failed while the dead broker was UP, and the time is for a kill just after a health check",
     )
     return [verdict]

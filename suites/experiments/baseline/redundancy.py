@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.config.diagnosis.rules.deployment_pods import KEEPS_DATA, STARTS_AGAIN
+from pytest_rmqha.config.diagnosis.stack_check import locate_defect
 from pytest_rmqha.session.redundancy import check_pods, check_session
-from pytest_rmqha.session.stash import TOPOLOGY
-from pytest_rmqha.testing import NOT_TESTED, Note, judge
+from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS, TOPOLOGY
+from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
+from pytest_rmqha.testing import NOT_TESTED, Note, Outcome, Verdict, judge
 
 NO_MAJORITY = (
     "network partitions and the other scenarios that need three brokers. Of two brokers, neither has a majority, "
     "so in a partition both may confirm messages that one of them later discards"
 )
+POD_RULES = {KEEPS_DATA: "deployment.pod-loses-data", STARTS_AGAIN: "deployment.pod-start-order"}
 
 
 def judge_brokers(config: pytest.Config, note: Callable[..., None]) -> None:
     """Check that enough brokers remain when one is lost, and note what a pair of brokers leaves untested."""
-    judge(check_session(config))
+    judge(_blame_rule(check_session(config), "deployment.too-few-brokers", config))
 
     if len(config.stash[TOPOLOGY].brokers) == 2:
         note(Note(NOT_TESTED, NO_MAJORITY))
@@ -26,4 +31,17 @@ def judge_brokers(config: pytest.Config, note: Callable[..., None]) -> None:
 
 def judge_pods(config: pytest.Config) -> None:
     """Check the volumes and the start order of the pods."""
-    judge(*check_pods(config))
+    judge(*(_blame_rule(verdict, POD_RULES.get(verdict.checker), config) for verdict in check_pods(config)))
+
+
+def _blame_rule(verdict: Verdict, rule_id: str | None, config: pytest.Config) -> Verdict:
+    """Give a failure the rule and the line with which the plan states the same defect."""
+    if verdict.outcome is not Outcome.BROKEN or rule_id is None:
+        return verdict
+    settings = config.stash[SETTINGS]
+    files = load_gate_files(settings, config.stash[CONFIGURATION])
+    locations = [replace(location, rule=rule_id) for location in verdict.locations]
+    positions = {location.position for location in locations}
+    planned = locate_defect(rule_id, files, derive_gate_settings(settings).series)
+    locations += [location for location in planned if location.position not in positions]
+    return replace(verdict, locations=tuple(locations))

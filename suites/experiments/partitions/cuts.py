@@ -127,7 +127,7 @@ def predict_partial_partition(stage: Stage, node: Node) -> tuple[bool, str]:
     """Return whether two brokers that are cut apart keep serving under the node's strategy, and an explanation."""
     expected = expect_partial_partition(stage.series, read_partition_strategy(node.evaluate))
     keeps_serving = expected.outcome == PartitionOutcome.SERVES
-    expectation = f"expected on {stage.series}: {expected.outcome.replace('_', ' ')} ({expected.reason})"
+    expectation = "both must keep serving" if keeps_serving else "these two must pause, and no other"
     return keeps_serving, expectation
 
 

@@ -82,9 +82,9 @@ class Durability:
         running = {queue for queue, state in self.states.items() if state == RUNNING}
         other_states = {queue: state or "unknown" for queue, state in self.states.items() if queue not in running}
         missing = self.durable - running
-        reason = f"every durable queue must be running; not running: {format_names(missing)}"
+        reason = f"{len(missing)} of {len(self.durable)} durable test queues were not running after the restart"
         if other_states:
-            reason += f" (states: {format_names(other_states)})"
+            reason += f" (states: {format_names(set(other_states.values()))})"
 
         # A slow machine can explain a queue that is not running yet, but not one that has disappeared.
         has_broker_answered = bool(self.states)

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection
 from dataclasses import replace
 
 from experiments.restart.power_cut import PowerCut
 from experiments.workloads.queue_loss import QueueLoss
 from pytest_rmqha.model.expectations.problems import find_misbehaving_hosts
+from pytest_rmqha.model.queues.plan import Target, list_represented
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.testing import Diagnoser, Diagnosis, LeasedStack, Location, Symptom
+from pytest_rmqha.testing import Diagnoser, Diagnosis, LeasedStack, Symptom
+from pytest_rmqha.testing.checks import combine_diagnoses, diagnose_all
 
 
 def diagnose_recovery(stack: LeasedStack, cut: PowerCut, diagnose: Diagnoser) -> Diagnosis:
@@ -20,47 +22,42 @@ def diagnose_recovery(stack: LeasedStack, cut: PowerCut, diagnose: Diagnoser) ->
         hosts = find_misbehaving_hosts(problem for problem in cut.problems if problem.symptom == symptom)
         diagnoses.append(diagnose(symptom, hosts))
 
-    suspect_queues = _list_queues(cut)  # if the stack has recovered, any of them may have delayed it
+    suspect_queues = _list_queues(cut.targets.values())  # if the stack has recovered, any of them may have delayed it
+    unhealthy_names = {problem.queue for problem in cut.problems}
     if cut.problems:
-        unhealthy_names = {problem.queue for problem in cut.problems}
-        suspect_queues = [queue for queue in suspect_queues if (queue.vhost, queue.name) in unhealthy_names]
-        unmirrored = [queue for queue in suspect_queues if queue.type == "classic" and not _is_mirrored(queue)]
-        if unmirrored:
-            policy = _combine([diagnose(Symptom.POLICY)])
-            diagnoses.append(replace(policy, locations=QueueLoss(stack).add_declarations(policy.locations, unmirrored)))
+        unhealthy = [
+            target for target in cut.targets.values() if (target.queue.vhost, target.queue.name) in unhealthy_names
+        ]
+        suspect_queues = _list_queues(unhealthy)
     if any(_is_mirrored(queue) for queue in suspect_queues):
         diagnoses.append(diagnose(Symptom.SYNCHRONISED))
+    if not cut.problems or not cut.lacks_only_replicas:
+        diagnoses.append(diagnose(Symptom.CLUSTER_FORMATION))
+    diagnosis = combine_diagnoses(diagnoses)
+    if not cut.problems:
+        return diagnosis
 
-    diagnoses.append(diagnose(Symptom.CLUSTER_FORMATION))
-    return _combine(diagnoses)
+    loss = QueueLoss(stack)
+    locations = diagnosis.locations
+    if unhealthy_names <= {(queue.vhost, queue.name) for queue in suspect_queues}:  # nothing else is wrong
+        locations = loss.select_suspects(locations, suspect_queues)
+    unmirrored = [queue for queue in suspect_queues if queue.type == "classic" and not _is_mirrored(queue)]
+    return replace(diagnosis, locations=(*locations, *loss.explain(unmirrored)))
 
 
 def diagnose_stall(cut: PowerCut, diagnose: Diagnoser) -> Diagnosis:
-    """Diagnose publishers that a healthy stack does not serve."""
-    symptoms = [Symptom.STALL, Symptom.SESSIONS]
-    if any(_is_mirrored(queue) for queue in _list_queues(cut)):
-        symptoms.append(Symptom.SYNCHRONISED)
-    return _combine([diagnose(symptom) for symptom in symptoms])
+    """Diagnose publishers that a healthy stack does not serve. A host without power closes none of its sessions."""
+    symptoms = [Symptom.KEPT_SESSIONS]
+    if any(_is_mirrored(target.queue) for target in cut.targets.values()):
+        symptoms += [Symptom.NO_LEADER, Symptom.SYNCHRONISED]
+    return diagnose_all(diagnose, symptoms)
 
 
-def _list_queues(cut: PowerCut) -> list[Queue]:
-    return list(dict.fromkeys(target.queue for target in cut.targets.values()))
+def _list_queues(targets: Collection[Target]) -> list[Queue]:
+    """Return the targets' queues, and the others of their kinds."""
+    tested = [target.queue for target in targets]
+    return list(dict.fromkeys([*tested, *list_represented(targets)]))
 
 
 def _is_mirrored(queue: Queue) -> bool:
     return "ha-mode" in queue.effective_policy
-
-
-def _combine(diagnoses: Sequence[Diagnosis | None]) -> Diagnosis:
-    locations: list[Location] = []
-    findings: list[str] = []
-    symptoms: list[str] = []
-    for diagnosis in filter(None, diagnoses):
-        locations += diagnosis.locations
-        findings += diagnosis.findings
-        symptoms += diagnosis.symptoms
-    return Diagnosis(
-        locations=tuple(dict.fromkeys(locations)),
-        findings=tuple(dict.fromkeys(findings)),
-        symptoms=tuple(dict.fromkeys(symptoms)),
-    )

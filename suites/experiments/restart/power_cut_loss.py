@@ -12,8 +12,10 @@ from dataclasses import replace
 
 from experiments.restart.power_cut import PowerCut
 from experiments.restart.recovery_points import MIN_LOAD_TIME, WRITEBACK, find_agreed_point
-from experiments.workloads.queue_loss import QueueLoss, name_losing_queues
+from experiments.workloads.queue_loss import MAX_LOCATED, QueueLoss, name_losing_queues
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
+from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE, find_replication_rule
+from pytest_rmqha.model.queues.plan import list_represented
 from pytest_rmqha.model.queues.queue import RecoveryPoint
 from pytest_rmqha.testing import History, Outcome, Stage, Stream, Verdict, check, format_list
 
@@ -21,10 +23,14 @@ REMEDY = (
     "Use a quorum queue, which syncs before it confirms, or accept the loss under recovery_points in the "
     "--rmq-agreement file"
 )
+FIND_SETTING = "A quorum queue syncs before it confirms: look for a setting that disables that"
 
 
-def check_loss(stage: Stage, cut: PowerCut) -> Iterator[Verdict]:
-    """Check that no confirmed message is lost. A loss within an agreed recovery point gets a verdict of its own."""
+def check_loss(stage: Stage, cut: PowerCut, *, has_survivors: bool = False) -> Iterator[Verdict]:
+    """Check that no confirmed message is lost. A loss within an agreed recovery point gets a verdict of its own.
+
+    ``has_survivors`` says that some brokers kept their power, so that a mirror would have saved the messages.
+    """
     excused_names = []
     unexcused = []
     for stream in cut.history.streams:
@@ -41,7 +47,7 @@ def check_loss(stage: Stage, cut: PowerCut) -> Iterator[Verdict]:
     unread = [cut.targets[stream.name].queue for stream in cut.history.streams if stream.unseen.count()]
     streams = [(cut.targets[stream.name], stream) for stream in history.streams]
     if unexcused:
-        yield name_losing_queues(_report_loss(stage, cut, history, unexcused), streams)
+        yield name_losing_queues(_report_loss(stage, cut, history, unexcused, has_survivors), streams)
     elif unread:
         reason = f"{format_list(unread)} could not be read to the end after the power cut"
         yield Verdict(Outcome.UNDECIDED, LOSS, reason)
@@ -109,7 +115,9 @@ def _excuse_loss(stage: Stage, cut: PowerCut, stream: Stream, point: RecoveryPoi
     )
 
 
-def _report_loss(stage: Stage, cut: PowerCut, history: History, streams: Sequence[Stream]) -> Verdict:
+def _report_loss(
+    stage: Stage, cut: PowerCut, history: History, streams: Sequence[Stream], has_survivors: bool
+) -> Verdict:
     """Return the failed verdict for the streams whose loss no agreement covers."""
     descriptions = []
     for stream in streams:
@@ -122,10 +130,15 @@ def _report_loss(stage: Stage, cut: PowerCut, history: History, streams: Sequenc
     verdict = loss.check(history, [], "in the power cut")
     reason = f"{verdict.reason}: {format_list(descriptions, separator='; ')}"
 
-    queues = [cut.targets[stream.name].queue for stream in streams]
-    has_quorum = any(queue.type == "quorum" for queue in queues)
-    fix = "A quorum queue syncs before it confirms: look for a setting that disables that" if has_quorum else REMEDY
+    queues = list_represented([cut.targets[stream.name] for stream in streams])
     locations = []
-    for queue in queues:
-        locations += loss.locate(queue, ["name"], f"its type is {queue.type}", fix=fix)
+    for queue in queues[:MAX_LOCATED]:
+        rule = find_replication_rule(queue, stage.stack.series)
+        if rule == UNMIRRORED_QUEUE and not has_survivors:
+            rule = ""
+        advice = FIND_SETTING if queue.type == "quorum" else REMEDY
+        lines = loss.locate(queue, ["name"], f"its type is {queue.type}", fix=advice)
+        locations += [replace(line, rule=rule) for line in lines]
+
+    fix = FIND_SETTING if any(queue.type == "quorum" for queue in queues) else REMEDY
     return replace(verdict, reason=reason, locations=tuple(dict.fromkeys(locations)), fix=fix)

@@ -40,8 +40,6 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     experiment,
-    format_names,
-    format_remaining,
     killed_whole,
     skip_diagnosis,
     start_in_order,
@@ -205,7 +203,8 @@ def check_messages_kept(
     restart: ClusterRestart, diagnose: Diagnoser = skip_diagnosis, name: str = "persistent_messages_are_left"
 ) -> Verdict:
     """Check that each parked queue has exactly the expected number of messages."""
-    reason = f"messages after the restart: {format_remaining(restart.left)}; expected {format_names(restart.expected)}"
+    counts = [f"{restart.left.get(queue) or 0} of {expected}" for queue, expected in restart.expected.items()]
+    reason = f"messages left in each test queue after the restart: {', '.join(counts)}"
     return check(
         name, bool(restart.left) and restart.left == restart.expected, reason, diagnose(Symptom.CLUSTER_FORMATION)
     )

@@ -7,15 +7,20 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.checkers.delivery import is_accounted_for
-from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
-from pytest_rmqha.config.diagnosis.replication import advise_replication
+from pytest_rmqha.config.diagnosis.queue_settings import (
+    is_about_missing_policy,
+    locate_settings,
+    omit_other_queues,
+    omit_working_policies,
+)
+from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE, advise_replication, find_replication_rule
 from pytest_rmqha.config.diagnosis.rules.definitions_dropping import (
     BREAK_CYCLE,
     CYCLE_IS_DROPPED,
     DEAD_LETTER_CYCLE,
     TTL,
 )
-from pytest_rmqha.config.diagnosis.unapplied_policies import locate_unapplied
+from pytest_rmqha.config.diagnosis.unapplied_policies import HIDDEN_POLICY, locate_unapplied
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, MESSAGE_SIZES
 from pytest_rmqha.model.queues.plan import LONG_TIMER, Target, limits_in_reach, list_represented
@@ -36,6 +41,7 @@ IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --r
 RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."
 USE_REJECT_PUBLISH = "Use reject-publish in both argument and policy: quorum queues do not support reject-publish-dlx."
 SHOWN = 3  # the most queues that a message or a diagnosis names
+MAX_LOCATED = 50  # the most queues whose replication is diagnosed; each takes a search of the definitions
 DEAD_LETTERING_LIMITS = ("message-ttl", "delivery-limit", *LENGTH_LIMITS)  # a deleted queue dead-letters nothing
 REJECTING = ("reject-publish", "reject-publish-dlx")
 
@@ -45,6 +51,7 @@ class QueueLoss:
     """Checks for lost messages, and finds the responsible lines in the definitions of ``stack``."""
 
     stack: LeasedStack
+    loss_symptom: Symptom = Symptom.FAILOVER_LOSS
 
     def check(
         self, history: History, streams: Sequence[tuple[Target, Stream]], when: str, deleted: Collection[Queue] = ()
@@ -69,10 +76,9 @@ class QueueLoss:
         if locations:
             return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
 
-        unapplied = self.locate_unapplied_mirroring(list(counts))
-        suspects = self.stack.suspects([Symptom.LOSS, Symptom.DROPPED])
-        declarations = self.locate_declarations(list(counts))
-        return replace(verdict, reason=reason, locations=(*unapplied, *suspects, *declarations))
+        queues = list_represented(target for target, _ in losing)
+        suspects = self.stack.suspects([self.loss_symptom, Symptom.DROPPED])
+        return replace(verdict, reason=reason, locations=self.explain(queues, suspects))
 
     def locate_limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
         """Return the lines with limits that can drop messages while consumers are away for ``absence`` seconds."""
@@ -111,7 +117,8 @@ class QueueLoss:
             return ()
         locations = []
         for queue in classic_queues[:SHOWN]:
-            locations += locate_unapplied(self.stack.configuration.definitions, queue, "ha-mode")
+            for line in locate_unapplied(self.stack.configuration.definitions, queue, "ha-mode"):
+                locations.append(replace(line, rule=UNMIRRORED_QUEUE) if line.rule == HIDDEN_POLICY else line)
         return tuple(locations)
 
     def locate_overflow(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
@@ -122,24 +129,46 @@ class QueueLoss:
             locations += self.locate(queue, ["overflow"], why, fix=USE_REJECT_PUBLISH)
         return tuple(dict.fromkeys(locations))
 
-    def locate_declarations(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
-        """Return the lines that declare the queues, each with the change that replicates it."""
-        locations = []
-        for queue in queues[:SHOWN]:
-            why = f"the broker runs it as a {queue.type} queue"
-            locations += self.locate(queue, ["name"], why, fix=self.advise(queue))
+    def explain(self, queues: Sequence[Queue], suspects: Sequence[Location] = ()) -> tuple[Location, ...]:
+        """Return the lines that leave these queues with one copy, and those of the ``suspects`` that concern them.
+
+        A replicated queue's declaration is named only if no other line explains its failure.
+        """
+        unreplicated = [queue for queue in queues if find_replication_rule(queue, self.stack.series)]
+        replicated = [queue for queue in queues if not find_replication_rule(queue, self.stack.series)]
+        own_suspects = self.select_suspects(suspects, queues)
+
+        locations = [*self._locate_missing_policy(unreplicated), *own_suspects]
+        locations += self._locate_declarations(unreplicated)
+        if not own_suspects:
+            locations += self._locate_declarations(replicated)
         return tuple(dict.fromkeys(locations))
 
-    def add_declarations(self, suspects: Sequence[Location], queues: Sequence[Queue]) -> tuple[Location, ...]:
-        """Return the suspect lines, and then the queues' declarations.
+    def select_suspects(self, suspects: Sequence[Location], queues: Sequence[Queue]) -> tuple[Location, ...]:
+        """Return the suspects without the settings of other queues, and without the policies that miss a queue."""
+        settings = [suspect for suspect in suspects if not is_about_missing_policy(suspect)]
+        if not settings:
+            return ()
+        return tuple(omit_other_queues(settings, self.stack.configuration.definitions, queues[:MAX_LOCATED]))
 
-        A declaration replaces a suspect on its line, because its advice knows the running queue. It keeps the rule.
-        """
-        declarations = self.locate_declarations(queues)
-        rules = {(suspect.position, suspect.text): suspect.rule for suspect in suspects}
-        declared = {(line.position, line.text) for line in declarations}
-        others = [suspect for suspect in suspects if (suspect.position, suspect.text) not in declared]
-        return (*others, *(replace(line, rule=rules.get((line.position, line.text), "")) for line in declarations))
+    def _locate_missing_policy(self, unreplicated: Sequence[Queue]) -> list[Location]:
+        """Return the lines of the policies that seem to be meant for these queues, but do not mirror them."""
+        if not unreplicated:
+            return []
+        suspects = [suspect for suspect in self.stack.suspects([Symptom.POLICY]) if is_about_missing_policy(suspect)]
+        mistaken = omit_working_policies(suspects, self.stack.configuration.definitions)
+        return [*self.locate_unapplied_mirroring(unreplicated), *mistaken]
+
+    def _locate_declarations(self, queues: Sequence[Queue]) -> list[Location]:
+        """Return the lines that declare the queues, each with the change that replicates it."""
+        locations = []
+        for queue in queues[:MAX_LOCATED]:
+            why = f"the broker runs it as a {queue.type} queue"
+            rule = find_replication_rule(queue, self.stack.series)
+            locations += [
+                replace(line, rule=rule) for line in self.locate(queue, ["name"], why, fix=self.advise(queue))
+            ]
+        return locations
 
     def advise(self, queue: Queue) -> str:
         """Return the change that replicates the queue in the release series under test."""

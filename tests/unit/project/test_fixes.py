@@ -80,4 +80,4 @@ def test_missing_fix_is_detected(source: str) -> None:
 
 def test_every_rule_has_a_fix() -> None:
     assert RULES
-    assert [rule.id for rule in DECLARED if not rule.fix] == []
+    assert [rule.id for rule in DECLARED if not rule.fix and not rule.part_of] == []

@@ -77,9 +77,13 @@ def test_only_losses_and_stalls_list_suspect_lines(oracle: Any) -> None:
     checkers = oracle.build_checkers(stated, BROKER_KILL, lambda symptom: Diagnosis((Location("a.conf", 1, symptom),)))
     reasons = {c.__name__: str(c(history)).partition("\n")[0] for c in checkers}
 
-    assert reasons["nothing_confirmed_is_lost"].endswith("; see a.conf:1: loss")
-    assert reasons["publishing_stalls_for_at_most(2 s)"].endswith("; see a.conf:1: stall")
-    assert reasons["delivery_stalls_for_at_most(2 s)"].endswith("; see a.conf:1: stall")
+    assert reasons["nothing_confirmed_is_lost"].endswith("; see a.conf:1: failover loss")
+    assert reasons["publishing_stalls_for_at_most(2 s)"].endswith(
+        "; see a.conf:1: dead broker, a.conf:1: not retried, a.conf:1: no leader"
+    )
+    assert reasons["delivery_stalls_for_at_most(2 s)"].endswith(
+        "; see a.conf:1: dead broker, a.conf:1: not retried, a.conf:1: no leader"
+    )
     assert reasons["quiet_clients_are_served_within(15 s)"].endswith("not measured: the connection prober did not run")
     assert reasons["nothing_comes_from_nowhere"] and sum("; see" in reason for reason in reasons.values()) == 3
     assert list_names(oracle.build_safety_checkers()) == list_names(oracle.UNIVERSAL)

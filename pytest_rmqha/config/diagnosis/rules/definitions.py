@@ -97,7 +97,7 @@ def _place_policy_key(policy: DefinedEntry, key: str, effect: str, context: Cont
     severity=Severity.LOSS,
     pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"always"',
     needs="has_mirrors",
-    symptoms=[Symptom.LOSS],
+    symptoms=[Symptom.LOSS, Symptom.FAILOVER_LOSS],
     risk_if=always,
     depends_on="whether the leader stops before a mirror has caught up",
     message="a mirror that lacks messages can become the leader",
@@ -122,7 +122,7 @@ rule(
     unless=_AUTOMATIC_SYNC,
     needs="has_mirrors",
     rank=3,
-    symptoms=[Symptom.STALL],
+    symptoms=[Symptom.STALL, Symptom.NO_LEADER],
     severity=Severity.OUTAGE,
     message="without a synchronised mirror, the queue has no leader",
     edit=edits.synchronise_automatically,
@@ -349,7 +349,7 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
     pattern=r'.*"ha-(mode|params)"',
     needs="has_mirrors",
     rank=1,
-    symptoms=[Symptom.LOSS, Symptom.REPLICAS],
+    symptoms=[Symptom.LOSS, Symptom.REPLICAS, Symptom.FAILOVER_LOSS],
     defect_if=always,
     predicts=_ONE_COPY_FAILS,
     message="can leave a queue without a mirror",
@@ -389,7 +389,7 @@ def find_policies_with_one_copy(context: Context) -> Iterator[Place]:
     example=Example(before=queue_json({}), after=policy_json({"ha-mode": "all"})),
 )
 def find_unmirrored_queues(context: Context) -> Iterator[Place]:
-    """Yield each queue with one copy. After a failure, other rules name the lines of the policies instead."""
+    """Yield each queue with one copy. A run names those that it has seen to suffer."""
     if len(context.stack.brokers) < MIN_MIRRORED_COPIES:
         return
     for defined in list_defined(context, "queues"):

@@ -262,7 +262,6 @@ def test_harmless_stacks_have_no_suspect(change: Harmless, tmp_path: Path) -> No
             Replaced("lb1/keepalived.conf", "    notify ", "    notify_stop 'killall haproxy'\n    notify "),
         ),
         (Symptom.CHECKED, Replaced(CFG, "frontend alive", "backend shop\n    server a 192.0.2.9:80\nfrontend alive")),
-        (Symptom.HEALED, Replaced(CONF, "= pause_minority", "= autoheal")),
     ],
 )
 def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) -> None:

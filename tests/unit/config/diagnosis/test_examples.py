@@ -81,7 +81,8 @@ def test_every_rule_has_a_unique_id() -> None:
 def test_a_default_is_reported_for_a_broker_without_any_settings_file() -> None:
     (suspect,) = find_suspects([Symptom.HEALED], [MemberFiles([], "rmq1", is_broker=True), MemberFiles([], "lb1")])
 
-    assert (suspect.position, suspect.text) == ("rabbitmq.conf", "cluster_partition_handling is not set")
+    assert suspect.position == "rabbitmq.conf"
+    assert suspect.text == "cluster_partition_handling is not set on the brokers that have no such file"
 
 
 def test_every_symptom_has_a_rule() -> None:

@@ -19,7 +19,7 @@ from pytest_rmqha.config.diagnosis.suspects import find_symptoms
         ("rabbitmq-env.conf", "heartbeat = 5", set()),
         ("keepalived.conf", "    preempt_delay 30", {"return"}),
         ("exported.json", '  "ha-sync-mode": "manual"', {"synchronisation"}),
-        ("check_haproxy.sh", "killall -0 haproxy", {"take-over"}),
+        ("check_haproxy.sh", "killall -0 haproxy", {"take-over", "frozen proxy"}),
     ],
 )
 def test_line_is_mapped_to_the_symptoms_that_it_governs(name: str, line: str, measures: set[str]) -> None:

@@ -17,7 +17,10 @@ from pytest_rmqha.base import waiting
 from pytest_rmqha.base.timeline import Event, Timeline
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation, apply_deviations
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.topology import ServiceEndpoint, Services
 from pytest_rmqha.scenarios.stage import Stage
 from tests.mutation.scenarios import SUITES
@@ -45,6 +48,9 @@ class ProxiedLoad:
         self.entry_proxies = World().balancers[:proxies]
         self.entry_addresses = tuple(proxy.address for proxy in self.entry_proxies)
         self.stack = SimpleNamespace(vip=None, steady=SimpleNamespace(wait=lambda **_: None))
+        self.stack.series = Series("4.3")
+        folder = SUITES.parent / "tests/mutation/ordinary_stacks/one-proxy"
+        self.stack.configuration = Configuration.of_deployment(load_deployment(folder))
         self.chaos, self.timeline = self, Timeline()
         self.served, self.resumes, self.is_down, self.confirms = served, resumes, False, {"p.q": 100}
 
@@ -79,6 +85,7 @@ def test_an_only_proxy_fails_with_its_name_and_a_deviation_that_accepts_it(suite
 
     assert verdict.outcome is Outcome.BROKEN
     assert verdict.reason.startswith("lb1 is a single point of failure") and "Add a second proxy" in verdict.fix
+    assert [location.rule for location in verdict.locations] == ["deployment.single-proxy"]
     assert "(scenario: G13, measure: failover, seconds: 5)" in verdict.fix
     agreement = AgreementTerms(deviations=(Deviation("G13", "failover", 5, "team", "planned", date.max),))
     assert apply_deviations(agreement, ["G13"], verdict, date(2030, 1, 1)).is_accepted

@@ -186,8 +186,11 @@ def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monke
     assert stage.injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]
 
 
-@pytest.mark.parametrize(("drained_after", "advises_writing_check"), [(None, True), (6.4, False)])
-def test_writing_check_is_advised_only_if_the_isolated_broker_stayed_up(chapter, drained_after, advises_writing_check):
+@pytest.mark.parametrize(("drained_after", "state"), [(None, "was never marked DOWN"), (6.4, "went DOWN after 6.4 s")])
+def test_new_clients_that_wait_are_counted_beside_the_brokers_state(chapter, drained_after, state):
     isolation = SimpleNamespace(victim="rmq3", led_the_metadata=True, drained_after=drained_after, waiting=("new.0",))
 
-    assert (chapter.HANG_ADVICE in chapter.describe_new_clients(isolation)) == advises_writing_check
+    assert (
+        chapter.describe_new_clients(isolation)
+        == f"1 of 12 new clients were not served while rmq3, which led the metadata store, was isolated; it {state}"
+    )

@@ -111,7 +111,9 @@ def test_hidden_overflow_setting_counts_only_if_it_rejects(overflow, rule):
     assert [location.rule for location in lose_messages(checks, target)] == [rule]
 
 
-@pytest.mark.parametrize(("series", "rules"), [("3.10", [VOIDED, ""]), ("4.3", [""])])
+@pytest.mark.parametrize(
+    ("series", "rules"), [("3.10", [VOIDED, "definitions.unmirrored-queue"]), ("4.3", ["definitions.classic-queue"])]
+)
 def test_voided_mirroring_policy_is_named_if_the_series_has_mirrors(series, rules):
     mirroring = make_policy("ha", 0, {"ha-mode": "all", "delivery-limit": 5})
     checks, target = prepare(queue("pay", "classic"), None, mirroring, series=series)

@@ -156,7 +156,7 @@ def test_stopped_stateless_or_missing_queue_fails(suite: Any, state: str | None)
     )
 
     assert outcomes(suite, observation) == [HELD, HELD, BROKEN]
-    assert "not running: quorum.parked" in suite("test_4_single_mode").check_durability(observation)[-1].reason
+    assert "1 of 3 durable test queues" in suite("test_4_single_mode").check_durability(observation)[-1].reason
 
 
 def test_object_absent_before_the_restart_is_undecided(suite: Any) -> None:

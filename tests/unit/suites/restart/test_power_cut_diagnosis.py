@@ -45,6 +45,7 @@ def list_blamed_rules(monkeypatch, tmp_path):
             history=History(()), targets={name: targets[name]}, progress=[], published_at_cut={}, **fields
         )
         stage = Mock(stack=Mock(configuration=Mock(definitions=()), series=Series("3.10")))
+        stage.stack.suspects = lambda symptoms: locate_suspects(tmp_path, symptoms)
         with recording() as verdicts, pytest.raises(InvariantNotUpheld):
             suite.judge_power_cut(stage, cut, Mock(of=lambda *_: seconds(60)), diagnose)
         (failure,) = [verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN]

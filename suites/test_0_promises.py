@@ -40,6 +40,7 @@ from experiments.baseline.queue_leader_killed import (
     Round,
     kill_leaders_of_user_queues,
 )
+from experiments.baseline.redundancy import diagnose_single_proxy
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
 from experiments.baseline.shovels import follow_shovels
 from experiments.baseline.spare_brokers import SpareBrokers, try_spare_brokers
@@ -51,14 +52,15 @@ from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.user_queues import read_inventory, user_queues
 from queue_checks import QueueChecks, list_overflow_risks
 
-from pytest_rmqha.config.diagnosis.stack_check import locate_defect
 from pytest_rmqha.testing import (
     ASSUMPTION,
     BALANCER_FAILOVER,
     BROKER_KILL,
     KNOWN_RISK,
     NOT_TESTED,
+    PROXY_CHECKS,
     SILENT_CLIENT,
+    STALL_SYMPTOMS,
     TESTED,
     Balancer,
     Budget,
@@ -66,7 +68,6 @@ from pytest_rmqha.testing import (
     Checker,
     Count,
     Diagnoser,
-    Diagnosis,
     Event,
     EventKind,
     HarnessError,
@@ -84,6 +85,7 @@ from pytest_rmqha.testing import (
     build_safety_checkers,
     check,
     check_time,
+    diagnose_all,
     dialling,
     experiment,
     format_count,
@@ -96,12 +98,11 @@ from pytest_rmqha.testing import (
     proxy_killed,
     require,
     require_testable,
+    rule_out,
     seconds,
     verify,
     with_grace,
 )
-from pytest_rmqha.testing.checks import diagnose_all, rule_out
-from pytest_rmqha.testing.oracle import PROXY_CHECKS, STALL_SYMPTOMS
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
 
@@ -587,8 +588,7 @@ def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> V
     verdict = _check_service(proxy, within, is_served=is_served, is_alone=is_alone).about_one(proxy)
     if is_served or not is_alone:
         return verdict
-    locations = locate_defect("deployment.single-proxy", stage.stack.configuration, stage.stack.series)
-    return blame(verdict, Diagnosis(locations))
+    return blame(verdict, diagnose_single_proxy(stage.stack))
 
 
 def start_and_await_publishers(

@@ -44,6 +44,7 @@ from pytest_rmqha.testing import (
     check,
     check_time,
     clock,
+    diagnose_all,
     experiment,
     find_clients,
     find_event,
@@ -64,7 +65,6 @@ from pytest_rmqha.testing import (
     stopped,
     verify,
 )
-from pytest_rmqha.testing.checks import diagnose_all
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority")]
 

@@ -39,12 +39,12 @@ from experiments.partitions.isolated_backend import (
 from experiments.partitions.split import SplitRepair, check_no_repair, publish_on_each_side
 from experiments.waits import await_counter
 
-from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.testing import (
     BROKER_KILL,
     CLEAN_PARTITION,
     ISOLATED_BROKER,
     SILENT_PARTITION,
+    STALL_SYMPTOMS,
     Budget,
     Budgets,
     Checker,
@@ -64,11 +64,13 @@ from pytest_rmqha.testing import (
     Workload,
     await_match,
     build_checkers,
+    build_connection_checker,
     build_safety_checkers,
     check,
     check_time,
     clock,
     count_lost,
+    diagnose_all,
     experiment,
     find_stream,
     format_count,
@@ -87,8 +89,6 @@ from pytest_rmqha.testing import (
     slowed,
     verify,
 )
-from pytest_rmqha.testing.checks import diagnose_all
-from pytest_rmqha.testing.oracle import STALL_SYMPTOMS, build_connection_checker
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "links")]
 
@@ -98,6 +98,7 @@ ENOUGH_STATUS_ANSWERS = 6
 BASELINE_CONFIRMS = 400  # 2.7 s at the load's rate
 MAX_ELECTIONS = 1
 MIN_SLOW_CONFIRM = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each direction
+LATEST_DETECTION = 1.25  # times the tick time
 TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
 WATCH_WITHOUT_PAUSE = seconds(8)  # a health check on the metadata store drains one of a disconnected pair after 6 s
 WATCH_AFTER_FIRST_PAUSE = seconds(6)  # the other broker of the pair follows within 5 s; a third must not
@@ -125,7 +126,7 @@ def judge_minority_pause(
 ) -> None:
     """Check that only the isolated broker paused, and in time. ``tick_time`` is given only for a silent cut."""
     symptoms: list[Symptom] = [*PAUSE_SYMPTOMS]
-    if tick_time and (math.isfinite(paused_after) or LATEST * tick_time >= limit.seconds):
+    if tick_time and (math.isfinite(paused_after) or LATEST_DETECTION * tick_time >= limit.seconds):
         symptoms.append(Symptom.SILENT_PEER)
     diagnosis = diagnose_all(diagnose, symptoms)
     how_many = "every" if others_answered else "not every"

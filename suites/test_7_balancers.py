@@ -42,6 +42,8 @@ from pytest_rmqha.testing import (
     BROKER_KILL,
     KNOWN_RISK,
     NOT_TESTED,
+    PROXY_CHECKS,
+    STALL_SYMPTOMS,
     VIP_TRANSITION,
     Balancer,
     Budget,
@@ -65,10 +67,12 @@ from pytest_rmqha.testing import (
     balancer_host_killed,
     blame,
     build_checkers,
+    build_connection_checker,
     build_safety_checkers,
     check,
     check_time,
     clock,
+    combine_diagnoses,
     experiment,
     find_clients,
     find_event,
@@ -86,12 +90,11 @@ from pytest_rmqha.testing import (
     one_holder_outside_transitions,
     poll_until,
     require,
+    rule_out,
     seconds,
     verify,
     with_grace,
 )
-from pytest_rmqha.testing.checks import combine_diagnoses, rule_out
-from pytest_rmqha.testing.oracle import PROXY_CHECKS, STALL_SYMPTOMS, build_connection_checker
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("quorum")]
 

@@ -25,6 +25,7 @@ from experiments.partitions.cuts import find_injection_time
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
+    PROXY_CHECKS,
     Cluster,
     Symptom,
     Verdict,
@@ -33,6 +34,7 @@ from pytest_rmqha.testing import (
     check,
     check_time,
     clock,
+    diagnose_all,
     experiment,
     find_clients,
     format_count,
@@ -42,11 +44,10 @@ from pytest_rmqha.testing import (
     loss_is_seen,
     observes,
     require,
+    rule_out,
     seconds,
     verify,
 )
-from pytest_rmqha.testing.checks import diagnose_all, rule_out
-from pytest_rmqha.testing.oracle import PROXY_CHECKS
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
 

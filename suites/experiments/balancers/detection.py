@@ -12,8 +12,18 @@ from dataclasses import replace
 from experiments.balancers.reaction import read_timers
 from experiments.events import find_last_injection, list_down_events
 from pytest_rmqha.config.haproxy.check_timers import CheckTimers
-from pytest_rmqha.testing import Budget, Connect, Diagnoser, History, Stage, Symptom, Verdict, check_time, format_count
-from pytest_rmqha.testing.checks import diagnose_all
+from pytest_rmqha.testing import (
+    Budget,
+    Connect,
+    Diagnoser,
+    History,
+    Stage,
+    Symptom,
+    Verdict,
+    check_time,
+    diagnose_all,
+    format_count,
+)
 
 TOLERANCE = 0.1  # seconds by which the clocks of the run and of HAProxy may differ
 DYING = 1.0  # seconds after a kill in which a connection may fail although the broker had accepted it

@@ -12,7 +12,7 @@ from pytest_rmqha.config.diagnosis.stack_check import locate_defect
 from pytest_rmqha.session.redundancy import check_pods, check_session
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS, TOPOLOGY
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
-from pytest_rmqha.testing import NOT_TESTED, Note, Outcome, Verdict, judge
+from pytest_rmqha.testing import NOT_TESTED, Diagnosis, LeasedStack, Note, Outcome, Verdict, judge
 
 NO_MAJORITY = (
     "network partitions and the other scenarios that need three brokers. Of two brokers, neither has a majority, "
@@ -32,6 +32,11 @@ def judge_brokers(config: pytest.Config, note: Callable[..., None]) -> None:
 def judge_pods(config: pytest.Config) -> None:
     """Check the volumes and the start order of the pods."""
     judge(*(_blame_rule(verdict, POD_RULES.get(verdict.checker), config) for verdict in check_pods(config)))
+
+
+def diagnose_single_proxy(stack: LeasedStack) -> Diagnosis:
+    """Return the line at which the plan states that there is only one proxy."""
+    return Diagnosis(locate_defect("deployment.single-proxy", stack.configuration, stack.series))
 
 
 def _blame_rule(verdict: Verdict, rule_id: str | None, config: pytest.Config) -> Verdict:

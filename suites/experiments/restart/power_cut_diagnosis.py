@@ -10,8 +10,7 @@ from experiments.workloads.queue_loss import QueueLoss
 from pytest_rmqha.model.expectations.problems import find_misbehaving_hosts
 from pytest_rmqha.model.queues.plan import Target, list_represented
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.testing import Diagnoser, Diagnosis, LeasedStack, Symptom
-from pytest_rmqha.testing.checks import combine_diagnoses, diagnose_all
+from pytest_rmqha.testing import Diagnoser, Diagnosis, LeasedStack, Symptom, combine_diagnoses, diagnose_all
 
 
 def diagnose_recovery(stack: LeasedStack, cut: PowerCut, diagnose: Diagnoser) -> Diagnosis:

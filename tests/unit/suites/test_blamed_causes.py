@@ -4,13 +4,14 @@ import importlib
 import math
 from functools import partial
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import recording
+from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
@@ -194,3 +195,17 @@ def test_loss_in_a_power_cut_has_a_rule_only_if_its_remedy_helps(stacks, monkeyp
     verdict = module._report_loss(Mock(stack=stacks[name]), cut, module.History(()), streams, has_survivors)
 
     assert [location.rule for location in verdict.locations] == [rule]
+
+
+def test_too_few_brokers_fail_at_the_line_that_the_plan_names(tmp_path, monkeypatch):
+    module = importlib.import_module("experiments.baseline.redundancy")
+    (tmp_path / "compose.yaml").write_text("services:\n  mq:\n    image: rabbitmq:4.3-management\n")
+    files = Configuration.of_deployment(load_deployment(tmp_path))
+    monkeypatch.setattr(module, "load_gate_files", lambda *_: files)
+    monkeypatch.setattr(module, "derive_gate_settings", lambda _: Mock(series=Series("4.3")))
+    monkeypatch.setattr(module, "check_session", lambda _: check_redundancy(files, Series("4.3")))
+
+    with recording() as verdicts, pytest.raises(InvariantNotUpheld):
+        module.judge_brokers(MagicMock(), Mock())
+
+    assert [(line.rule, line.line) for line in verdicts[0].locations] == [("deployment.too-few-brokers", 2)]

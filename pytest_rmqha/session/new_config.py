@@ -19,7 +19,7 @@ from pytest_rmqha.results.compare.files import deployed_changes
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.session.output import plan
-from pytest_rmqha.session.output.findings import format_problems
+from pytest_rmqha.session.output.findings import format_briefly
 from pytest_rmqha.session.stash import CONFIGURATION, NEW_FILES, SETTINGS, get_verbosity
 from pytest_rmqha.settings.settings import Settings
 
@@ -56,7 +56,7 @@ def format_header(config: pytest.Config) -> list[str]:
     lines = [shorten_paths(f"new configuration {folder} {summary}", folder)]
     for change in changes:
         lines += _format_change(change, verbose=verbose)
-    lines += format_problems(config.stash[WARNINGS], verbose=verbose, folder=folder)
+    lines += format_briefly(config.stash[WARNINGS], verbose=verbose, folder=folder)
     return [clean(line) for line in lines]
 
 

@@ -14,6 +14,7 @@ from pytest_rmqha.base.masking.known import masked_data
 from pytest_rmqha.commands.output.console import get_command, has_plan
 from pytest_rmqha.commands.output.plan import RunPlan, build_plan
 from pytest_rmqha.commands.output.spelling import spell_options
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind, select_errors
 from pytest_rmqha.deployment.describe import COLUMNS
 from pytest_rmqha.model.notes import CLIENT_LIMIT
@@ -103,10 +104,14 @@ def _describe_defects(config: pytest.Config) -> list[Document]:
 
 
 def _describe_defect(defect: Finding) -> Document:
+    rule = RULES_BY_ID.get(defect.rule)
     return {
         "file": defect.file,
         "line": defect.line or None,
         "rule": defect.rule,
+        "cause": rule.cause if rule else None,
+        "title": rule.title if rule else None,
+        "fix": rule.fix if rule else None,
         "severity": defect.severity,
         "message": defect.text,
         "promise": defect.promise or None,

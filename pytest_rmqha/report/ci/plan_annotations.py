@@ -20,9 +20,12 @@ class PlanFinding(BaseModel):
     severity: str
     message: str
     rule: str = ""
+    title: str | None = None
+    fix: str | None = None
     subject: str = ""
     kind: FindingKind | None = None
     promise: str | None = None
+    promise_title: str | None = None
     depends_on: str | None = None
     is_new: bool = True
 
@@ -67,17 +70,27 @@ def _annotate(finding: PlanFinding, checkout: Checkout) -> Annotation:
     if finding.subject:
         title += f" {finding.subject}"
 
-    text = finding.message
-    if finding.depends_on:
-        text += f"; the harm depends on {finding.depends_on}"
-    if finding.promise:
-        text += f". {describe_expected_failure(finding.promise)}"
-
     file = checkout.make_relative(finding.file)
     if not file:
         place = f"{finding.file}:{finding.line}" if finding.line else finding.file
-        return Annotation(level, sanitise(title), sanitise(f"{place}: {text}"))
-    return Annotation(level=level, title=sanitise(title), text=sanitise(text), file=file, line=finding.line or 1)
+        return Annotation(level, sanitise(title), _describe(finding, place))
+    return Annotation(level=level, title=sanitise(title), text=_describe(finding), file=file, line=finding.line or 1)
+
+
+def _describe(finding: PlanFinding, place: str = "") -> str:
+    """Return the title of the finding's cause, what was found, and the remedy, each on a line of its own."""
+    statement = f"{place}: {finding.message}" if place else finding.message
+    if finding.depends_on:
+        statement += f"; the harm depends on {finding.depends_on}"
+    if finding.promise:
+        statement += f". {describe_expected_failure(finding.promise)}"
+    if finding.promise_title:
+        statement += f' ("{finding.promise_title}")'
+
+    lines = [f"{finding.title}.", statement] if finding.title else [statement]
+    if finding.fix:
+        lines.append(f"Fix: {finding.fix}")
+    return "\n".join(map(sanitise, lines))
 
 
 def _classify(finding: PlanFinding) -> tuple[AnnotationLevel, str]:

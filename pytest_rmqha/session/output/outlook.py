@@ -1,7 +1,8 @@
-"""The last lines of a plan: the counts of its findings, the verdict that it expects, and the next command."""
+"""The last lines of a plan: the counts of its items, the verdict that it expects, and the next command."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 
 import pytest
@@ -16,7 +17,7 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.session import redundancy
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.known_failures import format_plan_comparison
-from pytest_rmqha.session.output.findings import count_findings
+from pytest_rmqha.session.output.findings import group_by_cause
 from pytest_rmqha.session.output.plan import predict_refusal
 from pytest_rmqha.session.stash import CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
 
@@ -67,7 +68,7 @@ def format_unread(files: Configuration) -> list[str]:
 
 
 def _format_counts(findings: Sequence[Finding]) -> str:
-    counts = count_findings(findings)
+    counts = Counter(item.kind for item in group_by_cause(findings))
     defects = format_count(counts[FindingKind.DEFECT], "defect")
     risks = format_count(counts[FindingKind.RISK], "risk")
     if counts[WARNING]:

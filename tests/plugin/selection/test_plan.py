@@ -136,7 +136,7 @@ def test_problems_that_the_files_show_are_listed(session, pytester):
     result = in_session("--rmq-plan", "--rmq-config=theirs")
 
     result.stdout.fnmatch_lines(
-        ["*RabbitMQ HA plan*", "*keepalived.conf:15: ?keepalived.weight-with-nopreempt? *", "scenarios *"]
+        ["*RabbitMQ HA plan*", "*?keepalived.weight-with-nopreempt?", "*keepalived.conf:15*", "scenarios *"]
     )
 
 

@@ -41,6 +41,18 @@ def test_new_defect_comes_first_and_a_known_one_last(annotate, defect):
     ]
 
 
+def test_annotation_has_the_title_the_remedy_and_the_words_of_the_promise(annotate, defect):
+    defect |= {"title": "A queue is lost", "fix": "Mirror it.", "promise": "G3", "promise_title": "enough replicas"}
+
+    _, _, text = annotate(defects=[defect]).strip().rpartition("::")
+
+    assert text.split("%0A") == [
+        "A queue is lost.",
+        'one copy. G3 is expected to fail ("enough replicas")',
+        "Fix: Mirror it.",
+    ]
+
+
 def test_gitlab_keeps_two_subjects_on_one_line_apart(annotate, defect):
     defects = [defect | {"subject": "a"}, defect | {"subject": "b"}]
 

@@ -61,7 +61,11 @@ def test_plan_names_every_defect_of_a_typical_pair_and_succeeds(tmp_path):
     assert document["expected_verdict"] == "NOT SAFE"
     assert sum(document["counts"].values()) == len(TYPICAL_DEFECTS)
     assert len(document["findings"]) == 2  # the two timeouts: a prediction is no finding of the preflight
-    assert all(f"{file}:{line}: [{rule}]" in output.stderr for rule, (file, line, _) in TYPICAL_DEFECTS.items())
+    text = " ".join(output.stderr.split())
+    assert all(f"[{rule}] {file}:{line}" in text for rule, (file, line, _) in TYPICAL_DEFECTS.items())
+    for defect in document["defects"]:
+        assert f"{defect['title']} (defect) [{defect['cause']}]" in text
+        assert f"Fix: {defect['fix']}" in text
 
 
 @pytest.mark.slow

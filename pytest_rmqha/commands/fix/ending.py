@@ -61,7 +61,7 @@ def describe_outcome(request: Request, outcome: SearchResult) -> dict[str, objec
 
 
 def _describe_deferred(edit: DeferredEdit) -> dict[str, object]:
-    return {"rule": edit.rule.id, "purpose": edit.purpose, "reason": describe_deferral(edit)}
+    return {"rule": edit.rule.id, "title": edit.rule.title, "purpose": edit.purpose, "reason": describe_deferral(edit)}
 
 
 def _describe_edit(judged: JudgedRepair) -> dict[str, object]:
@@ -75,6 +75,7 @@ def _describe_decision(decision: Repair) -> dict[str, object]:
 def _describe_repair(repair: Repair) -> dict[str, object]:
     return {
         "rule": repair.rule.id,
+        "title": repair.rule.title,
         "purpose": repair.edit.purpose,
         "caution": repair.caution,
         "other_ports": repair.reach.moved_ports,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from difflib import SequenceMatcher
 
@@ -17,7 +17,7 @@ from pytest_rmqha.report.terminal.masked_lines import MaskedLine, read_masked_li
 from pytest_rmqha.results.compare.files import NOT_SHOWN, SILENT
 
 MAX_LINES = 24
-"""For each file."""
+"""For each file, or for the hunks that several files share."""
 MAX_LINE_LENGTH = 300
 CHANGED_SILENTLY = f"changed {SILENT}"
 
@@ -48,25 +48,61 @@ class _Hunk:
         added = [f"+{text}" for text in _list_texts(self.added)]
         return removed + added
 
+    @property
+    def identity(self) -> Hashable:
+        """What the same change in another file has too. Lines that only look alike once masked differ in it."""
+        removed = tuple(line.identity for line in self.removed)
+        added = tuple(line.identity for line in self.added)
+        return self.section, removed, added, tuple(self.lines)
+
+
+_SharedHunk = dict[str, _Hunk]
+"""The same change in one or more files, by path."""
+
 
 def format_diff(before: Revision, after: Revision, width: int, originals: Revision | None = None) -> list[str]:
     """Return the changes between two revisions with the same paths. Secrets are masked, and comments left out.
 
+    A change that is the same in several files is shown once.
     The line numbers are those of ``originals``, if earlier edits have turned these into ``before``.
     """
-    lines = []
+    paths_by_note: defaultdict[str, list[str]] = defaultdict(list)
+    hunks_by_path = {}
     for path, old in sorted(before.items()):
         new = after[path]
         if old.is_executable != new.is_executable:
-            mode_change = "made" if new.is_executable else "no longer"
-            lines.append(_clean(f"{path}: {mode_change} executable"))
+            mode_change = "made executable" if new.is_executable else "no longer executable"
+            paths_by_note[mode_change].append(path)
         if old.content != new.content:
             old_lines = read_masked_lines(path, old.content)
             if originals and originals[path] != old:
                 old_lines = _renumber(old_lines, read_masked_lines(path, originals[path].content))
-            hunks = list(_find_hunks(old_lines, read_masked_lines(path, new.content)))
-            lines += _format_hunks(path, hunks, width)
+            hunks_by_path[path] = list(_find_hunks(old_lines, read_masked_lines(path, new.content)))
+            if not hunks_by_path[path]:
+                paths_by_note[CHANGED_SILENTLY].append(path)
+
+    lines = []
+    for note, paths in paths_by_note.items():
+        lines += _format_heading(paths, note, width)
+    for shared_hunks in _merge_hunks(hunks_by_path):
+        lines += _format_hunks(shared_hunks, width)
     return lines
+
+
+def _merge_hunks(hunks_by_path: Mapping[str, Sequence[_Hunk]]) -> list[list[_SharedHunk]]:
+    """Merge the equal hunks of different files, and group the results by the files that have them."""
+    shared_hunks: defaultdict[Hashable, _SharedHunk] = defaultdict(dict)
+    for path, hunks in hunks_by_path.items():
+        occurrences: Counter[Hashable] = Counter()  # one file can have the same change twice
+        for hunk in hunks:
+            identity = hunk.identity
+            occurrences[identity] += 1
+            shared_hunks[identity, occurrences[identity]][path] = hunk
+
+    groups_by_paths: defaultdict[tuple[str, ...], list[_SharedHunk]] = defaultdict(list)
+    for shared_hunk in shared_hunks.values():
+        groups_by_paths[tuple(shared_hunk)].append(shared_hunk)
+    return list(groups_by_paths.values())
 
 
 def _renumber(lines: Sequence[MaskedLine], original: Sequence[MaskedLine]) -> list[MaskedLine]:
@@ -107,16 +143,14 @@ def _locate_insertion(old: Sequence[MaskedLine], index: int) -> int:
     return old[-1].number + 1 if old else 1
 
 
-def _format_hunks(path: str, hunks: Sequence[_Hunk], width: int) -> list[str]:
-    if not hunks:
-        return _format_note(path, CHANGED_SILENTLY, width)
-
+def _format_hunks(shared_hunks: Sequence[_SharedHunk], width: int) -> list[str]:
     lines = []
     room = MAX_LINES
-    for hunk in hunks:
+    for shared_hunk in shared_hunks:
+        hunk, *_ = shared_hunk.values()
         if room > 0:
-            heading = ", ".join(filter(None, [f"{path}:{hunk.number}", hunk.section]))
-            lines += _format_note(heading, hunk.note, width) if hunk.note else [_clean(heading)]
+            places = [f"{path}:{its_hunk.number}" for path, its_hunk in shared_hunk.items()]
+            lines += _format_heading([*places, hunk.section], hunk.note, width)
             lines += [_clean(line) for line in hunk.lines[:room]]
         room -= len(hunk.lines) or 1
     if room < 0:
@@ -124,8 +158,12 @@ def _format_hunks(path: str, hunks: Sequence[_Hunk], width: int) -> list[str]:
     return lines
 
 
-def _format_note(heading: str, note: str, width: int) -> list[str]:
-    return wrap(note, width, first=f"{_clean(heading)}: ")
+def _format_heading(names: Sequence[str], note: str, width: int) -> list[str]:
+    lines = wrap(", ".join(_clean(name) for name in names if name), width)
+    if note:
+        last_line = lines.pop()
+        lines += wrap(note, width, first=f"{last_line}: ")
+    return lines
 
 
 def _list_texts(lines: Sequence[MaskedLine]) -> list[str]:

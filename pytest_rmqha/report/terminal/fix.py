@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import wrap, wrap_all
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from pytest_rmqha.config.diagnosis.rule import Prediction
+from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES_BY_ID
 from pytest_rmqha.config.source.findings import Finding, describe_expected_failure
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.procedures.fix.decisions import DecisionEffect, select_naming
@@ -20,6 +21,7 @@ from pytest_rmqha.procedures.fix.workspace import Revision
 from pytest_rmqha.report.terminal.edit_diff import format_diff
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
 MAX_NAMES = 8
 INDENT = "     "
@@ -37,12 +39,15 @@ PROOFS = {
 
 def describe_proof(judged: JudgedRepair) -> str:
     prediction = judged.repair.rule.predicts
-    expectation = ""
-    if prediction and prediction.is_race:
-        expectation = f"{prediction.promise} is expected to fail in some runs"
-    elif prediction:
-        expectation = describe_expected_failure(prediction.promise)
+    expectation = _describe_prediction(prediction) if prediction else ""
     return PROOFS[judged.proof].format(failures=_name_failures(judged.failures), expectation=expectation)
+
+
+def _describe_prediction(prediction: Prediction) -> str:
+    scenario = CATALOGUE.get(prediction.promise)
+    promise = f'{scenario.id} ("{scenario.title}")' if scenario else prediction.promise
+    expectation = describe_expected_failure(promise)
+    return f"{expectation} in some runs" if prediction.is_race else expectation
 
 
 def describe_deferral(edit: DeferredEdit) -> str:
@@ -112,7 +117,7 @@ def format_plan(plan: FixPlan, originals: Revision, width: int) -> list[str]:
     """Return the edits and decisions that need no run. ``originals`` has the user's version of each edited file."""
     edits = [(judged.repair, describe_proof(judged)) for judged in plan.repairs]
     decisions = [(decision, describe_question(decision)) for decision in plan.decisions]
-    deferred = [f"{edit.purpose} [{edit.rule.id}] {describe_deferral(edit)}" for edit in plan.deferred]
+    deferred = _add_titles((edit.rule.id, f"{edit.purpose} {describe_deferral(edit)}") for edit in plan.deferred)
     suggestions = [_describe_defect(finding) for finding in plan.without_edit] + _list_obstacles(plan.not_editable)
     sections = {
         "Edits that need no run (not tested; nothing was written):": _format_repairs(edits, originals, width),
@@ -134,7 +139,9 @@ def format_outcome(outcome: SearchResult, gate: Manifest, originals: Revision, w
     if decisions:
         decision_lines += wrap(describe_decisions(effect), width, first="  ", rest="  ")
 
-    dropped = [f"{judged.repair.edit.purpose} {describe_proof(judged)}" for judged in outcome.dropped]
+    dropped = _add_titles(
+        (judged.repair.rule.id, f"{judged.repair.edit.purpose} {describe_proof(judged)}") for judged in outcome.dropped
+    )
     sections = {
         "Edits:": _format_repairs(edits, originals, width),
         "Dropped, because they did not help or did harm:": _format_items(dropped, width),
@@ -159,15 +166,29 @@ def _format_items(items: Iterable[str], width: int) -> list[str]:
 
 
 def _format_questions(questions: Mapping[str, str], width: int) -> list[str]:
-    return _format_items([escape(f"{question} [{rule_id}]") for rule_id, question in questions.items()], width)
+    return _format_items(_add_titles(questions.items()), width)
+
+
+def _format_title(rule_id: str, *further_ids: str) -> str:
+    """Return the title of a cause, with the ids of its rules."""
+    rule_ids = ", ".join([rule_id, *further_ids])
+    return f"{RULES_BY_ID[rule_id].title} [{rule_ids}]"
+
+
+def _add_titles(ids_and_texts: Iterable[tuple[str, str]]) -> list[str]:
+    """Put each rule's title before its text. Rules with the same cause and text share an item."""
+    ids_by_item: dict[tuple[str, str], list[str]] = {}
+    for rule_id, text in ids_and_texts:
+        ids_by_item.setdefault((RULES_BY_ID[rule_id].cause, text), []).append(rule_id)
+    return [escape(f"{_format_title(*rule_ids)}. {text}") for (_, text), rule_ids in ids_by_item.items()]
 
 
 def _format_repairs(repairs: Iterable[tuple[Repair, str]], originals: Revision, width: int) -> list[str]:
     """Format each repair with its sentence and its diff."""
     lines = []
     for number, (repair, sentence) in enumerate(repairs, 1):
-        lines += wrap(f"{repair.edit.purpose} [{repair.rule.id}]", width, first=f"{number:>3}. ", rest=INDENT)
-        lines += wrap_all([sentence, *list_cautions(repair)], width, first=INDENT, rest=INDENT)
+        lines += wrap(_format_title(repair.rule.id), width, first=f"{number:>3}. ", rest=INDENT)
+        lines += wrap_all([repair.edit.purpose, sentence, *list_cautions(repair)], width, first=INDENT, rest=INDENT)
         before = {**originals, **repair.before}
         after = {**originals, **repair.after}
         lines += [INDENT + line for line in format_diff(before, after, width - len(INDENT), originals)]
@@ -175,17 +196,17 @@ def _format_repairs(repairs: Iterable[tuple[Repair, str]], originals: Revision, 
 
 
 def _get_advice(finding: Finding) -> str:
-    return next(rule.fix for rule in ALL_RULES if rule.id == finding.rule)
+    return RULES_BY_ID[finding.rule].fix
 
 
 def _describe_defect(finding: Finding) -> str:
-    return escape(f"{_get_advice(finding)} [{finding.rule}] Found: {clean(finding.text)}.")
+    return escape(f"{_format_title(finding.rule)}. {_get_advice(finding)} Found: {clean(finding.text)}.")
 
 
 def _list_obstacles(reasons_by_rule: Mapping[str, str]) -> list[str]:
     """Return the advice of each rule whose edit could not be made, with the reason."""
     rules = [rule for rule in ALL_RULES if rule.id in reasons_by_rule]
-    return [escape(f"{rule.fix} [{rule.id}] No edit was made, because {reasons_by_rule[rule.id]}.") for rule in rules]
+    return _add_titles((rule.id, f"{rule.fix} No edit was made, because {reasons_by_rule[rule.id]}.") for rule in rules)
 
 
 def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:

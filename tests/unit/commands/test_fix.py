@@ -130,7 +130,8 @@ def test_json_of_a_plan_lists_the_edits(tmp_path, capsys):
     output = capsys.readouterr()
     edits = json.loads(output.out)["edits"]
     assert edits
-    assert all(edit["purpose"] in " ".join(output.err.split()) for edit in edits)
+    text = " ".join(output.err.split())
+    assert all(f"{edit['title']} [{edit['rule']}] {edit['purpose']}" in text for edit in edits)
 
 
 @pytest.mark.slow
@@ -215,7 +216,7 @@ def test_hunks_describe_predictions_side_effects_and_decisions(tmp_path, monkeyp
     output = capsys.readouterr()
     assert len(tested_folders) == 3  # the gate, the comparison and the decision
     assert [decision["repairs"] for decision in json.loads(output.out)["decisions"]] == [["V12"]]
-    assert "G8 is expected to fail without this edit. That is a prediction" in Path("fix.patch").read_text()
+    assert 'G8 ("a returning balancer causes no further outage") is expected to fail' in Path("fix.patch").read_text()
     assert "when the VIP moves for port 80, port 3306." in Path("fix.patch").read_text()
     assert "Repaired: V12." in Path("fix-decisions.patch").read_text()
     assert "gw1/keepalived.conf:10, vrrp_instance VI_1\n     -    state MASTER" in output.err

@@ -187,3 +187,44 @@ def test_a_change_of_mode_is_shown_and_an_unchanged_file_is_not():
     lines = format_diff({"a.sh": plain, "b.sh": plain}, {"a.sh": executable, "b.sh": plain}, width=80)
 
     assert lines == ["a.sh: made executable"]
+
+
+def show_files(texts_by_path, edit):
+    before = {path: FileState(text.encode(), is_executable=False) for path, text in texts_by_path.items()}
+    after = {path: FileState(edit(text).encode(), is_executable=False) for path, text in texts_by_path.items()}
+    return format_diff(before, after, width=100)
+
+
+def test_same_change_on_two_hosts_is_shown_once_with_the_line_of_each():
+    files = {"a/keepalived.conf": KEEPALIVED, "b/keepalived.conf": "\n" + KEEPALIVED.replace("100", "90")}
+
+    lines = show_files(files, lambda text: text.replace("  weight 2\n", "").replace("90", "99"))
+
+    assert lines == [
+        "a/keepalived.conf:2, b/keepalived.conf:3, vrrp_script check",
+        "-  weight 2",
+        "b/keepalived.conf:10, vrrp_instance VI_1",
+        "-  priority 90",
+        "+  priority 99",
+    ]
+
+
+def test_changes_that_differ_only_in_a_secret_stay_apart():
+    files = {"a/rabbitmq.conf": "default_pass = first\n", "b/rabbitmq.conf": "default_pass = second\n"}
+
+    assert show_files(files, lambda _: "")[::2] == ["a/rabbitmq.conf:1", "b/rabbitmq.conf:1"]
+
+
+def test_change_that_one_file_has_twice_is_shown_twice():
+    lines = show("rabbitmq.conf", "a = 1\nb = 2\na = 1\n", "b = 2\n")
+
+    assert lines == ["rabbitmq.conf:1", "-a = 1", "rabbitmq.conf:3", "-a = 1"]
+
+
+def test_every_file_of_a_shared_change_is_named():
+    files = {f"mq{number}/rabbitmq.conf": "heartbeat = 0\n" for number in range(10, 40)}
+
+    *heading, change = show_files(files, lambda _: "")
+
+    assert " ".join(map(str.strip, heading)) == ", ".join(f"{path}:1" for path in files)
+    assert change == "-heartbeat = 0"

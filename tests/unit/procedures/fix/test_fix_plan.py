@@ -6,6 +6,7 @@ from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.editing.changes import NeedsChoice
 from pytest_rmqha.config.source.findings import FindingKind
 from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.procedures.fix.plan import FixPlan
 from pytest_rmqha.report.terminal.fix import format_plan
 from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks
 from tests.mutation.mutant import Mutant
@@ -89,6 +90,15 @@ def test_user_is_asked_which_of_two_vips_is_meant(mistyped, tmp_path):
 
     assert {"198.18.81.10", "198.18.81.100"} <= set(plan.questions[VIP_RULE].split())
     assert VIP_RULE not in [*list_edited(plan), *(decision.rule.id for decision in plan.decisions)]
+
+
+def test_rules_of_one_cause_share_a_suggestion_under_its_title():
+    reasons = dict.fromkeys(["rabbitmq.partition-strategy", "rabbitmq.partitions-ignored"], "there is no file")
+    plan = FixPlan(repairs=(), deferred=(), decisions=(), questions={}, not_editable=reasons, without_edit=())
+
+    _, suggestion = format_plan(plan, {}, width=300)
+
+    assert suggestion.startswith(f"  - A network partition loses messages [{', '.join(reasons)}]. Use pause_minority")
 
 
 def test_vip_that_haproxy_binds_is_drafted(tmp_path):

@@ -35,6 +35,9 @@ The other rules name [suspect lines](results.md#reading-a-failure-message) after
 promise has failed. [`rmqha fix`](fix.md) makes a rule's edit if it has one. A decision is an edit that only you can
 approve, so it is drafted and never applied.
 
+Rules that ask for the same change share a cause. They have one title and one fix, and are one item in a plan or a
+report.
+
 Each example is a diff from files that have the defect to files that do not. It shows only the lines near the change,
 and writes an invisible character as its code point, such as `<U+FEFF>`."""
 
@@ -135,6 +138,11 @@ def format_diff(example: Example) -> str:
     return "\n".join(["```diff", *lines, "```"])
 
 
+def format_link(rule_id: str) -> str:
+    anchor = rule_id.replace(".", "")
+    return f"[{rule_id}](#{anchor})"
+
+
 def format_rule(rule: Rule) -> str:
     facts = [
         f"- **Fix:** {escape_markup(rule.fix)}",
@@ -143,7 +151,11 @@ def format_rule(rule: Rule) -> str:
     ]
     if rule.severity in HARMS:
         facts.insert(0, f"- **Harm:** It {HARMS[rule.severity]}.")
-    return "\n\n".join([f"### {rule.id}", format_reason(rule), "\n".join(facts), format_diff(rule.example)])
+    related_ids = sorted(other.id for other in ALL_RULES if other.cause == rule.cause and other.id != rule.id)
+    if related_ids:
+        facts.append(f"- **Same cause:** {', '.join(map(format_link, related_ids))}")
+    summary = f"**{escape_markup(rule.title)}.** {format_reason(rule)}"
+    return "\n\n".join([f"### {rule.id}", summary, "\n".join(facts), format_diff(rule.example)])
 
 
 def format_page() -> str:

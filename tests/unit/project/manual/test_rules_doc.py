@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.examples import Example, changed_setting, rabbitmq_conf, text_file
 from pytest_rmqha.config.diagnosis.rule import Edit, Prediction, Rule
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES_BY_ID
 from pytest_rmqha.model.expectations.problems import Symptom
 from scripts import rules
 
@@ -33,6 +33,16 @@ def test_every_rule_has_a_heading_and_a_diff():
 
     assert sorted(re.findall(r"^### (.+)$", page, re.MULTILINE)) == sorted(rule.id for rule in ALL_RULES)
     assert page.count("```diff\n--- ") == len(ALL_RULES)
+
+
+def test_rules_of_one_cause_have_its_title_and_link_to_each_other():
+    cause = rules.format_rule(RULES_BY_ID["rabbitmq.long-ticktime"])
+    part = rules.format_rule(RULES_BY_ID["rabbitmq.default-ticktime"])
+
+    assert "**The brokers are slow to notice a silent partition.**" in part
+    assert "- **Same cause:** [rabbitmq.long-ticktime](#rabbitmqlong-ticktime)\n" in part
+    assert "- **Same cause:** [rabbitmq.default-ticktime](#rabbitmqdefault-ticktime)\n" in cause
+    assert "Same cause" not in rules.format_rule(RULE)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from typing import Protocol, TypeVar
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.config.loading.site_settings import SiteSettings
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
@@ -25,15 +25,6 @@ from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
 
 T = TypeVar("T")
-
-
-class DeclaredFiles(Protocol):
-    """The part of the configuration that scenarios read."""
-
-    @property
-    def definitions(self) -> Sequence[ConfigFile]: ...
-    @property
-    def site(self) -> SiteSettings: ...
 
 
 class Guard(Protocol):
@@ -81,7 +72,7 @@ class LeasedStack(Protocol):
     @property
     def disposable(self) -> Disposable | None: ...
     @property
-    def configuration(self) -> DeclaredFiles: ...
+    def configuration(self) -> Configuration: ...
     @property
     def services(self) -> Services: ...
     @property

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text_layout import wrap
-from pytest_rmqha.report.causes import CauseText, QuotedLine
+from pytest_rmqha.report.causes import CauseText
 from pytest_rmqha.report.locales.translator import ENGLISH
 
 INDENT = "    "
@@ -15,7 +15,8 @@ LABEL_WIDTH = len("Seen:")
 def format_cause(number: int, cause: CauseText, width: int) -> list[str]:
     lines = wrap(cause.title, width, first=f"{number:>2}. ", rest=INDENT)
     for line in cause.lines:
-        lines += _format_line(line, width)
+        quote = f"{line.text} ({line.why})" if line.why else line.text
+        lines += format_quote(line.positions, quote, width)
     if cause.more_lines:
         lines.append(f"{INDENT}{cause.more_lines} (-v)")
 
@@ -29,9 +30,9 @@ def format_cause(number: int, cause: CauseText, width: int) -> list[str]:
     return lines
 
 
-def _format_line(line: QuotedLine, width: int) -> list[str]:
-    text = f"{line.text} ({line.why})" if line.why else line.text
+def format_quote(positions: str, text: str, width: int) -> list[str]:
+    """Format a text after the places that have it. A long list of places is wrapped too, but never a single path."""
     continuation = INDENT + HANGING
-    if len(line.positions) > width // 2 and ", " in line.positions:  # a single path is never broken
-        return wrap(f"{line.positions}: {text}", width, first=INDENT, rest=continuation)
-    return wrap(text, width, first=sanitise(f"{INDENT}{line.positions}   "), rest=continuation)
+    if len(positions) > width // 2 and ", " in positions:
+        return wrap(f"{positions}: {text}", width, first=INDENT, rest=continuation)
+    return wrap(text, width, first=f"{INDENT}{sanitise(positions)}   ", rest=continuation)

@@ -18,6 +18,8 @@ from pytest_rmqha.procedures.fix.repairs import Repair
 from pytest_rmqha.procedures.fix.search import SearchResult
 from pytest_rmqha.procedures.fix.trials import Failure
 from pytest_rmqha.procedures.fix.workspace import Revision
+from pytest_rmqha.report.causes import describe_cause
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.edit_diff import format_diff
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.model import Manifest
@@ -215,17 +217,18 @@ def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
     taken_up = {repair.rule.fix for repair in drafted} | {rule.fix for rule in outcome.settled_by_decisions}
     obstacles = {rule.fix: outcome.not_editable[rule.id] for rule in ALL_RULES if rule.id in outcome.not_editable}
 
-    changes = [cause for cause in collect_causes(gate) if cause.fix]
-    advised = {change.fix for change in changes}
+    causes = collect_causes(gate)
+    advised = {cause.fix for cause in causes}
     suggestions = [_describe_defect(finding) for finding in outcome.without_edit if _get_advice(finding) not in advised]
-    for change in changes:
-        if change.fix in taken_up:
+    for cause in causes:
+        text = describe_cause(ENGLISH, gate, cause)
+        if not cause.ids or not text.fix or cause.fix in taken_up:
             continue
-        sentences = [f"{', '.join(change.ids)}: {change.fix}"]
-        if change.positions:
-            sentences.append(f"See {format_list(change.positions, MAX_NAMES)}.")
-        if change.fix in obstacles:
-            sentences.append(f"No edit was made, because {obstacles.pop(change.fix)}.")
+        sentences = [f"{text.title} ({', '.join(cause.ids)}). {text.fix}"]
+        if cause.positions:
+            sentences.append(f"See {format_list(cause.positions, MAX_NAMES)}.")
+        if cause.fix in obstacles:
+            sentences.append(f"No edit was made, because {obstacles.pop(cause.fix)}.")
         suggestions.append(" ".join(sentences))
     suggestions += [f"{fix} No edit was made, because {reason}." for fix, reason in obstacles.items()]
     suggestions += [f"The files are refused: {line}" for line in gate.refused]

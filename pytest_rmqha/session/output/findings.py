@@ -9,7 +9,6 @@ from pathlib import Path
 
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.config.diagnosis.rule import Rule
@@ -26,6 +25,7 @@ from pytest_rmqha.config.source.findings import (
 )
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.report.terminal.causes import HANGING, INDENT, format_quote
 from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
@@ -39,8 +39,7 @@ HARMS = {
     Severity.EXPOSURE: "can let strangers in",
 }
 OTHER_HEADING = "other findings"
-INDENT = "    "
-HANGING_INDENT = "      "
+HANGING_INDENT = INDENT + HANGING
 FIX_PREFIX = f"{INDENT}Fix:  "
 
 
@@ -157,13 +156,8 @@ def _format_statement(group: Sequence[Finding], item_kind: str, *, verbose: bool
         else:
             others.append(finding)
 
-    width = get_width()
     places = _join_places(same_places, verbose=verbose)
-    text = escape(_describe_finding(first, item_kind))
-    if len(places) > width // 2:
-        lines = wrap(f"{places}: {text}", width, first=INDENT, rest=HANGING_INDENT)
-    else:
-        lines = wrap(text, width, first=f"{INDENT}{sanitise(places)}   ", rest=HANGING_INDENT)
+    lines = format_quote(places, escape(_describe_finding(first, item_kind)), get_width())
     return lines + _format_further_places(first, others, verbose=verbose)
 
 

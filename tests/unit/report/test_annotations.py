@@ -105,9 +105,7 @@ def test_passing_run_shows_only_what_was_not_tested(
     assert (issue["severity"], issue["description"]) == ("info", f"not tested: {UNTESTED}")
 
 
-def test_summary_shows_the_result_the_causes_and_the_change(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_summary_shows_the_result_the_causes_and_the_change(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     lines = ["-default_pass = 0ldS3cret", "+heartbeat = 0", "+# ```"]
     change = {"name": "rabbitmq.conf", "members": ["rmq1", "rmq2"], "what": "changed", "lines": lines, "note": ""}
     manifest = old_manifest(

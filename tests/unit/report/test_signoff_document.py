@@ -301,7 +301,13 @@ def test_failures_conditions_and_outages_come_first_and_checksums_last(tmp_path:
     record = ScenarioRecord(("N1",), "t::a", "promise", "failed", 1, checks=(check,), notes=notes, costs=("5 s more",))
     text = with_records(tmp_path, record)
 
-    parts = ("NOT SAFE Failed promises: 1", "Signatures", "Contents", "What happened too slow", "hosts reported lb1 logged")
+    parts = (
+        "NOT SAFE Failed promises: 1",
+        "Signatures",
+        "Contents",
+        "What happened too slow",
+        "hosts reported lb1 logged",
+    )
     parts += ("a.cfg:3 : inter 60s", "Why: checks are rare", "Fix: set inter 2s")
     parts += ("Conditions", "a race", "clients reconnect", "5 s more")
     positions = [text.rindex(part) for part in (*parts, ". Outages", "Promises and measurements", "sha256:aa")]

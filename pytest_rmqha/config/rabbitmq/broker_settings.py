@@ -22,6 +22,7 @@ from pytest_rmqha.config.source.config_file import (
     ConfigFile,
     LineProblem,
     MemberFiles,
+    SourceLine,
     find_file,
     find_file_at,
     get_member,
@@ -63,6 +64,10 @@ _SETTING = re.compile(rf"{_KEY}(?:'(?P<quoted>[^']*)'|(?P<bare>.*?))[ \t]*", re.
 """Matches ``log.console = true`` and ``cluster_name = 'a b'``."""
 _MULTILINE = re.compile(rf"{_KEY}'''(?P<start>.*)", re.ASCII)
 """Matches ``motd = '''first line``."""
+_QUOTED_SETTING = re.compile(rf"{_KEY}(?:'{{3}}.*?'{{3}}|'[^']*')", re.ASCII | re.DOTALL)
+"""Matches ``motd = 'a b'`` up to its closing single or triple quotes, which may be on a later line."""
+_WELL_FORMED = re.compile(rf"{_KEY}|\s*(?:#|include\s|$)", re.ASCII)
+"""Matches the start of ``heartbeat = 20``, of a comment, of an include and of a blank line."""
 _DOUBLE_QUOTED = re.compile(r'".*"')
 _LITERAL_ADDRESS = re.compile(r"[\w.:-]+")
 """Matches ``192.0.2.1`` and ``::1``, but not ``$(hostname -i)``."""
@@ -90,13 +95,14 @@ class BrokerSetting:
 class BrokerSettings:
     """A broker's effective settings, and the files they came from in reading order.
 
-    ``unparsed`` holds what could not be parsed, and ``skipped`` what RabbitMQ ignores.
+    ``unparsed`` holds what could not be parsed, ``skipped`` what RabbitMQ ignores, and ``malformed`` what it rejects.
     """
 
     files: tuple[ConfigFile, ...]
     values: Mapping[str, BrokerSetting]
     unparsed: tuple[LineProblem, ...] = ()
     skipped: tuple[LineProblem, ...] = ()
+    malformed: tuple[SourceLine, ...] = ()
 
     def get_value(self, key: str) -> str | None:
         setting = self.values.get(key)
@@ -116,11 +122,13 @@ class _SettingsReader:
     values: dict[str, BrokerSetting] = field(default_factory=dict)
     unparsed: list[LineProblem] = field(default_factory=list)
     skipped: list[LineProblem] = field(default_factory=list)
+    malformed: list[SourceLine] = field(default_factory=list)
 
     def read_conf(self, file: ConfigFile, depth: int = 0) -> None:
         """Read a file in rabbitmq.conf syntax. A later setting overrides an earlier one, even an included one."""
         if file not in self.files_read:
             self.files_read.append(file)
+            self.malformed += _find_malformed_lines(file)
 
         includes_by_line = dict(find_includes(file, CUTTLEFISH_INCLUDE))
         settings_by_line = {}
@@ -287,6 +295,7 @@ def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, st
         values=reader.values,
         unparsed=tuple(reader.unparsed),
         skipped=tuple(reader.skipped),
+        malformed=tuple(reader.malformed),
     )
 
 
@@ -330,6 +339,20 @@ def _read_multiline_value(start: str, following_lines: Iterator[tuple[int, str]]
             if "'''" in line:
                 break
     return value.partition("'''")[0].strip("\r\n")
+
+
+def _find_malformed_lines(file: ConfigFile) -> Iterator[SourceLine]:
+    """Yield the lines that are not a setting, a part of a quoted value, an include or a comment."""
+    text = "\n".join(file.lines)
+    start_of_line = 0
+    end_of_value = 0
+    for number, line in enumerate(file.lines, 1):
+        if start_of_line >= end_of_value:
+            if quoted := _QUOTED_SETTING.match(text, start_of_line):
+                end_of_value = quoted.end()
+            elif not _WELL_FORMED.match(line):
+                yield SourceLine(file, number, line)
+        start_of_line += len(line) + 1
 
 
 def find_quoted_values(file: ConfigFile) -> Iterator[tuple[int, str]]:

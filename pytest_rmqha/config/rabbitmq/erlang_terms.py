@@ -44,6 +44,7 @@ _TOKEN = re.compile(
 _ESCAPED = re.compile(_ESCAPE, re.DOTALL)
 _NAMED = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "d": "\x7f", "e": "\x1b", "f": "\f", "s": " ", "v": "\v"}
 _NOUNS = {"atom": "a word", "quoted": "a word", "string": "a string"}
+_UNSUPPORTED = ("(", "~", '"""')  # parentheses, sigils and triple-quoted strings
 _CLOSED_BY = {"{": ("}", TUPLE), "[": ("]", LIST), "#{": ("}", MAP), "<<": (">>", BINARY)}
 
 
@@ -54,6 +55,10 @@ class ErlangSyntaxError(ValueError):
         super().__init__(line, why)
         self.line = line
         self.why = why
+
+
+class UnsupportedTermError(ErlangSyntaxError):
+    """This parser cannot read a text that Erlang may accept."""
 
 
 @dataclass(frozen=True)
@@ -80,7 +85,7 @@ class _Token:
 def parse_terms(text: str) -> list[Term]:
     """Parse a sequence of terms, each ending with a full stop."""
     if len(text) > MAX_LENGTH:
-        raise ErlangSyntaxError(0, f"more than {MAX_LENGTH // 1_000_000} MB of Erlang terms")
+        raise UnsupportedTermError(0, f"more than {MAX_LENGTH // 1_000_000} MB of Erlang terms")
     reader = _TermReader(_tokenise(text))
     terms = []
     while reader.next.kind:
@@ -95,7 +100,8 @@ def _tokenise(text: str) -> Iterator[_Token]:
     while position < len(text):
         match = _TOKEN.match(text, position)
         if match is None:
-            raise ErlangSyntaxError(line, f"unexpected character {text[position]}")
+            error = UnsupportedTermError if text.startswith(_UNSUPPORTED, position) else ErlangSyntaxError
+            raise error(line, f"unexpected character {text[position]}")
         if match.lastgroup != "gap":
             yield _Token(str(match.lastgroup), match[0], line)
         line += match[0].count("\n")
@@ -119,7 +125,7 @@ class _TermReader:
 
     def read_term(self, depth: int) -> Term:
         if depth > MAX_DEPTH:
-            raise ErlangSyntaxError(self.next.line, f"lists and tuples are nested more than {MAX_DEPTH} levels deep")
+            raise UnsupportedTermError(self.next.line, f"lists and tuples are nested more than {MAX_DEPTH} levels deep")
         token = self.take()
         if token.kind == "mark" and token.text in _CLOSED_BY:
             return self._read_parts(token, depth + 1)
@@ -183,7 +189,7 @@ def _decode_segment(part: Term) -> str:
     if part.kind == STRING:
         return part.text
     if part.kind != NUMBER or not part.text.isdecimal():
-        raise ErlangSyntaxError(part.line, "expected text or bytes in a binary")
+        raise UnsupportedTermError(part.line, "expected text or bytes in a binary")
     return chr(int(part.text) % 256)
 
 

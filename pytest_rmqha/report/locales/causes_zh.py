@@ -11,6 +11,8 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "将 rabbitmq.config 中的设置移到另外两个文件中，然后删除该文件。",
     ),
     "rabbitmq.ignored-include": ("RabbitMQ 忽略了一条 include", "提供被包含的文件，或者修正或删除该 include。"),
+    "rabbitmq.not-a-setting": ("rabbitmq.conf 中有一行不是配置项", "将该行写成 'name = value' 的形式，或将其删除。"),
+    "rabbitmq.invalid-terms": ("Erlang 项式文件有语法错误", "闭合所有括号，用逗号分隔各项，并以句点结束列表。"),
     "rabbitmq.ram-node": ("集群中有内存节点", "将该节点改为磁盘节点。"),
     "rabbitmq.platform-discovery": ("节点发现所需的 API 在测试中不可用", "为本次运行直接列出各节点。"),
     "rabbitmq.small-quorum": (
@@ -81,6 +83,8 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "HAProxy 将客户端转发到被隔离的节点",
         "按照 docs/draining-an-isolated-node.md 中的步骤，改用通过管理 API 执行写入的健康检查。",
     ),
+    "haproxy.undefined-backend": ("HAProxy 引用了未定义的后端", "修正名称，或提供定义该后端的配置段。"),
+    "haproxy.broken-structure": ("haproxy.cfg 的结构有误", "为每个 .if 配一个 .endif，并删除合并冲突标记等多余的行。"),
     "haproxy.removed-keyword": (
         "HAProxy 不再接受某个关键字",
         "替换该关键字，或用 --balancer-image 指定您自己的 HAProxy 镜像。",
@@ -130,6 +134,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "选举可能使 HAProxy 将所有节点标记为不可用（DOWN）",
         "在每个节点上设置 raft.adaptive_failure_detector.poll_interval = 1000。",
     ),
+    "keepalived.broken-structure": ("keepalived.conf 的结构有误", "为每个左花括号配一个右花括号，并解决合并冲突。"),
     "keepalived.ignored-include": (
         "keepalived 忽略了一条 include",
         "提供被包含的文件且不赋予其执行权限，或者修正或删除该 include。",

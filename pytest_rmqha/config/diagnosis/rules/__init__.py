@@ -31,6 +31,7 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     rabbitmq_formation,
     rabbitmq_peers,
     rabbitmq_streams,
+    structure,
 )
 from pytest_rmqha.model.expectations.problems import Symptom
 

@@ -42,6 +42,10 @@ _TEMPLATE = re.compile(r"\{\{[^{}]*\}\}|\{%.*?%\}|<%.*?%>")
 """Matches Jinja, Go template and ERB placeholders: ``{{ vip }}``, ``{% if tls %}``, ``<%= vip %>``."""
 
 
+def is_template(file: ConfigFile) -> bool:
+    return any(_TEMPLATE.search(line) for _, line in file.bare_lines)
+
+
 def _list_own_files(context: Context) -> list[ConfigFile]:
     """Return the member's files. The definitions that are imported after clustering belong to no member."""
     imported = [] if context.member.is_broker else context.definition_files

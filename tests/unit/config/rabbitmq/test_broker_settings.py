@@ -245,7 +245,8 @@ def test_advanced_config_replaces_a_whole_variable() -> None:
     ],
 )
 def test_unparsable_terms_are_reported(text: str, line: int, reason: str) -> None:
-    (reported,) = check_members({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
+    findings = check_members({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
+    (reported,) = [finding for finding in findings if finding.rule != "rabbitmq.invalid-terms"]
 
     assert (reported.file, reported.line, reported.severity) == ("/mine/advanced.config", line, UNCHECKED)
     assert reported.text.startswith(reason)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
 from pytest_rmqha.config.diagnosis.stack_context import StackContext
-from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, binds_port, is_open, read_binds
+from pytest_rmqha.config.haproxy.amqp_listeners import AmqpListener, list_amqp_listeners
+from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, binds_port, find_listener, is_open, read_binds
+from pytest_rmqha.config.haproxy.conditions import ClientTraits
 from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.config.haproxy.parser import (
     PROXIES,
@@ -95,12 +97,55 @@ class Context:
         other_frontends = [frontend for frontend in frontends if frontend not in client_frontends]
         return _drop_other_routes(self.sections, client_frontends, other_frontends)
 
+    @property
+    def is_tested(self) -> bool:
+        """False for a listener that the test clients do not use."""
+        return True
+
+    @cached_property
+    def listeners(self) -> list[Context]:
+        """A context for each AMQP listener of HAProxy, the tested ones first. A lone listener needs only this one."""
+        if self.haproxy is None:
+            return [self]
+        port = self.stack.vip_amqp_port
+        entry = find_listener(self._tested_address, port, self.sections) if port else None
+        client = ClientTraits(self.member.address, port=port)
+        listeners = list_amqp_listeners(self.sections, self.stack.amqp_ports, entry.section if entry else None, client)
+
+        contexts: list[Context] = []
+        if not any(listener.is_tested for listener in listeners):  # for example, its servers have a wrong port
+            contexts.append(self)
+        for listener in listeners:
+            contexts.append(ListenerContext(stack=self.stack, files=self.files, balancer=self, listener=listener))
+        return contexts if len(contexts) > 1 else [self]
+
+    @property
+    def _tested_address(self) -> str:
+        if self.stack.facts and self.stack.facts.vip:
+            return self.stack.facts.vip
+        for instance in self.instances:
+            if instance.vips:
+                return min(instance.vips)
+        return self.member.address
+
+    @cached_property
+    def listeners_by_line(self) -> Mapping[int, Context]:
+        """The first of ``listeners`` in which a line of haproxy.cfg takes effect."""
+        by_line: dict[int, Context] = {}
+        for listener in self.listeners:
+            for number, _ in listener.haproxy_amqp_lines:
+                by_line.setdefault(number, listener)
+        return by_line
+
+    @cached_property
+    def all_amqp_sections(self) -> list[Section]:
+        return find_amqp_sections(self.sections, self.stack.amqp_ports)
+
     @cached_property
     def _amqp_sections(self) -> list[Section]:
         """The sections that serve AMQP to the test clients, or else to any client."""
-        amqp_sections = find_amqp_sections(self.sections, self.stack.amqp_ports)
-        for_test_clients = [section for section in amqp_sections if section in self.client_sections]
-        return for_test_clients or amqp_sections
+        for_test_clients = [section for section in self.all_amqp_sections if section in self.client_sections]
+        return for_test_clients or self.all_amqp_sections
 
     @cached_property
     def haproxy_lines(self) -> Lines:
@@ -191,6 +236,32 @@ class Context:
                 if _is_partner(instance, other):
                     partners.append(Partner(other, address, name))
         return partners
+
+
+@dataclass(frozen=True)
+class ListenerContext(Context):
+    """A balancer as the clients of one of its AMQP listeners see it. They take the place of the test clients."""
+
+    balancer: Context
+    listener: AmqpListener
+
+    @property
+    def is_tested(self) -> bool:
+        return self.listener.is_tested
+
+    @cached_property
+    def sections(self) -> list[Section]:
+        return self.balancer.sections  # sections are compared by identity
+
+    @cached_property
+    def all_amqp_sections(self) -> list[Section]:
+        return self.balancer.all_amqp_sections
+
+    @cached_property
+    def client_sections(self) -> list[Section]:
+        check_names = {server.value_of("healthcheck") for server in self.listener.backend.servers}
+        checks = [section for section in self.sections if section.kind == "healthcheck" and section.name in check_names]
+        return [*dict.fromkeys(self.listener.proxies), *checks]
 
 
 def _drop_other_routes(

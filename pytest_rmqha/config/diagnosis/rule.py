@@ -213,7 +213,7 @@ class Rule:
     # Where to search.
     file: str = ""  # default: the main file of the program
     also_in: str = ""  # a second file to search
-    all_sections: bool = False  # HAProxy: also search the sections that do not serve AMQP
+    all_sections: bool = False  # HAProxy: search the whole file, instead of each AMQP listener by itself
     entries: EntryFilter | None = None  # definitions: search only these entries
 
     # To report a line that is present.
@@ -315,8 +315,14 @@ class Match:
         return line.number == self.number and line.file == self.file
 
     @property
+    def is_stated(self) -> bool:
+        """Whether it meets its rule's condition for a defect, a risk or a prediction."""
+        conditions = (self.rule.defect_if, self.rule.risk_if)
+        return self.is_predicted or any(condition(self) for condition in conditions if condition)
+
+    @property
     def is_predicted(self) -> bool:
-        """Whether it is expected to break its rule's promise. No verdict depends on this."""
+        """Whether it is expected to break its rule's promise, if its listener is tested. No verdict depends on this."""
         prediction = self.rule.predicts
         if prediction is None or self.is_only_suspect or self.depends_on:
             return False

@@ -63,7 +63,7 @@ def _state_defects_and_risks(
         kind = None if match.is_duplicate and not match.subject else classify(match)
         if kind is None:
             continue
-        may_predict = match.rule.id in predicting_ids and not _may_be_lossy(match, lossy)
+        may_predict = match.rule.id in predicting_ids and match.context.is_tested and not _may_be_lossy(match, lossy)
         promise = _expect_failure(match) if may_predict else ""
         finding = make_warning(match if match.rule.warns else _anchor(match))
         depends_on = (match.depends_on or match.rule.depends_on) if kind is FindingKind.RISK else ""

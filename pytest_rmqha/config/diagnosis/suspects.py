@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
 from pytest_rmqha.base.location import MAX_SHOWN, Location, format_locations
-from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.context import Context, ListenerContext
 from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE as WHOLE_FILE
 from pytest_rmqha.config.diagnosis.rule import Match, Place, Rule, describe_unread
 from pytest_rmqha.config.diagnosis.rules import RULES
@@ -68,6 +68,9 @@ def find_suspects(
 
     distinct: dict[tuple[str, str], Location] = {}
     for match in find_matches(rules, members, series, beside, facts):
+        # A run watches the servers of every section, but its clients use only one listener.
+        if not match.context.is_tested and not match.rule.all_sections:
+            continue
         location = locate_match(match)
         distinct.setdefault((location.position, location.text), location)
     return list(distinct.values())
@@ -96,7 +99,10 @@ def find_matches(
         for kind in rule.searched_files:
             prepared = replace(rule, file=kind).with_ports(stack.amqp_ports)
             for context in contexts:
-                matches += _apply_rule(prepared, context)
+                if kind == "haproxy.cfg" and len(context.listeners) > 1:
+                    matches += _apply_to_listeners(prepared, context)
+                else:
+                    matches += _apply_rule(prepared, context)
     return matches
 
 
@@ -116,7 +122,22 @@ def locate_match(match: Match) -> Location:
     if match.file is None:
         text = f"{match.text} on the brokers that have no such file"
         return Location(rule.file, text=text, why=rule.message, fix=rule.fix, rule=rule.id)
-    return locate(match.file, match.number, match.text, why=rule.message, fix=rule.fix, rule=rule.id)
+    number = match.number
+    if number == WHOLE_FILE and isinstance(match.context, ListenerContext):  # another section may have the setting
+        number = match.context.listener.backend.lines[0].number
+    return locate(match.file, number, match.text, why=rule.message, fix=rule.fix, rule=rule.id)
+
+
+def _apply_to_listeners(rule: Rule, balancer: Context) -> Iterator[Match]:
+    """Yield the rule's matches in an HAProxy with several AMQP listeners, each in the context of its listener."""
+    if rule.finder or rule.all_sections:
+        for match in _apply_rule(rule, balancer):
+            yield replace(match, context=balancer.listeners_by_line.get(match.number, balancer))
+        return
+    for listener in balancer.listeners:
+        for match in _search_lines(rule, listener):
+            if listener.is_tested or match.is_stated:  # without a failure to explain, a suspicion is not enough
+                yield match
 
 
 def _apply_rule(rule: Rule, context: Context) -> Iterator[Match]:

@@ -35,7 +35,6 @@ from pytest_rmqha.config.haproxy.parser import (
     BackendServer,
     Section,
     SectionLine,
-    find_amqp_sections,
     find_option_value,
     get_word,
     mentions_port,
@@ -57,6 +56,7 @@ CHECK_INTERVAL_SECONDS = 2
 CHECK_COUNTS = {"fall": 3, "rise": 2}
 FIRST_MONITOR_PORT = 8405
 CHECK_TIMEOUT = "2s"
+WRITING_CHECK = r".*\b(PUT|POST)\b"  # http-check send meth PUT
 WRITING_CHECK_TIMING = {"inter": "1s", "fall": "4"}
 
 
@@ -75,8 +75,7 @@ def _find_line(match: Match) -> tuple[Section, SectionLine]:
 
 
 def _list_amqp_proxies(context: Context) -> list[Section]:
-    sections = find_amqp_sections(context.sections, context.stack.amqp_ports)
-    return [section for section in sections if section.kind in PROXIES]
+    return [section for section in context.all_amqp_sections if section.kind in PROXIES]
 
 
 def _list_amqp_backends(context: Context) -> list[Section]:
@@ -84,6 +83,16 @@ def _list_amqp_backends(context: Context) -> list[Section]:
     backends = []
     for section in _list_amqp_proxies(context):
         if mentions_port([[server.address] for server in section.servers], context.stack.amqp_ports):
+            backends.append(section)
+    return backends
+
+
+def _list_backends_without(pattern: str, context: Context) -> list[Section]:
+    """Return the AMQP backends in which no effective line matches the pattern."""
+    backends = []
+    for section in _list_amqp_backends(context):
+        lines = select_effective_lines([section], context.sections)
+        if not any(re.match(pattern, " ".join(line.words)) for line in lines):
             backends.append(section)
     return backends
 
@@ -130,12 +139,14 @@ def retry_connections(match: Match, _: Configuration) -> Iterator[Change]:
         _section, line = _find_line(match)
         yield from _override(match, "retries 3" if line.words[0] == "retries" else "option redispatch")
         return
-    for section in _list_amqp_backends(match.context):
+    for section in _list_backends_without("(no )?option redispatch", match.context):
         yield add_to_section(_get_config(match.context), section, ["option redispatch"])
 
 
 @edit(f"Accept {MAXCONN} connections.", caution="Raise it further if you have more clients.")
 def raise_maxconn(match: Match, _: Configuration) -> Iterator[Change]:
+    if not match.context.is_tested:  # no run reaches this limit, which may be deliberate
+        return
     _section, line = _find_line(match)
     if line.words[0] == "maxconn":
         yield from _override(match, f"maxconn {MAXCONN}")
@@ -272,6 +283,9 @@ def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
     """
     config = _get_config(match.context)
     management = _require_plain_management(files)
+    backends = _list_backends_without(WRITING_CHECK, match.context)
+    if backends != _list_amqp_backends(match.context):
+        raise NotEditable("another section already has a check that writes; copy that one")
     password = draft_password(WRITING_USER)
     for file in _find_files_for_user(files):
         yield from append_entries(file, "users", [{"name": WRITING_USER, "password": password, "tags": "policymaker"}])
@@ -281,7 +295,7 @@ def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
         rf"PUT {management.prefix}/api/global-parameters/{WRITING_USER} HTTP/1.0\r\n{_draft_login(WRITING_USER)}\r\n"
         r"Content-Type: application/json\r\nContent-Length: 11\r\n\r\n{\"value\":1}"
     )
-    for section in _list_amqp_backends(match.context):
+    for section in backends:
         changes, lines = _draft_request_step(config, section, management.port, request, statuses="20[14]")
         yield from changes
         if not section.find_last("timeout", "check"):  # otherwise the whole check must end within inter

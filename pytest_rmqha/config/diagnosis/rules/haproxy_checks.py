@@ -42,11 +42,11 @@ MAX_RISE_TIME = 20.0
 """Seconds within which a recovered broker should be back in service."""
 
 _CHECK_TIMING = r".*\s(inter|fall|fastinter|downinter)\s"  # default-server inter 5s
-_WRITING_CHECK = r".*\b(PUT|POST)\b"  # http-check send meth PUT
 _DEEP_CHECK = (
     r".*\b("
     r"check\b.*\bssl|ssl\b.*\bcheck"  # check and ssl, in either order
     r"|option\s+external-check"  # a script
+    r"|option\s+ssl-hello-chk"  # the start of a TLS handshake
     r"|type\s+httpchk"  # in a healthcheck section
     r")\b"
 )
@@ -209,7 +209,7 @@ def checks_another_service(line: str, context: Context) -> bool:
 rule(
     id="haproxy.read-only-check",
     title="HAProxy sends clients to an isolated broker",
-    required=_WRITING_CHECK,
+    required=edits.WRITING_CHECK,
     setting="PUT or POST health check",
     symptoms=[Symptom.ISOLATED_BROKER],
     predicts=Prediction("P16", confirmed_on=("4.3",), when=certainty.misses_isolated_broker, limit=ISOLATED_BROKER),
@@ -227,7 +227,7 @@ rule(
 @rule(
     id="haproxy.check-fails-during-election",
     title="An election can make HAProxy mark every broker DOWN",
-    pattern=_WRITING_CHECK,
+    pattern=edits.WRITING_CHECK,
     needs="metadata_needs_majority",
     rank=4,
     symptoms=[Symptom.ISOLATED_BROKER, Symptom.MARKED_DOWN, Symptom.WRONGLY_DOWN],
@@ -273,7 +273,7 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
     id="haproxy.slow-writing-check",
     part_of="haproxy.slow-check",
     pattern=_CHECK_TIMING,
-    only_if=_WRITING_CHECK,
+    only_if=edits.WRITING_CHECK,
     symptoms=[Symptom.ISOLATED_BROKER],
     severity=Severity.OUTAGE,
     message="a broker is marked DOWN only after fall checks, each of which can take inter plus timeout check",

@@ -118,7 +118,10 @@ def find_names_resolved_once(context: Context) -> Iterator[Place]:
     facts = context.stack.facts
     if context.haproxy is None or facts is None:
         return
-    for section in certainty.list_client_backends(context):
+    backends = []
+    for listener in context.listeners:
+        backends += certainty.list_client_backends(listener)
+    for section in dict.fromkeys(backends):
         for server in section.servers:
             host = server.address.partition(":")[0]
             if host in facts.movable_brokers and not server.value_of("resolvers"):

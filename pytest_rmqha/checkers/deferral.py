@@ -15,12 +15,14 @@ UNCHECKED_REST = "The later checks were not made"
 def defer_failures(save: Callable[[Sequence[Verdict]], None]) -> Iterator[None]:
     """Keep ``judge`` from raising once a check has failed, and raise all failures at the end of the block.
 
+    A time limit that a starved machine has excused counts too, because it may be a known failure.
     ``save`` receives them instead if the session is interrupted.
     """
     deferred: list[Verdict] = []
 
     def defer(error: InvariantNotUpheld | NoVerdict) -> bool:
-        if deferred or isinstance(error, InvariantNotUpheld):
+        is_excused = any(verdict.blames_machine for verdict in error.verdicts)
+        if deferred or is_excused or isinstance(error, InvariantNotUpheld):
             deferred.extend(error.verdicts)
         return bool(deferred)
 
@@ -35,12 +37,16 @@ def defer_failures(save: Callable[[Sequence[Verdict]], None]) -> Iterator[None]:
                 raise
             unfinished = to_unfinished(error)
             if unfinished is None:
-                failure = build_error(deferred, Outcome.BROKEN)
+                failure = _combine(deferred)
                 add_further_error(failure, UNCHECKED_REST, error)
                 raise failure from error
             judge(unfinished)
     if deferred:
-        raise build_error(deferred, Outcome.BROKEN)
+        raise _combine(deferred)
+
+
+def _combine(verdicts: Sequence[Verdict]) -> InvariantNotUpheld | NoVerdict:
+    return build_error(verdicts, max(verdict.outcome for verdict in verdicts if not verdict.is_accepted))
 
 
 def to_unfinished(error: Exception) -> Verdict | None:

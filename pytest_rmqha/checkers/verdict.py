@@ -87,6 +87,8 @@ class Verdict:
     """The name and the queue of each stream whose loss it reports."""
     blames_machine: bool = False
     """Whether it is undecided because the machine was starved, or its clock stepped."""
+    excused_value: float | None = None
+    """What was measured on the starved machine."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))

@@ -21,7 +21,7 @@ from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.ci.plan_annotations import build_plan_annotations, read_plan
 from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import matrix_page, page
-from pytest_rmqha.report.known_failures import write_draft
+from pytest_rmqha.report.known_draft import write_draft
 from pytest_rmqha.report.locales import texts_en
 from pytest_rmqha.report.terminal.comparison import format_comparison, format_matrix
 from pytest_rmqha.report.terminal.summary import format_summary

@@ -182,7 +182,15 @@ def excuse_time_limit(verdict: Verdict, overload: str) -> Verdict:
     if not overload or verdict.outcome is not Outcome.BROKEN or not is_timed(verdict):
         return verdict
     reason = explain_overload(overload, verdict.reason)
-    return replace(verdict, outcome=Outcome.UNDECIDED, reason=reason, measured=None, locations=(), blames_machine=True)
+    return replace(
+        verdict,
+        outcome=Outcome.UNDECIDED,
+        reason=reason,
+        measured=None,
+        excused_value=verdict.measured,
+        locations=(),
+        blames_machine=True,
+    )
 
 
 def explain_overload(overload: str, observed: str) -> str:

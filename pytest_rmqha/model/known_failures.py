@@ -2,20 +2,54 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 PLACEHOLDER = "TODO"
 """What a draft has for an owner and a reason. An agreement that still has it is refused."""
 WAITS = "clients_are_served_in_time"
 """One name for all checks of how long the load's clients waited. Chance decides which one an outage delays most."""
+MADE_FOR = "made_for"
+"""The entry that records the size of the stack."""
+# These stand for a host in the subject of an effect.
+BROKER = "BROKER"
+BALANCER = "BALANCER"
 
 
 @dataclass(frozen=True)
 class Race:
-    """The checks of a scenario that a defect fails in some runs only."""
+    """The checks of a failing scenario whose results a defect leaves to chance."""
 
     scenario: str
     checks: tuple[str, ...]
+    seconds: float | None = None
+    """If the checks measure a time, the longest that chance explains."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Extent:
+    """How bad a defect or a failure is, or the worst that an entry accepts. None stands for no bound."""
+
+    value: str = ""
+    """The defective setting, or the name of the quantity that has the bound."""
+    at_most: float | None = None
+    at_least: float | None = None
+    hosts: int | None = None
+    """The number of hosts that have it, unless all of their role do."""
+    until_repaired: bool = False
+    """Whether the outage does not end by itself."""
+
+    def covers(self, other: Extent) -> bool:
+        """Return whether the other is no worse in any respect."""
+        if other.value != self.value or (other.until_repaired and not self.until_repaired):
+            return False
+        if self.at_most is not None and (other.at_most is None or other.at_most > self.at_most):
+            return False
+        if self.at_least is not None and (other.at_least is None or other.at_least < self.at_least):
+            return False
+        return self.hosts is None or (other.hosts is not None and other.hosts <= self.hosts)
+
+
+NO_EXTENT = Extent()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,12 +74,18 @@ class FailureKey:
 
 @dataclass(frozen=True, kw_only=True)
 class KnownFailure:
-    """An entry of ``known_failures``. It applies through the day ``expires``, which is in ISO format."""
+    """One defect or failure that ``known_failures`` accepts through the day ``expires``, which is in ISO format."""
 
     key: FailureKey
     owner: str
     reason: str
     expires: str
+    cause: str = ""
+    """The cause beneath which it is listed, or "" for a single entry, which accepts any extent."""
+    extent: Extent = NO_EXTENT
+
+    def covers(self, extent: Extent) -> bool:
+        return not self.cause or self.extent.covers(extent)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,9 +98,20 @@ class FileDefect:
     file: str = ""
     line: int = 0
     is_proven: bool = True
-    """False for a risk or a warning, which needs no entry, but shows that nothing was repaired."""
+    """False for a risk, a warning or a suspect line, which needs no entry, but shows that nothing was repaired."""
     prevents_start: bool = False
     races: tuple[Race, ...] = ()
+    part: str = ""
+    """The subject as it is listed beneath a cause, such as "port 5672"."""
+    extent: Extent = NO_EXTENT
+
+
+@dataclass(frozen=True)
+class MemberNames:
+    """The names and the address by which a check can refer to a broker or a balancer."""
+
+    role: str
+    names: tuple[str, ...]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,3 +121,14 @@ class Baseline:
     day: str
     entries: tuple[KnownFailure, ...] = ()
     defects: tuple[FileDefect, ...] = ()
+    deviations: tuple[KnownFailure, ...] = ()
+    """The agreement's deviations, each with its metric in place of a check."""
+    made_for: dict[str, int] = field(default_factory=dict)
+    """The ``size`` that the list records."""
+    size: dict[str, int] = field(default_factory=dict)
+    """How many brokers, balancers, servers and files the stack has."""
+    parts: tuple[str, ...] = ()
+    """All that a defect could have as its ``part``."""
+    members: tuple[MemberNames, ...] = ()
+    longest_timer: float = 0.0
+    """The seconds by which the health checks alone can make one outage longer than another."""

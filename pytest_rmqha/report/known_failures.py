@@ -1,48 +1,146 @@
-"""Words the comparison with the known failures, and drafts the entries that are missing."""
+"""Words the comparison with the known failures, by cause."""
 
 from __future__ import annotations
 
-import math
 import textwrap
 from collections.abc import Sequence
-from datetime import date, timedelta
+from dataclasses import dataclass
 from pathlib import Path
-
-import yaml
 
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.base.text_layout import wrap
-from pytest_rmqha.config.agreement.form import KNOWN_FAILURES
-from pytest_rmqha.model.known_failures import PLACEHOLDER, Baseline
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.model.known_failures import MADE_FOR, Baseline, Extent, KnownFailure
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.results.exit_code import SAFE, UNSAFE, get_exit_code
-from pytest_rmqha.results.known.comparison import ComparedFailure, Standing, compare_run
-from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.known.comparison import compare_run
+from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
+from pytest_rmqha.results.model import Manifest, Setting
 
-DRAFT = "known-failures.yaml"
-DRAFT_LIFETIME = timedelta(days=90)
-COMMENT_WIDTH = 116
-MOST_SHOWN = 30
-"""The items of one standing that a summary lists. The manifest, the draft and the sign-off document have all."""
+GROUPS = {
+    Standing.NEW: FAILING,
+    Standing.KNOWN: (Standing.KNOWN, Standing.INTERMITTENT),
+    Standing.REPAIRED: (Standing.REPAIRED,),
+    Standing.REMOVED: (Standing.REMOVED,),
+    Standing.UNDECIDED: (Standing.UNDECIDED,),
+    Standing.UNGUARDED: (Standing.UNGUARDED,),
+    Standing.UNCHECKED: (Standing.UNCHECKED,),
+}
+"""The standings under each heading. The locales word a heading under ``standing_VALUE``."""
 ALWAYS_COUNTED = (Standing.NEW, Standing.KNOWN, Standing.REPAIRED)
+MAX_DETAIL = 160
+MOST_SHOWN = 5
+"""The details of one cause that a summary lists. The manifest and the sign-off document have all."""
 
 
-def group_by_standing(items: Sequence[ComparedFailure]) -> dict[Standing, list[ComparedFailure]]:
-    groups: dict[Standing, list[ComparedFailure]] = {}
-    for item in items:
-        groups.setdefault(item.standing, []).append(item)
+@dataclass(frozen=True)
+class ComparedCause:
+    """A cause under one heading, with a text for each thing that puts it there."""
+
+    id: str
+    title: str
+    details: list[str]
+    accepted: list[str]
+    """For a known cause, the defects and failures that it has here."""
+
+
+def find_title(words: Words, cause: str) -> str:
+    if cause == MADE_FOR:
+        return words("known_smaller")
+    if cause in RULES_BY_ID:
+        title, _ = words.cause(cause)
+        return title
+    return words("known_promise", promise=words.title(cause) or cause)
+
+
+def _group_items(items: Sequence[ComparedFailure]) -> dict[Standing, dict[str, list[ComparedFailure]]]:
+    groups: dict[Standing, dict[str, list[ComparedFailure]]] = {}
+    for heading, standings in GROUPS.items():
+        for item in items:
+            if item.standing in standings:
+                for cause in item.causes:
+                    groups.setdefault(heading, {}).setdefault(cause, []).append(item)
     return groups
 
 
+def describe_groups(
+    words: Words, baseline: Baseline, items: Sequence[ComparedFailure]
+) -> dict[Standing, list[ComparedCause]]:
+    """Return the causes under each heading that has any."""
+    terms_by_cause = {entry.cause: entry for entry in baseline.entries}
+    groups: dict[Standing, list[ComparedCause]] = {}
+    for heading, items_by_cause in _group_items(items).items():
+        for cause, own_items in items_by_cause.items():
+            accepted = []
+            if heading is Standing.KNOWN:
+                accepted = list(dict.fromkeys(str(item.key) for item in own_items))
+                entries = [terms_by_cause.get(cause, item.entry) for item in own_items]
+                details = [_describe_terms(words, entry) for entry in entries if entry]
+            else:
+                details = [describe_item(words, item) for item in own_items]
+            compared = ComparedCause(
+                id=cause, title=find_title(words, cause), details=list(dict.fromkeys(details)), accepted=accepted
+            )
+            groups.setdefault(heading, []).append(compared)
+    return groups
+
+
+def _describe_terms(words: Words, entry: KnownFailure) -> str:
+    return words("known_entry", owner=entry.owner, expires=entry.expires, reason=entry.reason)
+
+
+def describe_item(words: Words, item: ComparedFailure) -> str:
+    """Return what an item concerns, and why it is not simply known."""
+    if MADE_FOR in item.causes:
+        return item.message
+    entry = item.entry
+    if entry and item.standing is Standing.EXPIRED:
+        return words("known_expired", entry=_describe_terms(words, entry))
+
+    parts = []
+    if entry and item.standing is Standing.NEW and item.can_be_listed:
+        seen = _describe_extent(words, item.extent, unit="" if item.key.rule else " s")
+        accepted = _describe_extent(words, entry.extent, unit="" if item.key.rule else " s")
+        parts.append(words("known_worse", seen=seen, accepted=accepted))
+    elif item.message:
+        parts.append(item.message)
+    if item.key.blocked_by:
+        parts.append(words("known_blocked", scenario=item.key.blocked_by))
+    if item.standing is Standing.NEW and not item.can_be_listed:
+        parts.append(words("known_deviation" if entry else "known_no_start"))
+    return f"{_name_item(item)}: {'; '.join(parts)}" if parts else _name_item(item)
+
+
+def _name_item(item: ComparedFailure) -> str:
+    if not item.key.rule:
+        return str(item.key)
+    subject = (item.listed_as or item.key).subject
+    if not item.file:
+        return subject
+    file = shorten_path(Path(item.file))
+    return f"{file}:{item.line} ({subject})" if item.line else f"{file} ({subject})"
+
+
+def _describe_extent(words: Words, extent: Extent, unit: str) -> str:
+    parts = [f"{number:g}{unit}" for number in (extent.at_most, extent.at_least) if number is not None]
+    if extent.value:
+        parts.append(extent.value)
+    if extent.until_repaired:
+        parts.append(words("known_until_repaired"))
+    if extent.hosts:
+        parts.append(words.count("known_hosts", extent.hosts))
+    return " ".join(parts) or words("known_everywhere")
+
+
 def state_result(words: Words, items: Sequence[ComparedFailure], exit_code: int | None) -> str:
-    """Return the counts and, given the exit code under ``--fail-on-new``, what it means."""
-    groups = group_by_standing(items)
+    """Return the numbers of causes and, given the exit code under ``--fail-on-new``, what it means."""
+    groups = _group_items(items)
     counts = []
-    for standing in Standing:
-        if standing in groups or standing in ALWAYS_COUNTED:
-            counts.append(words(f"count_standing_{standing}", n=len(groups.get(standing, ()))))
+    for heading in GROUPS:
+        if heading in groups or heading in ALWAYS_COUNTED:
+            counts.append(words(f"count_standing_{heading}", n=len(groups.get(heading, ()))))
     sentence = words("known_counts", counts=", ".join(counts))
     if exit_code is None:
         return sentence
@@ -55,64 +153,23 @@ def state_run_result(words: Words, manifest: Manifest) -> str:
     return state_result(words, compare_run(manifest), exit_code)
 
 
-def describe_item(words: Words, item: ComparedFailure) -> str:
-    """Return what follows an item's name: what was seen, unless it is known, and its entry."""
-    parts = []
-    if item.key.blocked_by:
-        parts.append(words("known_blocked", scenario=item.key.blocked_by))
-    if item.message and item.standing is not Standing.KNOWN:
-        parts.append(item.message)
-    if item.standing is Standing.NEW and not item.can_be_listed:
-        parts.append(words("known_no_start"))
-    elif item.entry:
-        parts.append(words("known_entry", owner=item.entry.owner, expires=item.entry.expires, reason=item.entry.reason))
-    return "; ".join(parts)
+def state_answer(words: Words, manifest: Manifest) -> str:
+    """Return the answer to a pull request, whether or not the run was asked to exit with it."""
+    asked = manifest.model_copy(update={"settings": {**manifest.settings, "fail_on_new": Setting(True)}})
+    return words({SAFE: "answer_no_worse", UNSAFE: "answer_worse"}.get(get_exit_code(asked), "answer_open"))
 
 
-def format_items(items: Sequence[ComparedFailure], width: int) -> list[str]:
-    """Return the lines for a terminal."""
+def format_items(baseline: Baseline, items: Sequence[ComparedFailure], width: int) -> list[str]:
+    """Return the lines for a terminal. Without a list, all is new, and the causes have been printed already."""
+    if not baseline.entries and not baseline.made_for:
+        return []
     lines = []
-    for standing, group in group_by_standing(items).items():
-        lines.append(ENGLISH(f"standing_{standing}") + ":")
-        for item in group[:MOST_SHOWN]:
-            text = f"{_format_place(item)}{item.key}: {describe_item(ENGLISH, item)}"
-            lines += wrap(escape(clean(text)), width, first="  ", rest="    ")
-        if len(group) > MOST_SHOWN:
-            lines.append("  " + ENGLISH("known_more", n=len(group) - MOST_SHOWN))
+    for heading, causes in describe_groups(ENGLISH, baseline, items).items():
+        lines.append(ENGLISH(f"standing_{heading}") + ":")
+        for cause in causes:
+            first, *others = cause.details
+            detail = textwrap.shorten(clean(first), MAX_DETAIL, placeholder=" ...")
+            if others:
+                detail += f" ({ENGLISH('known_more', n=len(others))})"
+            lines += wrap(escape(f"{cause.title} [{cause.id}]: {detail}"), width, first="  ", rest="    ")
     return lines
-
-
-def _format_place(item: ComparedFailure) -> str:
-    if not item.file or item.standing is not Standing.NEW:
-        return ""
-    file = shorten_path(Path(item.file))
-    return f"{file}:{item.line}: " if item.line else f"{file}: "
-
-
-def format_draft(baseline: Baseline, items: Sequence[ComparedFailure]) -> str:
-    """Return the missing entries as YAML, or "". They continue the agreement's list, or begin one if it has none."""
-    missing = [item for item in items if item.entry is None and item.can_be_listed]
-    if not missing:
-        return ""
-
-    expires = date.fromisoformat(baseline.day) + DRAFT_LIFETIME
-    lines = [] if baseline.entries else [f"{KNOWN_FAILURES}:"]
-    for item in missing:
-        fields = {name: value for name, value in vars(item.key).items() if value}
-        entry = {**fields, "owner": PLACEHOLDER, "reason": PLACEHOLDER, "expires": expires}
-        text = yaml.safe_dump([entry], sort_keys=False, allow_unicode=True, width=math.inf)
-        comment = textwrap.shorten(escape(clean(item.message)), COMMENT_WIDTH, placeholder=" ...")
-        lines.append(f"  # {comment}")
-        lines += [f"  {line}" for line in text.splitlines()]
-    return "\n".join(lines) + "\n"
-
-
-def draft_run(manifest: Manifest) -> str:
-    return format_draft(manifest.baseline, compare_run(manifest)) if manifest.baseline else ""
-
-
-def write_draft(manifest: Manifest, folder: Path) -> None:
-    """Write the run's draft, if it has one. The empty first line lets it be appended to any file."""
-    if draft := draft_run(manifest):
-        folder.mkdir(parents=True, exist_ok=True)
-        (folder / DRAFT).write_text(f"\n{draft}", encoding="utf-8")

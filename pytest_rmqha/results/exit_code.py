@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.results.known.comparison import Standing, compare_run, has_new
+from pytest_rmqha.results.known.comparison import compare_run, has_new
+from pytest_rmqha.results.known.entries import Standing
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import OpenReason, RunState, overall_result
 

@@ -117,6 +117,8 @@ class Check:
     """Whether it is undecided because the machine was starved, or its clock stepped."""
     needed_repair: bool = False
     """Whether ``value`` is the length of an outage that only the repair of the fault ended."""
+    excused_value: Number | None = None
+    """What was measured, if a starved machine has left the check without a ``value``."""
 
     @property
     def name(self) -> str:

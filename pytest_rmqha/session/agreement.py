@@ -46,4 +46,5 @@ def compares_failures(config: pytest.Config) -> bool:
     settings = config.stash[SETTINGS]
     if settings.servers or settings.campaign or settings.replay or settings.upgrade_to:
         return False
-    return settings.fail_on_new or bool(config.stash.get(AGREEMENT, AgreementTerms()).known_failures)
+    terms = config.stash.get(AGREEMENT, AgreementTerms())
+    return settings.fail_on_new or bool(terms.known_failures or terms.made_for)

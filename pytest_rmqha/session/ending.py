@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import page
-from pytest_rmqha.report.known_failures import write_draft
+from pytest_rmqha.report.known_draft import write_draft
 from pytest_rmqha.results.known.comparison import compare_run, has_new
 from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
 from pytest_rmqha.results.runs import manifest

@@ -8,13 +8,16 @@ from datetime import datetime
 import pytest
 
 from pytest_rmqha.base.text_layout import get_width, wrap
-from pytest_rmqha.config.agreement.baseline import to_defect
+from pytest_rmqha.config.agreement.baseline import build_baseline
 from pytest_rmqha.config.source.findings import Finding, FindingKind
 from pytest_rmqha.model.known_failures import Baseline
-from pytest_rmqha.report.known_failures import format_draft, format_items, state_result
+from pytest_rmqha.report.known_draft import format_draft
+from pytest_rmqha.report.known_failures import format_items, state_result
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.exit_code import SAFE, UNSAFE
-from pytest_rmqha.results.known.comparison import FAILING, ComparedFailure, Entries, Standing, compare, has_new
+from pytest_rmqha.results.known.comparison import compare, has_new
+from pytest_rmqha.results.known.defects import Defects
+from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Entries, Standing
 from pytest_rmqha.results.model import Check, ScenarioRecord, worst
 from pytest_rmqha.scenarios.catalogue import PROMISE, find_only_id
 from pytest_rmqha.session import redundancy
@@ -22,6 +25,10 @@ from pytest_rmqha.session.agreement import compares_failures
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.runtest.recorder import to_check
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, RUN, SETTINGS, is_dry_run
+
+PLAN_BASELINE: pytest.StashKey[Baseline] = pytest.StashKey()
+MAX_DRAFT_LINES = 150
+APPEND_DRAFT = "--json | jq -r .draft >> agreement.yaml"
 
 
 def record_baseline(config: pytest.Config) -> None:
@@ -31,22 +38,30 @@ def record_baseline(config: pytest.Config) -> None:
         config.stash[RUN].facts["baseline"] = _build_baseline(config, plan.list_defects(config, findings))
 
 
-def _build_baseline(config: pytest.Config, findings: Sequence[Finding] = ()) -> Baseline:
-    return Baseline(
-        day=datetime.fromtimestamp(config.stash[RUN].started).date().isoformat(),
-        entries=config.stash[AGREEMENT].known_failures,
-        defects=tuple(to_defect(finding) for finding in findings if finding.rule),
-    )
+def _build_baseline(config: pytest.Config, findings: Sequence[Finding]) -> Baseline:
+    stash = config.stash
+    day = datetime.fromtimestamp(stash[RUN].started).date()
+    return build_baseline(stash[CONFIGURATION], stash[SETTINGS].series, findings, stash[AGREEMENT], day)
+
+
+def _get_plan_baseline(config: pytest.Config) -> Baseline:
+    if PLAN_BASELINE not in config.stash:
+        config.stash[PLAN_BASELINE] = _build_baseline(config, config.stash[DEFECTS])
+    return config.stash[PLAN_BASELINE]
 
 
 def make_is_new(config: pytest.Config) -> Callable[[Finding], bool]:
-    """Return a function that says whether a finding fails ``--fail-on-new``. A risk or a warning never does."""
-    entries = Entries(_build_baseline(config))
-
-    def is_new(finding: Finding) -> bool:
-        return finding.kind is FindingKind.DEFECT and entries.compare_defect(to_defect(finding)).standing in FAILING
-
-    return is_new
+    """Return a function that says whether a finding of the plan fails ``--fail-on-new``."""
+    if not compares_failures(config):
+        return lambda finding: finding.kind is FindingKind.DEFECT
+    baseline = _get_plan_baseline(config)
+    defects = Defects(baseline, Entries(baseline))
+    failing = set()
+    for defect in baseline.defects:
+        item = defects.compare_defect(defect)
+        if item and item.standing in FAILING:
+            failing.add((defect.rule, defect.subject, defect.file, defect.line))
+    return lambda finding: (finding.rule, finding.subject, finding.file, finding.line) in failing
 
 
 def compare_plan(config: pytest.Config) -> list[ComparedFailure]:
@@ -62,8 +77,7 @@ def compare_plan(config: pytest.Config) -> list[ComparedFailure]:
             ids=(name,), nodeid=name, kind=PROMISE, outcome=outcome, seconds=0, checks=tuple(checks)
         )
         records.append(record)
-    findings = config.stash[DEFECTS]
-    items = compare(_build_baseline(config, findings), records)
+    items = compare(_get_plan_baseline(config), records)
     return [item for item in items if item.key.rule or item.standing not in (Standing.UNCHECKED, Standing.UNDECIDED)]
 
 
@@ -76,7 +90,7 @@ def fails_plan(config: pytest.Config) -> bool:
 
 
 def draft_plan(config: pytest.Config) -> str:
-    return format_draft(_build_baseline(config), compare_plan(config))
+    return format_draft(_get_plan_baseline(config), compare_plan(config))
 
 
 def format_plan_comparison(config: pytest.Config) -> list[str]:
@@ -84,9 +98,16 @@ def format_plan_comparison(config: pytest.Config) -> list[str]:
     if not compares_failures(config):
         return []
     items = compare_plan(config)
-    lines = ["", *format_items(items, get_width())]
-    if draft := draft_plan(config):
-        lines += ["", *wrap(ENGLISH("known_draft"), get_width()), "", *draft.splitlines(), ""]
+    baseline = _get_plan_baseline(config)
+    lines = ["", *format_items(baseline, items, get_width())]
+    if draft := format_draft(baseline, items).splitlines():
+        advice = ENGLISH("known_draft")
+        if len(draft) > MAX_DRAFT_LINES:
+            advice = ENGLISH("known_long_draft", n=len(draft))
+            draft = [f"  {APPEND_DRAFT}"]
+        if lines[-1]:
+            lines.append("")
+        lines += [*wrap(advice, get_width()), "", *draft, ""]
 
     exit_code = None
     if config.stash[SETTINGS].fail_on_new:

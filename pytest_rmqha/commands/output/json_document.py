@@ -20,13 +20,14 @@ from pytest_rmqha.deployment.describe import COLUMNS
 from pytest_rmqha.model.notes import CLIENT_LIMIT
 from pytest_rmqha.procedures.upgrade.blockers import UpgradeBlocker
 from pytest_rmqha.report.causes import describe_cause
-from pytest_rmqha.report.known_failures import draft_run
+from pytest_rmqha.report.known_draft import draft_run
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
 from pytest_rmqha.results.causes import Cause, collect_causes
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
-from pytest_rmqha.results.known.comparison import ComparedFailure, compare_run
+from pytest_rmqha.results.known.comparison import compare_run
+from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.model import Manifest, RunProblem, Untested, name_outcome, worst
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.problems import collect_problems

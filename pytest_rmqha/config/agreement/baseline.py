@@ -1,15 +1,100 @@
-"""Prepares the findings of the files for their comparison with an agreement's known failures."""
+"""Prepares a stack's files for their comparison with an agreement's known failures."""
 
 from __future__ import annotations
 
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import date
+from itertools import product
+from typing import NamedTuple
+
+from pytest_rmqha.config.agreement.stack_size import count_stack
+from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.parts import list_parts, name_parts
+from pytest_rmqha.config.diagnosis.rule import Match
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.config.diagnosis.stack_check import make_warning
+from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
+from pytest_rmqha.config.diagnosis.stack_findings import anchor, list_stated_matches
+from pytest_rmqha.config.diagnosis.values import read_values
+from pytest_rmqha.config.haproxy.check_timers import read_check_timers
+from pytest_rmqha.config.haproxy.parser import find_amqp_sections
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import ERROR, START, Finding, FindingKind
-from pytest_rmqha.model.known_failures import FileDefect
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.known_failures import (
+    BALANCER,
+    BROKER,
+    Baseline,
+    Extent,
+    FailureKey,
+    FileDefect,
+    KnownFailure,
+    MemberNames,
+)
 
-RACES = {rule.id: rule.races for rule in ALL_RULES}
+
+class _Occurrence(NamedTuple):
+    """A defect in the files of one member. ``service`` is "" if it concerns the whole stack."""
+
+    defect: FileDefect
+    service: str
 
 
-def to_defect(finding: Finding) -> FileDefect:
+def build_baseline(
+    files: Configuration, series: Series, findings: Sequence[Finding], terms: AgreementTerms, day: date
+) -> Baseline:
+    """Return all that a comparison needs from the files and the agreement. ``findings`` are those of the plan."""
+    facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
+    stack = StackContext(list(files.members.values()), series, facts)
+    balancers = [Context(stack, member) for member in files.balancers.values()]
+    occurrences = list(dict.fromkeys(_list_occurrences(files, series, findings))) if files.own else []
+    return Baseline(
+        day=day.isoformat(),
+        entries=terms.known_failures,
+        made_for=dict(terms.made_for),
+        deviations=tuple(map(_to_entry, terms.deviations)),
+        defects=tuple(dict.fromkeys(_count_hosts(occurrences, files))),
+        size=count_stack(files, balancers),
+        parts=tuple(sorted(list_parts(files, balancers))),
+        members=tuple(_name_members(files)),
+        longest_timer=max(_list_timers(balancers), default=0.0),
+    )
+
+
+def _to_entry(deviation: Deviation) -> KnownFailure:
+    return KnownFailure(
+        key=FailureKey(scenario=deviation.scenario, check=deviation.measure),
+        owner=deviation.owner,
+        reason=deviation.reason,
+        expires=deviation.expires.isoformat(),
+        extent=Extent(at_most=deviation.seconds),
+    )
+
+
+def _list_occurrences(files: Configuration, series: Series, findings: Sequence[Finding]) -> Iterator[_Occurrence]:
+    """Yield the findings for each member, part and value, and then the lines that are only suspect."""
+    matches: dict[Finding, list[tuple[Match, FindingKind | None]]] = defaultdict(list)
+    for match, kind in list_stated_matches(files, series):
+        anchored = anchor(match)
+        matches[make_warning(anchored)].append((anchored, kind))
+
+    for finding in dict.fromkeys([*findings, *matches]):
+        if not finding.rule:
+            continue
+        defect = _to_defect(finding)
+        if finding not in matches:
+            yield _Occurrence(defect, service="")
+        for match, kind in matches.get(finding, ()):
+            is_proven = kind is FindingKind.DEFECT or finding.severity == ERROR
+            for part, extent in product(name_parts(match, files), read_values(match)):
+                own_defect = replace(defect, part=part, extent=extent, is_proven=is_proven)
+                yield _Occurrence(own_defect, _find_service(match, files))
+
+
+def _to_defect(finding: Finding) -> FileDefect:
     return FileDefect(
         rule=finding.rule,
         subject=finding.subject,
@@ -18,5 +103,46 @@ def to_defect(finding: Finding) -> FileDefect:
         line=finding.line,
         is_proven=finding.kind is FindingKind.DEFECT,
         prevents_start=finding.severity == ERROR or finding.promise == START,
-        races=RACES.get(finding.rule, ()),
+        races=RULES_BY_ID[finding.rule].races,
     )
+
+
+def _find_service(match: Match, files: Configuration) -> str:
+    if match.subject in files.members:
+        return match.subject
+    if match.rule.program in ("definitions", "deployment"):
+        return ""
+    return next((service for service, member in files.members.items() if member is match.context.files), "")
+
+
+def _count_hosts(occurrences: Sequence[_Occurrence], files: Configuration) -> Iterator[FileDefect]:
+    """Yield each defect with the number of hosts on which it is at least as bad, unless that is all of its role."""
+    by_part: dict[tuple[str, str], list[_Occurrence]] = defaultdict(list)
+    for occurrence in occurrences:
+        defect = occurrence.defect
+        if defect.is_proven:
+            by_part[RULES_BY_ID[defect.rule].cause, defect.part].append(occurrence)
+
+    for defect, service in occurrences:
+        others = by_part[RULES_BY_ID[defect.rule].cause, defect.part]
+        services = {other.service for other in others if other.defect.extent.covers(defect.extent)}
+        role = files.topology.brokers if service in files.brokers else files.topology.balancers
+        if service and len(services) < len(role):
+            yield replace(defect, extent=replace(defect.extent, hosts=len(services)))
+        else:
+            yield defect
+
+
+def _name_members(files: Configuration) -> Iterator[MemberNames]:
+    for member in files.topology.members:
+        role = BROKER if member.service in files.brokers else BALANCER
+        names = (member.service, member.hostname, member.hostname.partition(".")[0], member.address)
+        yield MemberNames(role, tuple(dict.fromkeys(names)))
+
+
+def _list_timers(balancers: Sequence[Context]) -> Iterator[float]:
+    """Yield the seconds by which the moment of a fault can change how soon a health check notices it."""
+    for context in balancers:
+        sections = find_amqp_sections(context.sections, context.stack.amqp_ports)
+        yield from (timers.interval for timers in read_check_timers(sections).values())
+        yield from (check.seconds for check in context.detection_times)

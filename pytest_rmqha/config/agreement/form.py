@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from pytest_rmqha.model.budgets import BUDGETS
+from pytest_rmqha.model.known_failures import MADE_FOR
 from pytest_rmqha.model.objectives import SITUATIONS
 
 # The top-level keys. Each holds a list of entries, except for the load.
@@ -44,6 +45,10 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "reason": "why this loss is accepted",
     },
     KNOWN_FAILURES: {
+        "cause": "id of the rule that names the cause, or of the scenario whose failure no rule explains",
+        "subjects": "the queues, ports, VIPs or roles that have the defect",
+        "effects": "the checks that fail because of it",
+        MADE_FOR: "what the stack had when the list was made; a stack that has less fails the check",
         "rule": "id of the rule that finds the defect in the files",
         "scenario": "id of the scenario that fails",
         "test": "one test of that scenario; without it, all of them",
@@ -56,6 +61,25 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
     },
 }
 """The fields of each list's entries, with their descriptions."""
+HOSTS = "how many hosts have it; without this field, all of them"
+SUBJECT_FIELDS = {
+    "subject": "the queue, port, VIP or role, as the draft names it",
+    "value": "the defective setting, or the quantity that has a bound",
+    "at_most": "the highest value that is accepted",
+    "at_least": "the lowest value that is accepted",
+    "hosts": HOSTS,
+}
+SAME_SUBJECTS = "those of the cause"
+EFFECT_FIELDS = {
+    "scenario": "id of the scenario that fails",
+    "test": "one test of that scenario; without it, all of them",
+    "check": "the check that fails",
+    "subjects": f"a list of what the check fails for, or '{SAME_SUBJECTS}'",
+    "hosts": HOSTS,
+    "seconds": "the longest time that is accepted",
+    "at_least": "the fewest connections that are accepted",
+    "until_repaired": "true if the outage does not end until the fault is repaired",
+}
 
 
 class LoadField(NamedTuple):
@@ -79,7 +103,9 @@ KEYS = (*FIELDS, LOAD)
 OPTIONAL = frozenset({"vhost"})
 KNOWN_FAILURE_TERMS = ("owner", "reason", "expires")
 KNOWN_FAILURE_FORMS = (("rule", "subject"), ("scenario", "check"), ("scenario", "blocked_by"))
-"""Beside its terms, a known failure needs the fields of one of these."""
+"""Beside its terms, a single entry needs the fields of one of these."""
+CAUSE_FIELDS = ("cause", "subjects", "effects", *KNOWN_FAILURE_TERMS)
+SINGLE_FIELDS = ("rule", "scenario", "test", "check", "subject", "blocked_by", *KNOWN_FAILURE_TERMS)
 LISTS: Mapping[str, str] = {
     OBJECTIVES: "your own service levels, which replace the defaults",
     DEVIATIONS: f"failures that are accepted for a limited time; {SAFETY}",
@@ -94,6 +120,11 @@ SHAPES: Mapping[str, Mapping[str, Any]] = {
     "seconds": {"type": ["number", "string"], "exclusiveMinimum": 0, "pattern": WITH_UNIT},
     SIZE: {"type": ["integer", "string"], "pattern": WITH_UNIT},
     "expires": {"type": "string", "format": "date"},
+    "at_most": {"type": "number", "minimum": 0},
+    "at_least": {"type": "number", "minimum": 0},
+    "hosts": {"type": "integer", "minimum": 1},
+    "until_repaired": {"type": "boolean"},
+    MADE_FOR: {"type": "object", "minProperties": 1, "additionalProperties": {"type": "integer", "minimum": 0}},
 }
 """The JSON schema of each field that is not plain ``TEXT``."""
 TEXT: Mapping[str, Any] = {"type": "string", "minLength": 1}
@@ -101,8 +132,6 @@ TEXT: Mapping[str, Any] = {"type": "string", "minLength": 1}
 
 def list_required(name: str) -> list[str]:
     """Return the fields that every entry of a list must have."""
-    if name == KNOWN_FAILURES:
-        return list(KNOWN_FAILURE_TERMS)
     return [field for field in FIELDS[name] if field not in OPTIONAL]
 
 
@@ -140,13 +169,30 @@ def _build_load_schema() -> dict[str, Any]:
 
 
 def _build_list_schema(name: str) -> dict[str, Any]:
-    fields = FIELDS[name]
-    entry = {
+    entry = _build_known_schema() if name == KNOWN_FAILURES else _build_entry_schema(FIELDS[name], list_required(name))
+    return {"description": LISTS[name], "type": "array", "items": entry}
+
+
+def _build_known_schema() -> dict[str, Any]:
+    subject = _build_entry_schema(SUBJECT_FIELDS, ["subject"])
+    subjects_of_effect = {"anyOf": [{"const": SAME_SUBJECTS}, {"type": "array", "items": TEXT}]}
+    effect = _build_entry_schema(EFFECT_FIELDS, ["scenario", "check"], subjects=subjects_of_effect)
+    entry = _build_entry_schema(
+        FIELDS[KNOWN_FAILURES],
+        [],
+        subjects={"type": "array", "items": {"anyOf": [TEXT, subject]}},
+        effects={"type": "array", "items": effect},
+    )
+    forms = [[MADE_FOR], ["cause", "subjects"], ["cause", "effects"]]
+    forms += [[*form, *KNOWN_FAILURE_TERMS] for form in KNOWN_FAILURE_FORMS]
+    return entry | {"anyOf": [{"required": form} for form in forms]}
+
+
+def _build_entry_schema(fields: Mapping[str, str], required: list[str], **own_shapes: Any) -> dict[str, Any]:
+    shapes = {**SHAPES, **own_shapes}
+    return {
         "type": "object",
         "additionalProperties": False,
-        "required": list_required(name),
-        "properties": {field: {"description": text, **SHAPES.get(field, TEXT)} for field, text in fields.items()},
+        "required": required,
+        "properties": {field: {"description": text, **shapes.get(field, TEXT)} for field, text in fields.items()},
     }
-    if name == KNOWN_FAILURES:
-        entry["anyOf"] = [{"required": list(form)} for form in KNOWN_FAILURE_FORMS]
-    return {"description": LISTS[name], "type": "array", "items": entry}

@@ -5,20 +5,15 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
-from datetime import date
 from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.config.agreement.dates import parse_dates
+from pytest_rmqha.config.agreement.field_reader import FieldReader, Fields
 from pytest_rmqha.config.agreement.form import (
     DEVIATIONS,
     FIELDS,
     KEYS,
-    KNOWN_FAILURE_FORMS,
-    KNOWN_FAILURE_TERMS,
-    KNOWN_FAILURES,
     LOAD,
     LOAD_FIELDS,
     LOSSY_QUEUES,
@@ -29,22 +24,19 @@ from pytest_rmqha.config.agreement.form import (
     SIZE,
     list_required,
 )
+from pytest_rmqha.config.agreement.known_reader import KnownFailuresReader
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
-from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes, parse_seconds
-from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
+from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes
+from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.budgets import BUDGETS
-from pytest_rmqha.model.known_failures import PLACEHOLDER, FailureKey, KnownFailure
 from pytest_rmqha.model.objectives import SITUATIONS, list_metrics
 from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.workload.load import Load
 
 WHOLE_NUMBER = re.compile(r"[0-9]{1,12}|[0-9]{1,3}([ ,_][0-9]{3}){1,3}")  # 20000, 20,000 or 20 000
 THOUSANDS_SEPARATOR = re.compile(r"[ ,_]")
-RULE_IDS = tuple(rule.id for rule in ALL_RULES)
-SECONDS_LIMIT = 1_000_000
 MEGABYTE = 1_000_000
 
 
@@ -64,16 +56,14 @@ def read_load(file: Path) -> Load | None:
     return _AgreementReader(f"agreement {file.name}", ()).read_load(file.read_bytes())
 
 
-@dataclass(frozen=True)
-class _AgreementReader(YamlReader):
-    scenarios: Collection[str]
-
+class _AgreementReader(FieldReader):
     def read(self, raw: bytes) -> AgreementTerms:
         root = self._parse_yaml(self._decode(raw))
         if root is None:
             raise self._make_error(1, "the file", "nothing", ", ".join(KEYS), "add an entry, or omit --rmq-agreement")
 
         sections = self._read_mapping(root, KEYS, "the file")
+        known_failures, made_for = KnownFailuresReader(self.name, self.scenarios).read(sections)
         return AgreementTerms(
             objectives=self._read_objectives(sections),
             deviations=self._read_deviations(sections),
@@ -83,7 +73,8 @@ class _AgreementReader(YamlReader):
             ),
             load=self._read_load(sections.get(LOAD)),
             recovery_points=self._read_recovery_points(sections),
-            known_failures=self._read_known_failures(sections),
+            known_failures=known_failures,
+            made_for=made_for,
         )
 
     def read_load(self, raw: bytes) -> Load | None:
@@ -93,25 +84,10 @@ class _AgreementReader(YamlReader):
         sections = self._read_mapping(root, KEYS, "the file")
         return self._read_load(sections.get(LOAD))
 
-    def _read_entries(self, sections: Mapping[str, yaml.Node], name: str) -> Iterator[tuple[int, dict[str, yaml.Node]]]:
+    def _read_entries(self, sections: Mapping[str, yaml.Node], name: str) -> Iterator[tuple[int, Fields]]:
         """Yield the line and the fields of each entry of a list. Refuse an entry that lacks a required field."""
-        node = sections.get(name)
-        if node is None or is_null(node):
-            return
-        if not isinstance(node, yaml.SequenceNode):
-            raise self._make_error(
-                get_line(node), name, describe_node(node), "a list", "begin each entry with a dash and a space"
-            )
-
-        required = list_required(name)
-        for item in node.value:
-            entry = self._read_mapping(item, FIELDS[name], f"entry of {name}")
-            missing = [field for field in required if field not in entry or is_null(entry[field])]
-            if missing:
-                got = ", ".join(f"no {field}" for field in missing)
-                expected = f"{missing[0]}: {FIELDS[name][missing[0]]}"
-                raise self._make_error(get_line(item), f"entry of {name}", got, expected, "add it")
-            yield get_line(item), entry
+        for node in self._read_list(sections, name):
+            yield get_line(node), self._read_fields(node, name, FIELDS[name], list_required(name))
 
     def _read_objectives(self, sections: Mapping[str, yaml.Node]) -> dict[tuple[str, str], float]:
         objectives: dict[tuple[str, str], float] = {}
@@ -138,53 +114,13 @@ class _AgreementReader(YamlReader):
 
     def _read_deviation(self, entry: Mapping[str, yaml.Node]) -> Deviation:
         return Deviation(
-            scenario=self._read_choice(entry["scenario"], self.scenarios, "scenario", "a scenario id such as G4"),
+            scenario=self._read_scenario(entry["scenario"]),
             measure=self._read_metric(entry["measure"], BUDGETS),
             seconds=self._read_seconds(entry["seconds"]),
             owner=self._read_text(entry["owner"], "owner"),
             reason=self._read_text(entry["reason"], "reason"),
             expires=self._read_date(entry["expires"]),
         )
-
-    def _read_known_failures(self, sections: Mapping[str, yaml.Node]) -> tuple[KnownFailure, ...]:
-        failures: dict[FailureKey, KnownFailure] = {}
-        for line, entry in self._read_entries(sections, KNOWN_FAILURES):
-            key = self._read_failure_key(line, entry)
-            if key in failures:
-                raise self._make_error(line, "known failure", f"{key} twice", "no duplicates", "remove one")
-            failures[key] = KnownFailure(
-                key=key,
-                owner=self._read_filled_in(entry, "owner"),
-                reason=self._read_filled_in(entry, "reason"),
-                expires=self._read_date(entry["expires"]).isoformat(),
-            )
-        return tuple(failures.values())
-
-    def _read_failure_key(self, line: int, entry: Mapping[str, yaml.Node]) -> FailureKey:
-        given = [field for field in entry if field not in KNOWN_FAILURE_TERMS]
-        is_complete = any(set(form).issubset(given) for form in KNOWN_FAILURE_FORMS)
-        mixes_rule = "rule" in given and set(given) != {"rule", "subject"}
-        mixes_blocker = "blocked_by" in given and "subject" in given
-        if not is_complete or mixes_rule or mixes_blocker:
-            got = ", ".join(given) or "neither rule nor scenario"
-            expected = ", or ".join(" and ".join(form) for form in KNOWN_FAILURE_FORMS)
-            raise self._make_error(line, "known failure", got, expected, "copy the entry from a draft of --fail-on-new")
-        return FailureKey(**{field: self._read_key_field(entry[field], field) for field in given})
-
-    def _read_key_field(self, node: yaml.Node, field: str) -> str:
-        if field == "rule":
-            return self._read_choice(node, RULE_IDS, field, "a rule id such as keepalived.preemption")
-        if field in ("scenario", "blocked_by"):
-            return self._read_choice(node, self.scenarios, field, "a scenario id such as G4")
-        return self._read_text(node, field)
-
-    def _read_filled_in(self, entry: Mapping[str, yaml.Node], field: str) -> str:
-        text = self._read_text(entry[field], field)
-        if text.upper() == PLACEHOLDER:
-            got = f"the draft's placeholder {text}"
-            remedy = f"replace each {PLACEHOLDER} in the file"
-            raise self._make_error(get_line(entry[field]), field, got, FIELDS[KNOWN_FAILURES][field], remedy)
-        return text
 
     def _read_recovery_points(self, sections: Mapping[str, yaml.Node]) -> tuple[RecoveryPoint, ...]:
         points = []
@@ -244,31 +180,6 @@ class _AgreementReader(YamlReader):
 
     def _read_metric(self, node: yaml.Node, known: Collection[str], suffix: str = "") -> str:
         return self._read_choice(node, known, "measure", f"{', '.join(known)}{suffix}; {SAFETY}")
-
-    def _read_seconds(self, node: yaml.Node) -> float:
-        text = self._read_text(node, "seconds")
-        seconds = parse_seconds(text)
-        if seconds and seconds < SECONDS_LIMIT:
-            return seconds
-        expected = "a number above 0, up to 999999, or a duration such as 30s or 2m"
-        remedy = advise_on_comma(text) or "write it in seconds, or with the unit ms, s, m or h"
-        raise self._make_error(get_line(node), "seconds", f"'{text}'", expected, remedy)
-
-    def _read_date(self, node: yaml.Node) -> date:
-        text = self._read_text(node, "expires")
-
-        def make_error(expected: str, remedy: str) -> UserInputError:
-            return self._make_error(get_line(node), "expires", f"'{text}'", expected, remedy)
-
-        try:
-            dates = parse_dates(text)  # 03/04/2027 has two readings
-        except ValueError:
-            raise make_error("a day that exists", "correct the day or the month") from None
-        if not dates:
-            raise make_error("a date with a four-digit year", "write year, month and day, such as 2027-03-31")
-        if len(dates) > 1:
-            raise make_error("a date whose day and month cannot be swapped", f"write {dates[0]} or {dates[1]}")
-        return dates[0]
 
 
 def _parse_count(text: str, *, allows_unit: bool) -> int | None:

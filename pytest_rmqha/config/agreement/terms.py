@@ -44,6 +44,7 @@ class AgreementTerms:
     load: Load | None = None
     recovery_points: tuple[RecoveryPoint, ...] = ()
     known_failures: tuple[KnownFailure, ...] = ()
+    made_for: Mapping[str, int] = field(default_factory=dict)
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
         """Return the deviation for this metric of a scenario, even if it has expired."""

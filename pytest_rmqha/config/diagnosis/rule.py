@@ -29,7 +29,7 @@ from pytest_rmqha.config.rabbitmq.definitions import Entry
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.model.known_failures import Race
+from pytest_rmqha.model.known_failures import Extent, Race
 from pytest_rmqha.model.severity import Severity
 
 WHOLE_FILE = 0
@@ -206,7 +206,9 @@ class Rule:
     depends_on: str = ""  # what that is, unless the text says it; it continues "the harm depends on"
     predicts: Prediction | None = None  # a defect with the promise that will fail; a race yields to ``risk_if``
     risk: Risk | None = None
-    races: tuple[Race, ...] = ()  # a draft of known failures lists these checks, even if they have passed
+    values: Callable[[Match], Iterable[Extent]] | None = None  # for known failures; ``values.py`` has the default
+    hides_settings: bool = False  # other rules may misread the file, so their silence shows no repair
+    races: tuple[Race, ...] = ()  # if their test fails, a draft of known failures lists these checks too
     known_risk: str = ""  # no run on a copy can show the harm, so its report lists this text
     source: str = ""  # the manual or source file that the warning cites
 

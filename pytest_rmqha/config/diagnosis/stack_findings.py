@@ -54,18 +54,23 @@ def classify(match: Match) -> FindingKind | None:
     return FindingKind.DEFECT if match.is_predicted else None
 
 
-def _state_defects_and_risks(
-    files: Configuration, series: Series, predicting_ids: Collection[str], lossy: Sequence[LossyQueues]
-) -> Iterator[Finding]:
+def list_stated_matches(files: Configuration, series: Series) -> Iterator[tuple[Match, FindingKind | None]]:
+    """Yield each match of the rules that a plan can state, with its kind. One that is only suspect has none."""
     rules = [rule for rule in ALL_RULES if rule.is_stated]
     for match in match_configuration(rules, files, series):
         # One warning may cover several subjects, but a known failure of one must not cover the others.
-        kind = None if match.is_duplicate and not match.subject else classify(match)
+        yield match, None if match.is_duplicate and not match.subject else classify(match)
+
+
+def _state_defects_and_risks(
+    files: Configuration, series: Series, predicting_ids: Collection[str], lossy: Sequence[LossyQueues]
+) -> Iterator[Finding]:
+    for match, kind in list_stated_matches(files, series):
         if kind is None:
             continue
         may_predict = match.rule.id in predicting_ids and match.context.is_tested and not _may_be_lossy(match, lossy)
         promise = _expect_failure(match) if may_predict else ""
-        finding = make_warning(match if match.rule.warns else _anchor(match))
+        finding = make_warning(anchor(match))
         depends_on = (match.depends_on or match.rule.depends_on) if kind is FindingKind.RISK else ""
         yield replace(finding, kind=kind, promise=promise, depends_on=depends_on)
 
@@ -86,8 +91,10 @@ def _expect_failure(match: Match) -> str:
     return prediction.promise
 
 
-def _anchor(match: Match) -> Match:
+def anchor(match: Match) -> Match:
     """Give a missing setting the heading of the section, instance or service in which it belongs."""
+    if match.rule.warns:  # it must equal the warning of ``check_stack``
+        return match
     files = match.context.stack.configuration
     has_no_file = match.file is None or match.file.is_generated
     if has_no_file and match.context.member.is_broker and files and files.deployment.containers:

@@ -17,8 +17,10 @@ from pytest_rmqha.procedures.upgrade.findings import STEP_RAN
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.report.upgrade import format_finding
-from pytest_rmqha.results.known.comparison import FAILING, ComparedFailure, Standing, compare_run
-from pytest_rmqha.results.known.observations import name_check, name_test, normalise_subject
+from pytest_rmqha.results.known.comparison import compare_run
+from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
+from pytest_rmqha.results.known.observations import name_check, name_test
+from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.model import FAILED, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.untested import collect_untested
@@ -175,8 +177,8 @@ def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:
 
 def _describe_new_defects(compared: Sequence[ComparedFailure], checkout: Checkout) -> Iterator[_Entry]:
     for item in compared:
-        if item.key.rule and item.standing in FAILING:
-            file = checkout.find(item.file)
+        if not item.key.scenario and item.standing in FAILING:
+            file = checkout.find(item.file) if item.file else ""
             key = _AnnotationKey(AnnotationLevel.ERROR, file, item.line or 1, label=f"defect ({item.standing})")
             yield _Entry(key=key, rank=0, ids=(), text=sanitise(f"{item.key}: {item.message}"))
 

@@ -6,15 +6,16 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.procedures.upgrade.findings import ReleaseNote
 from pytest_rmqha.report.caveats import list_assumptions, list_note_lines, list_substitutions
 from pytest_rmqha.report.document import Document
+from pytest_rmqha.report.known_draft import DRAFT, draft_run
 from pytest_rmqha.report.known_failures import (
-    DRAFT,
     MOST_SHOWN,
-    describe_item,
-    draft_run,
-    group_by_standing,
+    ComparedCause,
+    describe_groups,
+    state_answer,
     state_run_result,
 )
 from pytest_rmqha.report.locales.translator import Words
@@ -44,13 +45,17 @@ MAX_FINDINGS = 25
 def format_markdown(doc: Document) -> str:
     manifest = doc.manifest
     verdict = doc.words(f"verdict_{doc.verdict}")
-    paragraphs = [f"## {doc.sign} RabbitMQ: {verdict}"]
+    paragraphs = []
+    if manifest.baseline:
+        paragraphs.append(f"## {state_answer(doc.words, manifest)}")
+        paragraphs.append(_escape(state_run_result(doc.words, manifest)))
+    paragraphs.append(f"## {doc.sign} RabbitMQ: {verdict}")
     paragraphs += [_escape(line) for line in format_final_lines(manifest, doc.overall)]
     paragraphs.append(doc.describe_counts())
 
-    paragraphs += _format_causes(doc)
     if manifest.baseline:
-        paragraphs += _format_known_failures(doc)
+        paragraphs += _format_known_failures(doc, manifest.baseline)
+    paragraphs += _format_causes(doc)
     if doc.upgrade:
         paragraphs += _format_upgrade(doc.upgrade)
         paragraphs += _format_checklist(doc.upgrade)
@@ -64,19 +69,23 @@ def format_markdown(doc: Document) -> str:
     return "\n\n".join(paragraphs) + "\n"
 
 
-def _format_known_failures(doc: Document) -> Iterator[str]:
+def _format_known_failures(doc: Document, baseline: Baseline) -> Iterator[str]:
     words = doc.words
-    yield f"**{_escape(state_run_result(words, doc.manifest))}**"
-    for standing, items in group_by_standing(compare_run(doc.manifest)).items():
-        yield "#### " + words(f"standing_{standing}")
-        lines = [f"- {_format_code(str(item.key))}: {_escape(describe_item(words, item))}" for item in items]
-        yield "\n".join(lines[:MOST_SHOWN])
-        if len(items) > MOST_SHOWN:
-            yield words("known_more", n=len(items) - MOST_SHOWN)
+    for heading, causes in describe_groups(words, baseline, compare_run(doc.manifest)).items():
+        yield "### " + words(f"standing_{heading}")
+        yield "\n".join(_format_compared_cause(words, cause) for cause in causes)
 
     if draft := draft_run(doc.manifest).splitlines():
         content = _format_block(draft, "yaml") if len(draft) <= MAX_DRAFT_LINES else _format_code(DRAFT)
         yield f"<details><summary>{words('known_draft')}</summary>\n\n{content}\n</details>"
+
+
+def _format_compared_cause(words: Words, cause: ComparedCause) -> str:
+    parts = [f"- **{_escape(cause.title)}** {_format_code(cause.id)}"]
+    parts += [_escape(detail) for detail in cause.details[:MOST_SHOWN]]
+    if len(cause.details) > MOST_SHOWN:
+        parts.append(words("known_more", n=len(cause.details) - MOST_SHOWN))
+    return "<br>".join(parts)
 
 
 def _list_notes(manifest: Manifest) -> list[str]:

@@ -9,7 +9,10 @@ from pydantic import BaseModel, ValidationError
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.config.source.findings import ERROR, WARNING, FindingKind, describe_expected_failure
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.known_failures import MADE_FOR
 from pytest_rmqha.report.ci.annotations import Annotation, AnnotationLevel, Checkout
+from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.results.known.entries import ComparedFailure
 
 
 class PlanFinding(BaseModel):
@@ -37,6 +40,7 @@ class SavedPlan(BaseModel):
     defects: tuple[PlanFinding, ...] = ()
     errors: tuple[PlanFinding, ...] = ()
     obstacles: tuple[str, ...] = ()
+    known_failures: tuple[ComparedFailure, ...] = ()
     verdict: None = None
     """Only a run has one. Its JSON must not be taken for a plan without defects."""
 
@@ -55,6 +59,8 @@ def read_plan(file: Path, *, asked_by: str) -> SavedPlan:
 def build_plan_annotations(plan: SavedPlan, checkout: Checkout) -> list[Annotation]:
     """Return the annotations by level, and within a level in the plan's order. A failed plan always gets an error."""
     annotations = [_annotate(finding, checkout) for finding in (*plan.errors, *plan.defects)]
+    if missing := [sanitise(item.message) for item in plan.known_failures if MADE_FOR in item.causes]:
+        annotations.append(Annotation(AnnotationLevel.ERROR, ENGLISH("known_smaller"), "\n".join(missing)))
     has_error = any(annotation.level is AnnotationLevel.ERROR for annotation in annotations)
     if plan.exit_code != 0 and not has_error:
         lines = [*plan.obstacles, f"The plan exited with {plan.exit_code}. The job's log has the details."]

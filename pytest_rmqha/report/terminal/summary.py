@@ -17,7 +17,8 @@ from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.causes import describe_cause, name_scenario
 from pytest_rmqha.report.caveats import list_note_lines
 from pytest_rmqha.report.document import describe_counts
-from pytest_rmqha.report.known_failures import DRAFT, draft_run, format_items, state_run_result
+from pytest_rmqha.report.known_draft import DRAFT, draft_run
+from pytest_rmqha.report.known_failures import format_items, state_run_result
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
@@ -116,7 +117,7 @@ def _format_commands(manifest: Manifest) -> list[str]:
 def _format_known_failures(manifest: Manifest, document: Path | None, width: int) -> list[str]:
     if manifest.baseline is None:
         return []
-    lines = format_items(compare_run(manifest), width)
+    lines = format_items(manifest.baseline, compare_run(manifest), width)
     if document and draft_run(manifest):
         lines += [*wrap(ENGLISH("known_draft"), width), f"  {document.with_name(DRAFT)}"]
     return lines + wrap(state_run_result(ENGLISH, manifest), width)

@@ -2,19 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import math
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from itertools import zip_longest
 
-from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.verdict import FINISHES
-from pytest_rmqha.config.source.yaml_reader import UNICODE_SPACES
-from pytest_rmqha.model.known_failures import WAITS, FailureKey, FileDefect, Race
-from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, WAIT_CHECKS, Check, ScenarioRecord
+from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Extent, FailureKey, Race
+from pytest_rmqha.results.known.subjects import normalise_subject
+from pytest_rmqha.results.model import (
+    FAILED,
+    PASSED,
+    STALL_CHECKS,
+    SUCCESSFUL,
+    UNDECIDED,
+    WAIT_CHECKS,
+    Check,
+    ScenarioRecord,
+)
 
-NEAR_LIMIT = 0.5
-"""In a failed test, a wait beyond this share of its limit may exceed the limit in the next run."""
+METRICS_OF_WAITS = {
+    "publishing_stalls_for_at_most": "publishing",
+    "delivery_stalls_for_at_most": "delivery",
+    "quiet_clients_are_served_within": "connecting",
+    "new_connections_are_served_within": "connecting",
+}
+"""These checks record no metric if the wait had not ended when the workload did."""
 FAILURE_TYPES = ("InvariantNotUpheld", "AssertionError", "Failed")
 
 
@@ -22,10 +36,10 @@ class Seen(Enum):
     FAILED = auto()
     NO_START = auto()
     HELD = auto()
-    HELD_BY_CHANCE = auto()
+    STARVED = auto()  # undecided because of the machine
     UNTRIED = auto()  # a failure has ended the experiment before this subject's turn
     UNDECIDED = auto()  # a failure may be the cause
-    UNUSABLE = auto()  # undecided because of the machine, the harness or a setting, which no entry can excuse
+    UNUSABLE = auto()  # undecided for a reason that no entry can excuse, such as the harness or a setting
 
 
 @dataclass(frozen=True)
@@ -33,11 +47,7 @@ class Observation:
     seen: Seen
     key: FailureKey
     message: str
-
-
-def normalise_subject(subject: str) -> str:
-    """Return a subject as it reads after it has been printed, and pasted into an agreement."""
-    return clean(" ".join(subject.translate(UNICODE_SPACES).split()))
+    check: Check | None = None
 
 
 def name_test(nodeid: str) -> str:
@@ -48,61 +58,56 @@ def name_check(name: str) -> str:
     return WAITS if name in WAIT_CHECKS else name
 
 
-class Chances:
-    """Knows which checks may pass in one run and fail in the next, although nothing has changed."""
-
-    def __init__(self, defects: Sequence[FileDefect], records: Sequence[ScenarioRecord]) -> None:
-        self._rules_by_subject = {defect.subject: defect.rule for defect in defects if defect.is_proven}
-        self._races = {defect.rule: defect.races for defect in defects if defect.is_proven}
-        self._records = records
-
-    def explain(self, record: ScenarioRecord, check: Check, subject: str) -> str:
-        """Return why a check that has passed may fail next time, or ""."""
-        if check.counts_lost and subject in self._rules_by_subject:
-            return f"{self._rules_by_subject[subject]} can make it fail in another run"
-        for rule, races in self._races.items():
-            if any(self._is_raced(race, record, check) for race in races):
-                return f"{rule} makes it fail in some runs"
-        is_near_limit = check.value and check.limit and check.value > NEAR_LIMIT * check.limit
-        if check.name in WAIT_CHECKS and is_near_limit and self._has_failed_experiment(record):
-            return f"it came close to its limit in an experiment that failed: {check.message}"
-        return ""
-
-    def _is_raced(self, race: Race, record: ScenarioRecord, check: Check) -> bool:
-        if name_check(check.name) not in race.checks:
-            return False
-        return any(race.scenario in other.ids for other in list_sharing(record, self._records))
-
-    def _has_failed_experiment(self, record: ScenarioRecord) -> bool:
-        return any(other.outcome == FAILED for other in list_sharing(record, self._records))
+def name_metric(check: Check) -> str:
+    return check.metric or METRICS_OF_WAITS.get(check.name, "")
 
 
-def list_sharing(record: ScenarioRecord, records: Sequence[ScenarioRecord]) -> list[ScenarioRecord]:
-    """Return the test itself, and then the others that judge its experiment."""
-    experiment = record.measured.experiment
-    others = [other for other in records if other is not record and other.measured.experiment == experiment]
-    return [record, *others] if experiment else [record]
+def measure(check: Check, *, is_raced: bool) -> Extent:
+    """Return how bad a failure is. Counts of messages and clients depend on chance, so they have no bound.
+
+    With ``is_raced``, chance also decides whether a stall ends before the workload does.
+    """
+    value = check.excused_value if check.blames_machine else check.value
+    if check.is_minimum:
+        return Extent(at_least=value) if check.unit == "connections" else NO_EXTENT
+    if check.unit != "s":
+        return NO_EXTENT
+    if value is None or not math.isfinite(value):
+        return Extent(until_repaired=True)
+    is_unfinished = check.name in STALL_CHECKS and not check.metric and not is_raced
+    return Extent(at_most=value, until_repaired=check.needed_repair or is_unfinished)
 
 
-def observe(record: ScenarioRecord, chances: Chances) -> Iterator[Observation]:
-    """Yield what a test shows. One that is undecided as a whole has a single observation, which names no check."""
+def observe(record: ScenarioRecord, races: Collection[Race]) -> Iterator[Observation]:
+    """Yield what a test shows. One that is undecided as a whole has a single observation, which names no check.
+
+    ``races`` are those of the files' defects in the test's experiment.
+    """
     test = FailureKey(scenario=record.ids[0], test=name_test(record.nodeid))
-    if record.outcome not in (FAILED, *SUCCESSFUL) and not _is_undecided_by_race(record, chances):
+    has_verdict = record.outcome in (FAILED, *SUCCESSFUL)
+    if not (has_verdict or _is_only_starved(record) or _is_undecided_by_race(record, races)):
         seen = Seen.UNDECIDED if _may_be_blocked(record) else Seen.UNUSABLE
         yield Observation(seen, test, record.problems[0].message if record.problems else "")
         return
 
     for check in record.checks:
-        yield from _observe_check(record, check, replace(test, check=name_check(check.name)), chances)
+        yield from _observe_check(check, replace(test, check=name_check(check.name)))
     yield from _observe_ending(record, test)
 
 
-def _is_undecided_by_race(record: ScenarioRecord, chances: Chances) -> bool:
+def _is_only_starved(record: ScenarioRecord) -> bool:
+    """Return whether the test is undecided only because it missed time limits on a starved machine."""
+    starved = [check for check in record.checks if check.blames_machine]
+    accepted = [check for check in record.checks if check.accepted]
+    return record.outcome == UNDECIDED and bool(starved) and len(starved) + len(accepted) == len(record.problems)
+
+
+def _is_undecided_by_race(record: ScenarioRecord, races: Collection[Race]) -> bool:
     """Return whether only waits are undecided that a defect brings so near their limit that clients' timers count."""
     waits = [check for check in record.checks if check.name in WAIT_CHECKS and check.outcome == UNDECIDED]
     if not waits or len(waits) < len(record.problems) or not _may_be_blocked(record):
         return False
-    return all(chances.explain(record, wait, subject="") for wait in waits)
+    return any(WAITS in race.checks for race in races)
 
 
 def _may_be_blocked(record: ScenarioRecord) -> bool:
@@ -113,18 +118,19 @@ def _may_be_blocked(record: ScenarioRecord) -> bool:
     return not any(problem.blames_machine for problem in record.problems)
 
 
-def _observe_check(record: ScenarioRecord, check: Check, key: FailureKey, chances: Chances) -> Iterator[Observation]:
+def _observe_check(check: Check, key: FailureKey) -> Iterator[Observation]:
     def about(subject: str) -> FailureKey:
         return replace(key, subject=normalise_subject(subject))
 
-    if check.outcome == UNDECIDED:
-        yield Observation(Seen.UNUSABLE if check.blames_machine else Seen.UNDECIDED, key, check.message)
+    if check.outcome == UNDECIDED and not check.blames_machine:
+        yield Observation(Seen.UNDECIDED, key, check.message, check)
         return
-    if check.outcome == FAILED and not check.accepted:
+    if check.outcome != PASSED and not check.accepted:
+        seen = Seen.FAILED if check.outcome == FAILED else Seen.STARVED
         for subject in check.subjects.failed or ("",):
-            yield Observation(Seen.FAILED, about(subject), check.message)
+            yield Observation(seen, about(subject), check.message, check)
         for subject in check.subjects.undecided:
-            yield Observation(Seen.UNDECIDED, about(subject), "the check has no evidence for this subject")
+            yield Observation(Seen.UNDECIDED, about(subject), "the check has no evidence for this subject", check)
     for subject in check.subjects.untried:
         yield Observation(Seen.UNTRIED, about(subject), "not tried, because a failure had ended the experiment")
 
@@ -132,8 +138,7 @@ def _observe_check(record: ScenarioRecord, check: Check, key: FailureKey, chance
     if check.outcome == PASSED and not passed_subjects:
         passed_subjects = ("",)
     for subject in passed_subjects:
-        doubt = chances.explain(record, check, subject)
-        yield Observation(Seen.HELD_BY_CHANCE if doubt else Seen.HELD, about(subject), doubt)
+        yield Observation(Seen.HELD, about(subject), "")
 
 
 def _observe_ending(record: ScenarioRecord, test: FailureKey) -> Iterator[Observation]:

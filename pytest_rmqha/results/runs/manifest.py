@@ -21,7 +21,8 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results import former_names, late_waits, legacy, repairs
-from pytest_rmqha.results.known.comparison import ComparedFailure, compare_run
+from pytest_rmqha.results.known.comparison import compare_run
+from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, RunProblem, ScenarioRecord, Untested
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.folder import MANIFEST

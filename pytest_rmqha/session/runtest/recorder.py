@@ -115,6 +115,7 @@ def to_check(verdict: Verdict) -> Check:
         risks_loss=verdict.risks_loss,
         subjects=verdict.subjects,
         blames_machine=verdict.blames_machine,
+        excused_value=_to_number(verdict.excused_value),
     )
 
 

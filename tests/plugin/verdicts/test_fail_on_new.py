@@ -41,14 +41,14 @@ def test_plan_passes_with_its_draft_until_a_defect_is_added(rmqha, tmp_path):
     haproxy.write_text("\n\n" + haproxy.read_text().replace("retries 3", "retries 3\n    option redispatch 1"))
     repaired = rmqha(["verify", "moved", "--plan", *LISTED])
     assert repaired.code == SAFE, repaired.text
-    assert "Repaired (remove these entries): haproxy.no-redispatch" in unwrap(repaired)
+    assert "[haproxy.no-redispatch]" in unwrap(repaired).partition("Repaired")[2]
 
     definitions = moved / "definitions.json"
     definitions.write_text(definitions.read_text().replace("quorum", "classic", 1))
     worse = rmqha(["verify", "moved", "--plan", "--agreement=agreement.yaml"], RMQ_FAIL_ON_NEW="1")
     assert worse.code == UNSAFE, worse.text
-    assert "New: moved/definitions.json:" in unwrap(worse)
-    assert "subject: queue picks in vhost depot" in worse.text
+    assert "New or worse: A classic queue has only one copy [definitions.classic-queue]: moved/" in unwrap(worse)
+    assert "- queue picks in vhost depot" in worse.text
 
 
 @pytest.mark.slow
@@ -64,20 +64,45 @@ def test_run_passes_with_its_draft_until_a_later_check_fails(rmqha, tmp_path):
     assert "NOT SAFE" in adopted.text
     run = find_run(tmp_path / "adopted")
     validate(json.loads((run / "manifest.json").read_text()))
-    assert "R9 second (queue a)</code>: &lt;ops&gt;" in (run / "verdict.html").read_text()
+    assert "&lt;ops&gt;<br><code>R9 first (queue a)</code>" in (run / "verdict.html").read_text()
     assert rmqha(["report", "merge", str(run), "--into=gate", "--fail-on-new"]).code == SAFE
     assert rmqha(["report", "merge", str(run), "--into=sign-off"]).code == UNSAFE
 
     worse = rmqha(["verify", "config", *LISTED, "--reports=worse"], PLANTED=old_failures + fail("second", "queue b"))
     assert worse.code == UNSAFE, worse.text
     run = str(find_run(tmp_path / "worse"))
-    assert "#### New\n\n- `R9 second (queue b)`" in rmqha(["report", "summary", run]).text
+    summary = rmqha(["report", "summary", run]).text
+    assert summary.startswith("## ✕ Something is new")
+    positions = [summary.index(text) for text in ("NOT SAFE", "### New or worse", "R9 second (queue b)", "### Known")]
+    assert positions == sorted(positions)
     annotations = rmqha(["report", "annotations", run]).text
     assert "::error title=R9 failed (new)" in annotations
     assert "::notice title=R9 failed (known)" in annotations
 
     crashed = rmqha(["verify", "config", *LISTED], PLANTED=old_failures + "1 / 0")
     assert crashed.code == NO_VERDICT, crashed.text
+
+
+def test_plan_says_how_to_get_a_long_draft_and_annotates_a_smaller_stack(rmqha, tmp_path):
+    definitions = tmp_path / "config/definitions.json"
+    queues = [
+        {"vhost": "/", "name": f"q{n}", "durable": True, "auto_delete": False, "arguments": {}} for n in range(200)
+    ]
+    definitions.write_text(json.dumps({"vhosts": [{"name": "/"}], "queues": queues}))
+    plan = ["verify", "config", "--plan", "--fail-on-new"]
+
+    first = rmqha(plan)
+    assert "--json | jq -r .draft" in first.text
+    assert len(first.text.splitlines()) < len(queues)
+    draft = json.loads(rmqha([*plan, "--json"]).out)["draft"]
+    (tmp_path / "agreement.yaml").write_text(draft.replace("TODO", "ops"))
+
+    definitions.unlink()
+    (tmp_path / "plan.json").write_text(rmqha([*plan, *LISTED, "--json"]).out)
+    annotations = rmqha(["report", "annotations", "plan.json"]).text
+    assert "files of definitions: 0 instead of 1" in annotations
+    assert "known defect" in annotations
+    assert "new defect" not in annotations
 
 
 def test_merge_refuses_a_run_that_stopped_at_its_first_failures(rmqha, tmp_path):
@@ -120,3 +145,20 @@ def test_known_failure_passes_a_merge_only_if_the_rest_of_its_test_was_judged(rm
 
     assert merged.code == code, merged.text
     assert "1 known" in unwrap(merged)
+
+
+STARVED = "judge(Verdict(Outcome.UNDECIDED, 'first', 'busy', unit='s', excused_value=20, blames_machine=True))\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("rest", "code"), [("", SAFE), (fail("second"), UNSAFE), ("1 / 0", NO_VERDICT), ("pytest.skip('no')", NO_VERDICT)]
+)
+def test_listed_failure_on_a_starved_machine_passes_if_the_rest_of_its_test_does(rmqha, tmp_path, rest, code):
+    effect = "{scenario: R9, check: first, seconds: 30}"
+    entry = f"{{cause: R9, owner: ops, reason: later, expires: 2099-01-01, effects: [{effect}]}}"
+    (tmp_path / "agreement.yaml").write_text(f"known_failures: [{{made_for: {{brokers: 3}}}}, {entry}]")
+
+    result = rmqha(["verify", *LISTED], PLANTED=STARVED + rest)
+
+    assert result.code == code, result.text

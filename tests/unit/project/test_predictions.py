@@ -2,6 +2,7 @@
 
 import pytest
 
+from pytest_rmqha.checkers.verdict import RECOVERS
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.source.findings import START
 from pytest_rmqha.model.known_failures import WAITS
@@ -61,4 +62,4 @@ def test_races_name_checks_that_the_suites_make():
     assert races
     for race in races:
         assert race.scenario in list_promises("nightly")
-        assert [name for name in race.checks if name != WAITS and f'"{name}"' not in source] == []
+        assert [name for name in race.checks if name not in (WAITS, RECOVERS) and f'"{name}"' not in source] == []

@@ -1,14 +1,27 @@
 """The comparison of a run with its known failures, and the exit code under ``--fail-on-new``."""
 
+import math
 from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.config.agreement.reader import read_agreement
-from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, add_further_error
-from pytest_rmqha.model.known_failures import WAITS, Baseline, FailureKey, FileDefect, KnownFailure, Race
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.checkers.deferral import defer_failures
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
+from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, NoVerdict, add_further_error
+from pytest_rmqha.execution.overload import excuse_time_limit
+from pytest_rmqha.model.known_failures import (
+    WAITS,
+    Baseline,
+    Extent,
+    FailureKey,
+    FileDefect,
+    KnownFailure,
+    MemberNames,
+    Race,
+)
 from pytest_rmqha.model.subjects import Subjects
-from pytest_rmqha.report.known_failures import draft_run
+from pytest_rmqha.report.known_draft import draft_run
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, SAFE, UNSAFE, get_exit_code
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
@@ -25,8 +38,8 @@ from pytest_rmqha.results.model import (
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.runs.merge_workers import merge_workers
-from pytest_rmqha.scenarios.catalogue import CATALOGUE
-from pytest_rmqha.session.runtest.recorder import to_error
+from pytest_rmqha.session.runtest.recorder import to_check, to_error
+from tests.support.known_failures import append_draft
 
 TODAY = "2030-01-10"
 DEFECT = FileDefect(rule="keepalived.no-garp-refresh", subject="gw1")
@@ -37,7 +50,8 @@ def check(name, outcome="failed", **subjects):
 
 
 def wait(seconds, name="publishing_stalls_for_at_most"):
-    return Check(f"{name}(10 s)", "failed" if seconds > 10 else "passed", "a wait", value=seconds, unit="s", limit=10)
+    outcome = "failed" if seconds > 10 else "passed"
+    return Check(f"{name}(10 s)", outcome, "a wait", value=seconds, unit="s", limit=10, metric=name.partition("_")[0])
 
 
 def record(scenario, *checks, test="test_a", **fields):
@@ -56,14 +70,21 @@ def entry(expires=TODAY, **key):
     return KnownFailure(key=FailureKey(**key), owner="ops", reason="later", expires=expires)
 
 
-def run(*records, entries=(), defects=(), **fields):
+def run(*records, entries=(), defects=(), deviations=(), balancers=("gw1", "gw2"), **fields):
     defaults = {
         "run": "one",
         "settings": {"fail_on_new": Setting(True)},
         "left_out": [],
         "exit_status": int(any(record.outcome != "passed" for record in records)),
     }
-    baseline = Baseline(day=TODAY, entries=tuple(entries), defects=tuple(defects))
+    baseline = Baseline(
+        day=TODAY,
+        entries=tuple(entries),
+        defects=tuple(defects),
+        deviations=tuple(deviations),
+        members=tuple(MemberNames("BALANCER", (name,)) for name in balancers),
+        longest_timer=5,
+    )
     return Manifest(scenarios=list(records), baseline=baseline, **(defaults | fields))
 
 
@@ -73,12 +94,10 @@ def standings(manifest):
 
 @pytest.fixture
 def adopt(tmp_path):
-    """Return a function that fills in the draft of a run, and reads it as an agreement."""
+    """Return a function that appends the draft of a run to an agreement, and returns all entries."""
 
     def read_draft(manifest):
-        file = tmp_path / "agreement.yaml"
-        file.write_text(draft_run(manifest).replace("TODO", "ops"))
-        return read_agreement(file, CATALOGUE).known_failures
+        return append_draft(tmp_path / "agreement.yaml", draft_run(manifest)).known_failures
 
     return read_draft
 
@@ -161,8 +180,8 @@ def test_defect_that_has_become_a_risk_is_not_repaired():
     assert list(standings(manifest).values()) == ["not_checked"]
 
 
-def test_undecided_promise_passes_only_while_it_is_listed_and_its_blocker_fails(adopt):
-    entries = adopt(run(G7_FAILS, undecided("G8")))
+def test_undecided_promise_passes_only_while_it_is_listed_and_its_blocker_fails():
+    entries = [G7_ENTRY, entry(scenario="G8", blocked_by="G7")]
     adopted = run(G7_FAILS, undecided("G8"), entries=entries)
 
     assert (get_exit_code(adopted), standings(adopted)["G8"]) == (SAFE, "guards_nothing")
@@ -190,23 +209,144 @@ def test_undecided_check_is_not_hidden_by_a_known_failure_of_its_test():
     assert get_exit_code(run(both, entries=[G7_ENTRY])) == NO_VERDICT
 
 
-def test_race_is_drafted_from_a_lucky_run_and_repaired_only_with_its_defect(adopt):
-    defects = [replace(DEFECT, races=(Race("V6", ("resumed", WAITS)),))]
-    lucky = record("V6", check("resumed", "passed"), check("one_holder", "passed"), wait(1))
-    unlucky = record("V6", check("resumed"), wait(40, "delivery_stalls_for_at_most"))
-    entries = adopt(run(lucky, defects=defects))
+def test_race_is_drafted_only_within_a_failed_test_and_with_a_ceiling(adopt):
+    lucky = record("V6", check("clients_know_the_holder", "passed"), wait(20))
+    unlucky = record("V6", check("clients_know_the_holder"), wait(80, "delivery_stalls_for_at_most"))
+    entries = adopt(run(lucky, defects=[DEFECT]))
 
-    assert get_exit_code(run(unlucky, defects=defects, entries=entries)) == SAFE
-    assert get_exit_code(run(record("V6", check("one_holder")), defects=defects, entries=entries)) == UNSAFE
-    assert standings(run(lucky, defects=defects, entries=entries))["V6 resumed"] == "intermittent"
-    assert set(standings(run(lucky, entries=entries)).values()) == {"repaired"}
+    assert get_exit_code(run(unlucky, defects=[DEFECT], entries=entries)) == SAFE
+    assert get_exit_code(run(record("V6", wait(300)), defects=[DEFECT], entries=entries)) == UNSAFE
+    assert "V6" not in draft_run(run(record("V6", wait(1)), defects=[DEFECT]))
 
 
-@pytest.mark.parametrize(("seconds", "code"), [(9, SAFE), (2, UNSAFE)])
-def test_wait_beside_a_failure_is_drafted_only_near_its_limit(adopt, seconds, code):
-    entries = adopt(run(record("G7", *G7_FAILS.checks, wait(seconds))))
+def test_raced_stall_may_outlast_its_workload(adopt):
+    defects = [replace(DEFECT, races=(Race("V6", (WAITS,)),))]
+    entries = adopt(run(record("V6", wait(20)), defects=defects))
 
-    assert get_exit_code(run(record("G7", *G7_FAILS.checks, wait(11)), entries=entries)) == code
+    assert get_exit_code(run(record("V6", replace(wait(80), metric="")), defects=defects, entries=entries)) == SAFE
+
+
+def test_wait_that_has_passed_keeps_its_limit(adopt):
+    entries = adopt(run(record("G7", *G7_FAILS.checks, wait(9))))
+
+    assert get_exit_code(run(record("G7", *G7_FAILS.checks, wait(11)), entries=entries)) == UNSAFE
+
+
+def starve(seconds):
+    verdict = Verdict(Outcome.BROKEN, "publishing_stalls_for_at_most", "a wait", measured=seconds, budget=10, unit="s")
+    return excuse_time_limit(replace(verdict, measure="publishing"), "the machine was busy")
+
+
+UNTIL_REPAIR = replace(wait(20), needed_repair=True)
+
+
+@pytest.mark.parametrize(
+    ("seen", "later", "code"),
+    [
+        (wait(20), wait(35), SAFE),
+        (wait(20), wait(36), UNSAFE),
+        (wait(20), wait(math.inf), UNSAFE),
+        (wait(20), UNTIL_REPAIR, UNSAFE),
+        (wait(20), replace(wait(20), metric=""), UNSAFE),
+        (wait(20), check("nothing_confirmed_is_lost"), UNSAFE),
+        (wait(20), to_check(starve(35)), SAFE),
+        (wait(20), to_check(starve(36)), NO_VERDICT),
+        (wait(20), to_check(starve(None)), NO_VERDICT),
+        (check("other"), to_check(starve(11)), NO_VERDICT),
+        (UNTIL_REPAIR, wait(20), SAFE),
+        (UNTIL_REPAIR, wait(300), UNSAFE),
+        (wait(math.inf), wait(300), SAFE),
+        (wait(math.inf), wait(300, "delivery_stalls_for_at_most"), UNSAFE),
+    ],
+)
+def test_effect_accepts_what_was_seen_and_no_more(adopt, seen, later, code):
+    entries = adopt(run(record("N5", seen)))
+
+    assert get_exit_code(run(record("N5", later), entries=entries)) == code
+
+
+def test_starved_check_does_not_hide_the_later_ones():
+    def make_checks():
+        judge(starve(20))
+        judge(Verdict(Outcome.HELD, "later", "it held"))
+
+    with recording() as verdicts, pytest.raises(NoVerdict), defer_failures(print):
+        make_checks()
+
+    assert verdicts[-1].checker == "later"
+
+
+@pytest.mark.parametrize("beyond_deviation", [wait(20), replace(wait(20), metric="")])
+def test_effect_never_overrides_a_deviation(adopt, beyond_deviation):
+    deviation = replace(entry(scenario="N5", check="publishing"), extent=Extent(at_most=15))
+    failed = record("N5", beyond_deviation)
+
+    assert draft_run(run(failed, deviations=[deviation])) == ""
+    assert get_exit_code(run(failed, deviations=[deviation], entries=adopt(run(failed)))) == UNSAFE
+
+
+def blame(failed_check, *rules):
+    return replace(failed_check, locations=tuple(Location("haproxy.cfg", rule=rule) for rule in rules))
+
+
+def test_only_listed_effects_count_and_any_one_of_their_causes_is_enough(adopt):
+    entries = adopt(run(record("N5", blame(wait(20), "haproxy.slow-check", "haproxy.no-redispatch"))))
+
+    assert len(entries) == 2
+    for remaining in entries:
+        assert get_exit_code(run(record("N5", wait(20)), entries=[remaining])) == SAFE
+    assert get_exit_code(run(record("N2", blame(wait(20), "haproxy.slow-check")), entries=entries)) == UNSAFE
+
+
+def test_later_draft_continues_a_cause_without_renewing_it(adopt, tmp_path):
+    entries = adopt(run(defects=[DEFECT]))
+    agreement = tmp_path / "agreement.yaml"
+    agreement.write_text(agreement.read_text().replace("2030-", "2029-"))
+    failed = record("N5", blame(wait(20), DEFECT.rule))
+
+    entries = adopt(run(failed, defects=[DEFECT], entries=entries))
+
+    expired = run(failed, defects=[DEFECT], entries=entries)
+    assert set(standings(expired).values()) == {"expired"}
+    assert draft_run(expired) == ""
+
+
+@pytest.mark.parametrize(
+    ("seen", "later", "code"),
+    [
+        (["haproxy frozen on gw1"], ["haproxy frozen on haproxy"], SAFE),
+        (["haproxy frozen on gw1"], ["haproxy killed on lb2"], UNSAFE),
+        (["http://gw1:1936/"], ["http://lb2:1936/"], SAFE),
+        (["http://gw1:1936/"], ["http://lb2:8404/"], UNSAFE),
+        (["gw1", "gw2"], ["haproxy", "lb2"], SAFE),
+        (["gw1"], ["haproxy", "lb2"], UNSAFE),
+        (["queue ha.pinned"], ["queue ha.pinned", "queue ha.load"], SAFE),
+        (["queue ha.pinned"], ["queue quorum.load"], UNSAFE),
+        (["queue ha.a in vhost /"], ["queue ha.b in vhost /"], UNSAFE),
+        (["queue in/gw1 in vhost /"], ["queue in/lb2 in vhost /"], UNSAFE),
+    ],
+)
+def test_effect_names_neither_a_host_nor_a_queue_of_the_test(adopt, seen, later, code):
+    entries = adopt(run(record("G7", check("a", failed=tuple(seen)))))
+
+    renamed = run(record("G7", check("a", failed=tuple(later))), entries=entries, balancers=("haproxy", "lb2"))
+    assert get_exit_code(renamed) == code
+
+
+def test_many_queues_are_one_entry_that_names_each_once(adopt):
+    queues = tuple(f"queue q{number} in vhost /" for number in range(50))
+    defects = [FileDefect(rule="definitions.classic-queue", subject=queue) for queue in queues]
+    failed = record("G3", check("replicas", failed=queues))
+    first = run(failed, defects=defects)
+
+    assert (draft_run(first).count("owner:"), draft_run(first).count(queues[0])) == (1, 1)
+    assert get_exit_code(run(failed, defects=defects, entries=adopt(first))) == SAFE
+
+
+def test_refused_files_repair_nothing():
+    manifest = run(entries=[entry(rule=DEFECT.rule, subject="gw1")], refused=["unknown keyword"])
+
+    assert list(standings(manifest).values()) == ["not_checked"]
 
 
 @pytest.mark.parametrize("subject", ["a: b # c", "订单", "null", "two  spaces\nand a line", "'\"\x1b", "x " * 200])
@@ -244,9 +384,10 @@ def test_listed_wait_may_be_undecided_only_because_of_its_race(races, is_starved
 def test_known_loss_does_not_hide_an_undecided_queue(adopt):
     entries = [entry(scenario="G4", check="loss", subject="queue a")]
     test = record("G4", check("loss", failed=("queue a",), undecided=("queue b",)))
-    adopted = run(test, entries=adopt(run(test)))
+    adopted = run(test, entries=[*entries, entry(scenario="G4", check="loss", subject="queue b")])
 
     assert get_exit_code(run(test, entries=entries)) == NO_VERDICT
+    assert get_exit_code(run(test, entries=adopt(run(test)))) == NO_VERDICT
     assert get_exit_code(adopted) == SAFE
     assert standings(adopted)["G4 loss (queue b)"] == "guards_nothing"
 

@@ -35,6 +35,7 @@ from pytest_rmqha.config.diagnosis.rule import (
 )
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
 from pytest_rmqha.config.diagnosis.subjects import name_entry
+from pytest_rmqha.config.diagnosis.values import measure_too_low
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.loading.site_settings import RECONCILIATION_KEY
 from pytest_rmqha.config.rabbitmq.definitions import (
@@ -186,6 +187,7 @@ def find_policies_without_sync_mode(context: Context) -> Iterator[Place]:
     message="a quorum queue needs three members to survive the loss of one",
     fix="Set it to at least 3, or remove it.",
     edit=edits.enlarge_quorum,
+    values=measure_too_low,
     example=Example(
         before=queue_json({"x-quorum-initial-group-size": 1}),
         after=queue_json({"x-quorum-initial-group-size": 3}),

@@ -11,6 +11,7 @@ from pytest_rmqha.config.diagnosis.edits.definitions import MIN_TTL_MILLISECONDS
 from pytest_rmqha.config.diagnosis.entries import DefinedEntry, find_policy_doubt, list_defined
 from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, definitions_json, queue_json
 from pytest_rmqha.config.diagnosis.rule import Match, Place, Prediction, always, finder_rule
+from pytest_rmqha.config.diagnosis.values import measure_too_low
 from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.queues.plan import MESSAGE_MOVERS
@@ -52,6 +53,7 @@ def _expires_in_loaded_queue(match: Match) -> bool:
     message="drops messages before a consumer can reconnect",
     fix="Raise or remove the limit, or dead-letter to a durable queue.",
     edit=edits.keep_messages_longer,
+    values=measure_too_low,
     example=Example(before=queue_json({"x-max-length": 10}), after=queue_json({"x-max-length": 100000})),
 )
 def find_low_limits(context: Context) -> Iterator[Place]:

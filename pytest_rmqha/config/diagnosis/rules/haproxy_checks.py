@@ -24,6 +24,7 @@ from pytest_rmqha.config.diagnosis.rule import (
     rule,
 )
 from pytest_rmqha.config.diagnosis.rules.haproxy_lines import SERVER, is_remote, parse_timeout
+from pytest_rmqha.config.diagnosis.values import measure_haproxy_checks
 from pytest_rmqha.config.haproxy.parser import (
     DEFAULT_FALL,
     DEFAULT_INTER,
@@ -264,6 +265,7 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
     message="a broker is marked DOWN only after fall checks, each of which can take inter plus timeout check",
     fix="Use inter 2s fall 3, or less.",
     edit=edits.check_more_often,
+    values=measure_haproxy_checks,
     example=Example(
         before=haproxy_cfg("default-server inter 30s"),
         after=haproxy_cfg("default-server inter 2s fall 3"),
@@ -313,6 +315,7 @@ def falls_slowly(line: str, _: Context) -> bool:
     message="each check waits this long for a frozen broker",
     fix="Lower timeout check to 2s.",
     edit=edits.shorten_check_timeout,
+    values=measure_haproxy_checks,
     example=Example(before=haproxy_cfg("timeout check 30s"), after=haproxy_cfg("timeout check 2s")),
 )
 def waits_long_for_a_check(line: str, _: Context) -> bool:

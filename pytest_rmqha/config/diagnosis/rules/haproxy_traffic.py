@@ -32,6 +32,7 @@ from pytest_rmqha.config.diagnosis.rule import (
     rule,
 )
 from pytest_rmqha.config.diagnosis.rules.haproxy_lines import SERVER, get_server_address, is_remote, parse_timeout
+from pytest_rmqha.config.diagnosis.values import count_servers_that_keep_sessions, measure_idle_timeout
 from pytest_rmqha.config.haproxy.binds import FAMILY
 from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_met
 from pytest_rmqha.config.haproxy.parser import BackendServer, Section, split_words
@@ -73,6 +74,7 @@ def _ends_before_next_heartbeat(match: Match) -> bool:
     message="must be longer than two heartbeats",
     fix="Raise it to at least three heartbeats.",
     edit=edits.raise_idle_timeout,
+    values=measure_idle_timeout,
     example=Example(before=haproxy_cfg("timeout client 9s"), after=haproxy_cfg("timeout client 3m")),
 )
 def find_short_idle_timeouts(context: Context) -> Iterator[Place]:
@@ -92,6 +94,7 @@ def find_short_idle_timeouts(context: Context) -> Iterator[Place]:
     message="must be longer than two heartbeats",
     fix="Raise it to at least three heartbeats.",
     edit=edits.raise_idle_timeout,
+    values=measure_idle_timeout,
     example=Example(before=haproxy_cfg("timeout tunnel 9s"), after=haproxy_cfg("timeout tunnel 3m")),
 )
 def find_short_tunnel_timeouts(context: Context) -> Iterator[Place]:
@@ -285,6 +288,7 @@ rule(
     message="clients stay connected to this server when it is DOWN",
     fix="Add on-marked-down shutdown-sessions to this server.",
     edit=edits.shut_down_sessions,
+    values=count_servers_that_keep_sessions,
     example=Example(
         before=haproxy_cfg("server rmq2 rmq2:5672 check on-marked-down shutdown-sessions"),
         after=haproxy_cfg("default-server on-marked-down shutdown-sessions", "server rmq2 rmq2:5672 check"),

@@ -38,6 +38,7 @@ from pytest_rmqha.config.diagnosis.rule import (
 )
 from pytest_rmqha.config.diagnosis.searched_lines import find_address_block
 from pytest_rmqha.config.diagnosis.tracked_checks import SENDS_A_REQUEST, decides_on_haproxy
+from pytest_rmqha.config.diagnosis.values import measure_keepalived_checks, measure_too_high, measure_too_low
 from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT, VrrpInstance
 from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
 from pytest_rmqha.model.expectations.problems import Symptom
@@ -197,6 +198,7 @@ def _describe_ignored_check(check: str, reason: str) -> str:
     message="the weight must be larger than the difference between the two priorities",
     fix="Remove the weight, or make it larger than the gap.",
     edit=edits.remove_weights,
+    values=measure_too_low,
     example=Example(
         before=keepalived_conf("priority 150", track="chk weight -20"),
         after=keepalived_conf("priority 150", track="chk weight -60"),
@@ -505,6 +507,7 @@ def _list_script_lines(line: str, context: Context) -> list[str]:
     message="a failed HAProxy is noticed only after fall times interval, plus timeout",
     fix="Use interval 1, fall 2 and timeout 2.",
     edit=edits.check_more_often,
+    values=measure_keepalived_checks,
     example=Example(
         before=keepalived_conf(check="script /bin/true\ninterval 30"),
         after=keepalived_conf(check="script /bin/true\ninterval 1"),
@@ -530,6 +533,7 @@ rule(
     message="the backup takes over only after three of these intervals",
     fix="Set advert_int 1 on both balancers.",
     edit=edits.advertise_every_second,
+    values=measure_too_high,
     example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),
 )
 

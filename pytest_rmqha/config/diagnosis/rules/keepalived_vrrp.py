@@ -297,7 +297,8 @@ rule(
     predicts=Prediction(
         "V6", confirmed_on=("4.3",), when=certainty.concerns_tested_vip, limit=BALANCER_FAILOVER, is_race=True
     ),
-    races=(Race("V6", ("clients_know_the_holder", "clients_are_served_again", WAITS)),),
+    # The client's kernel replaces a stale ARP entry at a random time.
+    races=(Race("V6", ("clients_know_the_holder",)), Race("V6", ("clients_are_served_again", WAITS), seconds=120)),
     severity=Severity.OUTAGE,
     message="after a split brain, clients may keep the wrong balancer in their ARP cache",
     fix="Set garp_master_refresh 5 in the instance.",

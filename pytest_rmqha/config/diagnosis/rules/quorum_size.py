@@ -10,6 +10,7 @@ from pytest_rmqha.config.diagnosis.edits.quorum_size import raise_quorum_size
 from pytest_rmqha.config.diagnosis.examples import changed_setting
 from pytest_rmqha.config.diagnosis.rule import Match, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.rules.definitions import GROUP_SIZE
+from pytest_rmqha.config.diagnosis.values import measure_too_low
 from pytest_rmqha.config.loading.site_settings import QUORUM_SIZE_KEY, RECONCILIATION_KEY, is_small_quorum
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.severity import Severity
@@ -34,6 +35,7 @@ def _applies_to_declared_queue(match: Match) -> bool:
     message="a quorum queue needs three members to survive the loss of one",
     fix="Set it to at least 3, and add members to the existing queues with 'rabbitmq-queues grow NODE all'.",
     edit=raise_quorum_size,
+    values=measure_too_low,
     example=changed_setting(QUORUM_SIZE_KEY, before=2, after=3),
 )
 def find_small_quorum_size(context: Context) -> Iterator[Place]:

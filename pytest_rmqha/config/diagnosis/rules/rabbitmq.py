@@ -9,6 +9,7 @@ import math
 import re
 from collections.abc import Iterator
 
+from pytest_rmqha.checkers.verdict import RECOVERS
 from pytest_rmqha.config.diagnosis.broker_certainty import (
     forces_each_boot,
     gets_no_proxy_header,
@@ -40,6 +41,7 @@ from pytest_rmqha.config.diagnosis.rule import (
     rule,
 )
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
+from pytest_rmqha.config.diagnosis.values import measure_too_low
 from pytest_rmqha.config.lint.peers import (
     PAUSE_NODES_PREFIX,
     STRATEGY_KEY,
@@ -47,6 +49,7 @@ from pytest_rmqha.config.lint.peers import (
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.known_failures import Race
 from pytest_rmqha.model.objectives import HEARTBEAT, SHORT_TICK, TICK_TIME, USUAL_BROKERS
 from pytest_rmqha.model.severity import Severity
 
@@ -276,6 +279,8 @@ def _never_pauses(match: Match) -> bool:
     message="only pause_minority with three or more brokers keeps just the majority serving",
     fix="Use pause_minority with at least three brokers.",
     edit=edits.pause_minority,
+    # autoheal sometimes gives up.
+    races=(Race("P2", (RECOVERS,)), Race("P7", (RECOVERS,))),
     example=changed_setting(STRATEGY_KEY, before="autoheal", after="pause_minority"),
 )
 def mishandles_partitions(line: str, context: Context) -> bool:
@@ -348,6 +353,7 @@ def _waits_briefly(match: Match) -> bool:
     message="shortens the time that a booting broker waits for its peers",
     fix="Let the retry limit times the retry timeout be at least 300 seconds.",
     edit=edits.restore_table_wait,
+    values=measure_too_low,
     example=changed_setting("mnesia_table_loading_retry_limit", before=1, after=10),
 )
 def gives_up_early(line: str, context: Context) -> bool:

@@ -79,6 +79,7 @@ def _report(problems: Sequence[LineProblem], context: Context) -> Iterator[Place
     source="conf_parse.peg",
     severity=Severity.NO_START,
     defect_if=always,
+    hides_settings=True,
     message="RabbitMQ does not start if a line is not a setting, an include or a comment",
     fix="Write the line as 'name = value', or remove it.",
     example=Example(before=rabbitmq_conf("heartbeat 20"), after=rabbitmq_conf("heartbeat = 20")),
@@ -104,6 +105,7 @@ def find_lines_without_setting(context: Context) -> Iterator[Place]:
     source="Erlang manual, file:consult/1",
     severity=Severity.NO_START,
     defect_if=always,
+    hides_settings=True,
     message="RabbitMQ does not start if it cannot parse advanced.config, rabbitmq.config or enabled_plugins",
     fix="Close every bracket, separate the items with commas, and end the list with a full stop.",
     example=Example(
@@ -148,6 +150,7 @@ def _route_to(backend: str) -> FileTexts:
     source="HAProxy manual, use_backend",
     severity=Severity.NO_START,
     defect_if=always,
+    hides_settings=True,
     message="HAProxy does not start if default_backend or use_backend names no backend or listen section",
     fix="Correct the name, or supply the section that defines the backend.",
     example=Example(before=_route_to("broker"), after=_route_to("brokers")),
@@ -170,6 +173,7 @@ def find_references_to_undefined_backends(context: Context) -> Iterator[Place]:
     source="HAProxy manual, 2.1 and 2.4",
     severity=Severity.NO_START,
     defect_if=always,
+    hides_settings=True,
     message="HAProxy does not start with an unmatched .if or .endif, or with a line that begins with no keyword",
     fix="Give each .if one .endif, and remove stray lines such as the markers of a merge conflict.",
     example=Example(
@@ -196,6 +200,7 @@ def find_broken_haproxy_structure(context: Context) -> Iterator[Place]:
     source=KEEPALIVED_MANUAL,
     severity=Severity.OUTAGE,
     defect_if=always,
+    hides_settings=True,
     message="keepalived logs an unmatched brace or a conflict marker, and ignores settings that are in the wrong block",
     fix="Give each opening brace one closing brace, and resolve any merge conflict.",
     example=Example(

@@ -218,7 +218,7 @@ def test_schema_is_current_and_matches_the_fields_that_are_read() -> None:
     for name, fields in form.FIELDS.items():
         required = [field for field in fields if field != "vhost"]
         if name == "known_failures":
-            required = ["owner", "reason", "expires"]
+            required = []  # they depend on the form of the entry
         assert published["properties"][name]["items"]["required"] == required
 
 

@@ -1,0 +1,53 @@
+"""Counts what a stack has. A list of known failures records the counts, so that a loss cannot pass as a repair."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.whole_deployment import is_users_file
+from pytest_rmqha.config.loading.broker_routes import list_proxy_routes
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+
+OTHER_BROKER_FILES = ("enabled_plugins", "rabbitmq-env.conf")
+
+
+def count_stack(files: Configuration, balancers: Sequence[Context]) -> dict[str, int]:
+    """Return the counts that are not zero. Agreements store their names, so those cannot change."""
+    counts = Counter(brokers=len(files.topology.brokers), balancers=len(files.topology.balancers))
+    for broker in files.brokers:
+        counts.update(f"brokers with {kind}" for kind in sorted(set(_list_kinds_of_files(files, broker))))
+    counts["files of definitions"] = len({file.content for file in files.definitions if is_users_file(file, files)})
+
+    for context in balancers:
+        instances = [instance for instance in context.instances if files.topology.vip in instance.vips]
+        counts["balancers that can hold the VIP"] += bool(instances)
+        counts["balancers that track a check"] += any(instance.tracked.names for instance in context.instances)
+    counts["other VIPs"] = len(files.other_vips)
+    counts.update(_count_routes(files))
+    return {name: count for name, count in counts.items() if count}
+
+
+def _list_kinds_of_files(files: Configuration, broker: str) -> Iterator[str]:
+    for file in read_settings(files.members[broker]).files:
+        if is_users_file(file, files):
+            yield "Erlang settings" if file.target.endswith(".config") else "rabbitmq.conf"
+    for file in files.members[broker]:
+        if file.name in OTHER_BROKER_FILES and is_users_file(file, files):
+            yield file.name
+
+
+def _count_routes(files: Configuration) -> dict[str, int]:
+    """Count for each port that leads to brokers its balancers, and the servers of the one that has the fewest."""
+    servers: dict[int, dict[str, set[tuple[str, int]]]] = defaultdict(lambda: defaultdict(set))
+    for route in list_proxy_routes(files.topology, files.members):
+        for broker, server in route.servers.items():
+            servers[route.route.port][route.proxy.service].add((broker, server.line))
+
+    counts = {}
+    for port, servers_by_balancer in sorted(servers.items()):
+        counts[f"balancers with port {port}"] = len(servers_by_balancer)
+        counts[f"servers behind port {port}"] = min(map(len, servers_by_balancer.values()))
+    return counts

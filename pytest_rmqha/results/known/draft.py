@@ -1,0 +1,70 @@
+"""Decides what a draft accepts: the new defects with their values, and the new failures with a ceiling."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+
+from pytest_rmqha.model.known_failures import Baseline, Extent, FailureKey
+from pytest_rmqha.results.known.entries import ComparedFailure, Entries, Standing
+from pytest_rmqha.results.known.failures import list_races
+
+MARGIN = 1.5
+"""A ceiling is the measured time multiplied by this, plus the stack's longest timer."""
+
+
+@dataclass
+class DraftedCause:
+    subjects: list[tuple[str, Extent]] = field(default_factory=list)
+    effects: dict[FailureKey, Extent] = field(default_factory=dict)
+
+
+def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[str, DraftedCause]:
+    """Return what the list lacks, by cause. An effect is drafted beneath each cause, so any one can be removed."""
+    accepted: list[tuple[str, FailureKey, Extent]] = []
+    for item in items:
+        if item.standing is Standing.NEW and item.can_be_listed and item.listed_as:
+            extent = item.extent if item.key.rule else _add_margin(item.extent, baseline)
+            accepted += [(cause, item.listed_as, extent) for cause in item.causes]
+    accepted += list(_draft_races(baseline, [key for _, key, _ in accepted]))
+
+    widest: dict[FailureKey, Extent] = {}
+    for _, key, extent in accepted:
+        widest[key] = _combine(widest.get(key, extent), extent)
+    causes: dict[str, DraftedCause] = {}
+    for cause, key, extent in dict.fromkeys(accepted):
+        drafted = causes.setdefault(cause, DraftedCause())
+        if key.rule:
+            drafted.subjects.append((key.subject, extent))
+        else:
+            drafted.effects[key] = widest[key]
+    return causes
+
+
+def _add_margin(extent: Extent, baseline: Baseline) -> Extent:
+    if extent.at_most is None:
+        return extent
+    return replace(extent, at_most=math.ceil(MARGIN * extent.at_most + baseline.longest_timer))
+
+
+def _draft_races(baseline: Baseline, failed: Sequence[FailureKey]) -> Iterator[tuple[str, FailureKey, Extent]]:
+    """Yield the checks that a defect fails only in some runs, for the tests that have failed anyway."""
+    entries = Entries(baseline)
+    tests = dict.fromkeys(FailureKey(scenario=key.scenario, test=key.test) for key in failed)
+    for test in tests:
+        for cause, race in list_races(baseline, test.scenario):
+            for check in race.checks:
+                key = replace(test, check=check)
+                if not entries.find_beneath_cause(key) and not entries.find_single(key):
+                    yield cause, key, Extent(at_most=race.seconds)
+
+
+def _combine(first: Extent, second: Extent) -> Extent:
+    """Return the least extent that covers two results of one check."""
+    return Extent(
+        at_most=None if first.at_most is None or second.at_most is None else max(first.at_most, second.at_most),
+        at_least=None if first.at_least is None or second.at_least is None else min(first.at_least, second.at_least),
+        hosts=None if first.hosts is None or second.hosts is None else max(first.hosts, second.hosts),
+        until_repaired=first.until_repaired or second.until_repaired,
+    )

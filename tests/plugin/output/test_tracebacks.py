@@ -14,7 +14,10 @@ def test_a_failed_promise_has_no_traceback_except_in_junit(session: Session, pyt
     result = session(FAILS, "-ra", "--junitxml=junit.xml")
 
     result.assert_outcomes(failed=1)
-    assert [line for line in result.outlines[:-2] if MESSAGE in line] == [f"N1 failed: {MESSAGE}", f"  {MESSAGE}"]
+    assert [line for line in result.outlines[:-2] if MESSAGE in line] == [
+        f"N1 failed: {MESSAGE}",
+        f"    Seen: queue leader killed: {MESSAGE} (N1)",
+    ]
     assert result.outlines[-2].startswith("NOT SAFE: ")
     assert not any(word in result.stdout.str() for word in ("FAILURES", "verdict.py", "short test summary"))
     junit = (pytester.path / "junit.xml").read_text()
@@ -79,12 +82,9 @@ def test_only_the_final_line_is_coloured(session: Session) -> None:
     assert coloured == [result.outlines[-2]] and "NOT SAFE" in coloured[0]
 
 
-def test_a_failure_names_its_test_only_if_others_share_the_id(session):
-    body = "".join(
-        f'@pytest.mark.rmq_scenario("{name}")\ndef test_{test}(): {call}()\n\n'
-        for name, test, call in (("N1", "passes", "holds"), ("N1", "shares", "broken"), ("N2", "alone", "broken"))
-    )
+def test_summary_names_tests_and_exceptions_only_if_it_is_verbose(session):
+    def read_summary(*options):
+        return session(FAILS, *options).stdout.str().partition("RabbitMQ HA verdict")[2]
 
-    test_lines = [line for line in session(body).stdout.lines if line.startswith("  test: ")]
-
-    assert test_lines == ["  test: test_scenarios.py::test_shares (InvariantNotUpheld)"]
+    assert "InvariantNotUpheld" not in read_summary()
+    assert "  test: test_scenarios.py::" in read_summary("-v")

@@ -110,7 +110,7 @@ def test_loss_takes_precedence_over_a_deviation_judged_with_it(agreed: Agreed) -
     result = agreed(scenario(f'judge({stalls}, Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 are lost"))'))
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["P2 failed: *", "  3 are lost"])
+    result.stdout.fnmatch_lines(["P2 failed: *", "    Seen: *: 3 are lost (P2)"])
 
 
 def test_expired_deviation_fails_and_is_reported_as_expired(agreed: Agreed) -> None:

@@ -97,13 +97,12 @@ def test_stack_failures_are_distinguished_from_harness_errors(session: Session) 
     )
     result.stdout.fnmatch_lines(
         [
-            "N1 failed: *",
-            "V11 failed: *",
-            "  3 confirmed messages were never delivered",
-            "N2 is undecided: *",
-            "  NotHealed: the pause is still there",
-            "N3 is undecided: *",
-            "  NotHealed: the cut is still there",
+            " 1. Promise not kept: *",
+            "    Seen: *: 3 confirmed messages were never delivered (N1, V11)",
+            " 2. Undecided: * (N2)",
+            "    Seen: NotHealed: the pause is still there",
+            " 3. Undecided: * (N3)",
+            "    Seen: NotHealed: the cut is still there",
             "3 tests: 3 promise tests; 1 failed, 2 undecided",
         ]
     )

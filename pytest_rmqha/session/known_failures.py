@@ -46,7 +46,8 @@ def _build_baseline(config: pytest.Config, findings: Sequence[Finding]) -> Basel
 
 def _get_plan_baseline(config: pytest.Config) -> Baseline:
     if PLAN_BASELINE not in config.stash:
-        config.stash[PLAN_BASELINE] = _build_baseline(config, config.stash[DEFECTS])
+        findings = config.stash[DEFECTS]
+        config.stash[PLAN_BASELINE] = _build_baseline(config, findings)
     return config.stash[PLAN_BASELINE]
 
 

@@ -57,7 +57,7 @@ def _list_names(match: Match) -> Iterator[str]:
     """Yield the names that the user has chosen. One that is also a program's must stay in a command."""
     context = match.context
     names = [file.target for file in context.files]
-    names += [get_member(files).host for files in context.stack.members]
+    names += [get_member(files).host or "" for files in context.stack.members]
     if match.file == context.haproxy:
         names += [
             section.name for section in context.sections if section.lines and section.lines[0].number == match.number

@@ -257,7 +257,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "改用仲裁队列，并删除 ha-* 键；若策略没有其他键，则删除整个策略。",
     ),
     "definitions.unmirrored-queue": (
-        "没有镜像的队列会随所在节点一起丢失",
+        "没有镜像的队列会随所在节点一起失效",
         (
             '在队列所在的虚拟主机中为其设置带有 "ha-mode": "all" 和 "ha-sync-mode": "automatic" 的策略，'
             "或将这些键加入已适用于该队列的策略。"

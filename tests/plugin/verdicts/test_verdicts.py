@@ -39,7 +39,7 @@ def test_scenario_whose_verdicts_cannot_be_observed_fails(session: Session, pyte
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert 'failures="1"' in (pytester.path / "junit.xml").read_text(), "every report says what the verdict is"
-    result.stdout.fnmatch_lines(["N1 is undecided: *"])
+    result.stdout.fnmatch_lines([" 1. Undecided: * (N1)"])
 
 
 @pytest.mark.slow
@@ -72,7 +72,7 @@ def test_skip_in_a_fixture_fails_the_run(session: Session) -> None:
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines(["N1 is undecided: *"])
+    result.stdout.fnmatch_lines([" 1. Undecided: * (N1)"])
 
 
 def test_stack_failures_are_distinguished_from_harness_errors(session: Session) -> None:

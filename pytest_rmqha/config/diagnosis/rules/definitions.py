@@ -378,7 +378,7 @@ def find_policies_with_one_copy(context: Context) -> Iterator[Place]:
 
 @finder_rule(
     id="definitions.unmirrored-queue",
-    title="A queue without a mirror is lost with its broker",
+    title="A queue without a mirror goes down with its broker",
     severity=Severity.LOSS,
     needs="has_mirrors",
     predicts=_ONE_COPY_FAILS,

@@ -76,6 +76,22 @@ def mark_test(record: ScenarioRecord, faults: Sequence[FaultOutage]) -> Scenario
     return replace(record, checks=checks, measured=replace(record.measured, needed_repair=True))
 
 
+def mark_starved_checks(record: ScenarioRecord, faults: Sequence[FaultOutage]) -> ScenarioRecord:
+    """Return the record with ``needed_repair`` set as if a starved machine had excused none of its checks."""
+    if not any(check.blames_machine for check in record.checks):
+        return record
+    unexcused = replace(record, checks=tuple(map(_withdraw_excuse, record.checks)))
+    marked = mark_test(unexcused, mark_faults(faults, [unexcused]))
+    checks = []
+    for check, marked_check in zip(record.checks, marked.checks, strict=True):
+        checks.append(replace(check, needed_repair=marked_check.needed_repair) if check.blames_machine else check)
+    return replace(record, checks=tuple(checks))
+
+
+def _withdraw_excuse(check: Check) -> Check:
+    return replace(check, outcome=FAILED, value=check.excused_value) if check.blames_machine else check
+
+
 def find_unrecovered(faults: Sequence[FaultOutage]) -> list[FaultOutage]:
     return [fault for fault in faults if fault.needed_repair]
 

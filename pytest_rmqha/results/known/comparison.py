@@ -14,6 +14,7 @@ from pytest_rmqha.results.known.defects import Defects, compare_size
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Entries, Standing, name_cause, normalise_key
 from pytest_rmqha.results.known.failures import Failures
 from pytest_rmqha.results.model import Deselected, Manifest, ScenarioRecord
+from pytest_rmqha.results.repairs import mark_starved_checks
 
 RANKS = {standing: rank for rank, standing in enumerate(Standing)}
 
@@ -22,9 +23,12 @@ def compare_run(manifest: Manifest) -> list[ComparedFailure]:
     """Return the comparison of a run or a merge. It is empty if none was asked for."""
     if manifest.baseline is None:
         return []
+    records = []
+    for record in [*manifest.scenarios, *manifest.displaced]:
+        records.append(mark_starved_checks(record, manifest.outages.get(record.measured.experiment, ())))
     return compare(
         manifest.baseline,
-        [*manifest.scenarios, *manifest.displaced],
+        records,
         manifest.left_out,
         is_cut_short=bool(manifest.not_reached),
         is_refused=bool(manifest.refused),

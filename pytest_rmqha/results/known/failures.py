@@ -95,8 +95,10 @@ class Failures:
             for observation in observations:
                 if observation.seen in (Seen.FAILED, Seen.STARVED):
                     failed_subjects[observation.key.check].append(observation.key.subject)
+            has_usable_attempt = self._has_usable_attempt(record)
             for observation in observations:
-                if observation.seen is not Seen.HELD and not self._is_superseded(record, observation):
+                is_superseded = has_usable_attempt and observation.key.check and observation.seen in WITHOUT_EVIDENCE
+                if observation.seen is not Seen.HELD and not is_superseded:
                     item = self._describe(record, observation, failed_subjects[observation.key.check])
                     yield self._judge(record, observation, item)
             yield from self._report_abort(record)
@@ -108,16 +110,16 @@ class Failures:
                     standing=Standing.UNDECIDED, key=key, message=message, can_be_listed=False, causes=(key.scenario,)
                 )
 
-    def _is_superseded(self, record: ScenarioRecord, observation: Observation) -> bool:
-        """Return whether it is an unusable check, and a usable attempt at the test has made all the same checks."""
-        if observation.seen not in WITHOUT_EVIDENCE or not observation.key.check:
-            return False
+    def _has_usable_attempt(self, record: ScenarioRecord) -> bool:
+        """Return whether a usable attempt at the test has made all the same checks."""
         if record.ids[0] in find_ids(Trait.EVERY_SHARD):  # its other results may be from other stacks
             return False
         names = {check.name for check in record.checks}
         for other, observations in self._observations:
+            if other.nodeid != record.nodeid:
+                continue
             is_usable = all(result.seen not in WITHOUT_EVIDENCE for result in observations)
-            if other.nodeid == record.nodeid and is_usable and names <= {check.name for check in other.checks}:
+            if is_usable and names <= {check.name for check in other.checks}:
                 return True
         return False
 

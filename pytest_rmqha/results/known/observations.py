@@ -14,7 +14,6 @@ from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.model import (
     FAILED,
     PASSED,
-    STALL_CHECKS,
     SUCCESSFUL,
     UNDECIDED,
     WAIT_CHECKS,
@@ -65,7 +64,7 @@ def name_metric(check: Check) -> str:
 def measure(check: Check, *, is_raced: bool) -> Extent:
     """Return how bad a failure is. Counts of messages and clients depend on chance, so they have no bound.
 
-    With ``is_raced``, chance also decides whether a stall ends before the workload does.
+    With ``is_raced``, chance also decides whether a wait ends before the workload does.
     """
     value = check.excused_value if check.blames_machine else check.value
     if check.is_minimum:
@@ -74,7 +73,7 @@ def measure(check: Check, *, is_raced: bool) -> Extent:
         return NO_EXTENT
     if value is None or not math.isfinite(value):
         return Extent(until_repaired=True)
-    is_unfinished = check.name in STALL_CHECKS and not check.metric and not is_raced
+    is_unfinished = check.name in WAIT_CHECKS and not check.metric and not is_raced
     return Extent(at_most=value, until_repaired=check.needed_repair or is_unfinished)
 
 

@@ -1,6 +1,8 @@
 """The comparison of a run with its known failures, and the exit code under ``--fail-on-new``."""
 
+import cProfile
 import math
+import pstats
 from dataclasses import replace
 
 import pytest
@@ -28,6 +30,7 @@ from pytest_rmqha.results.model import (
     Check,
     Deselected,
     Error,
+    FaultOutage,
     Manifest,
     Measured,
     ScenarioRecord,
@@ -457,3 +460,30 @@ def test_attempt_that_ends_before_a_starved_check_does_not_replace_it():
     attempts = [run(starved, entries=entries), run(ended_early, entries=entries, run="two")]
 
     assert get_exit_code(merge(attempts, "merged")) == NO_VERDICT
+
+
+def test_connections_that_never_succeed_again_exceed_any_ceiling(adopt):
+    finite = replace(wait(20, "new_connections_are_served_within"), metric="connecting")
+    entries = adopt(run(record("N5", finite)))
+
+    assert get_exit_code(run(record("N5", replace(finite, metric="")), entries=entries)) == UNSAFE
+
+
+@pytest.mark.parametrize(("seen", "code"), [(wait(20), NO_VERDICT), (UNTIL_REPAIR, SAFE)])
+def test_starved_stall_that_only_the_repair_ended_needs_such_an_effect(adopt, seen, code):
+    entries = adopt(run(record("G7", seen)))
+    outages = {"test_a": [FaultOutage("haproxy frozen on gw1", 12, waited_until_repair=11.6)]}
+
+    assert get_exit_code(run(record("G7", to_check(starve(12))), entries=entries, outages=outages)) == code
+
+
+def test_starved_check_of_many_queues_is_compared_in_linear_time():
+    def count_calls(size):
+        queues = tuple(f"queue q{number} in vhost /" for number in range(size))
+        starved = replace(to_check(starve(12)), subjects=Subjects(failed=queues))
+        manifest = run(record("G4", check("replicas", "passed", passed=queues), starved))
+        with cProfile.Profile() as profile:
+            compare_run(manifest)
+        return pstats.Stats(profile).total_calls
+
+    assert count_calls(400) < 5 * count_calls(100)

@@ -62,7 +62,7 @@ def inner(kept_stack: str, tmp_path_factory: pytest.TempPathFactory) -> InnerRun
     command = [
         *WITH_SHIFTED_CLOCK, "pytest", str(HERE / "planted"), "--rmq-topology=3node", f"--rmq-reuse={kept_stack}",
         f"--rmq-reports={folder}/reports",
-        f"--junitxml={folder}/junit.xml", "-p", "no:cacheprovider", "-q", "--tb=short", "--rmq-dump=never",
+        f"--junitxml={folder}/junit.xml", "-p", "no:cacheprovider", "-v", "--tb=short", "--rmq-dump=never",
     ]  # fmt: skip
     run = run_to_completion(command, cwd=ROOT, output=folder / "output.txt", within=1200)
     if run.gave_up:

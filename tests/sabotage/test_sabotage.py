@@ -40,8 +40,6 @@ PLANTED = {
         r"consumer did not subscribe to queue orders again",
     ),
 }
-OWN_IDS = {"test_an_application_without_confirms": "A3"}
-"""The summary names a test by its scenario id alone if no other test has that id."""
 TWINS = tuple(f"test_the_ordinary_{name}" for name in ("load", "kill", "cut", "vip", "application"))
 REPEATED = "test_a_request_that_times_out_before_the_fault"
 
@@ -80,8 +78,8 @@ def test_run_with_planted_defects_fails(inner: InnerRun) -> None:
 
 
 @pytest.mark.slow
-def test_the_summary_names_every_error_and_the_test_it_is_from(inner: InnerRun) -> None:
+def test_verbose_summary_names_every_error_and_the_test_it_is_from(inner: InnerRun) -> None:
     summary = inner.output.partition("RabbitMQ HA verdict")[2]
     for name, (error, _) in PLANTED.items():
-        expected = f"\n{OWN_IDS[name]} failed: " if name in OWN_IDS else f"::{name} ({error})\n"
+        expected = f"::{name} ({error})\n"
         assert expected in summary, f"{error} of {name}: {summary[-6000:]}"

@@ -160,7 +160,8 @@ def test_defect_passes_on_the_copy_and_fails_on_the_servers(servers, folder, col
         run = accept("--scenario", scenarios, *consent, at=folder)
 
     assert run.returncode == 1
-    assert host in run.stdout.rpartition("\nNOT SAFE")[2].partition("Tested")[0]
+    worst_cause = run.stdout.partition("causes, worst first:")[2].partition("\n\n")[0]
+    assert host in worst_cause
 
 
 @contextlib.contextmanager
@@ -186,7 +187,7 @@ def test_advice_repairs_a_balancer_that_failed_after_its_reboot(servers, collect
             repeated_run = accept("--scenario=H2", at=collect("after-the-repair"))
 
     assert failed_run.returncode == 1
-    assert f"{NONLOCAL_BIND_SETTING} in /etc/sysctl.d" in failed_run.stdout
+    assert f"{NONLOCAL_BIND_SETTING} in /etc/sysctl.d" in " ".join(failed_run.stdout.split())
     assert f"(the stopped haproxy on {host}). Repair any host or program" in failed_run.stdout
     assert clean_before_repair.returncode == 1
     assert f"{host} does not run haproxy. Repair and start haproxy" in clean_before_repair.stdout

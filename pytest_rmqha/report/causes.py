@@ -83,7 +83,8 @@ def _find_fix(words: Words, cause: Cause) -> str:
         return fix
     if cause.kind is CauseKind.BROKER_BUG:
         return words("fix_broker_bug")
-    if cause.fix or not cause.breaks_promise:
+    is_diagnosed_elsewhere = cause.problems[0].source == "earlier_run"
+    if cause.fix or not cause.breaks_promise or is_diagnosed_elsewhere:
         return cause.fix
     return words("fix_review" if cause.locations else "fix_read_logs")
 
@@ -129,6 +130,8 @@ def _describe_harm(words: Words, manifest: Manifest, effect: Effect) -> str:
         harm = words("n_lost_one" if effect.lost == 1 else "n_lost", n=f"{effect.lost:,}")
     elif is_outage and effect.unrecovered_faults:
         return words("harm_no_recovery", fault=effect.unrecovered_faults[0])
+    elif is_outage and effect.unfinished_wait:
+        harm = effect.unfinished_wait.message
     elif is_outage and effect.longest_wait and effect.longest_wait.waited:
         harm = words("harm_wait", time=words.seconds(effect.longest_wait.waited))
     else:

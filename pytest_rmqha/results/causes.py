@@ -16,7 +16,7 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.results.experiments import list_ids
-from pytest_rmqha.results.model import FAILED, Manifest, RunProblem, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, WAIT_CHECKS, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
@@ -47,6 +47,11 @@ class Effect:
         return list_ids(self.problems)
 
     @property
+    def unfinished_wait(self) -> RunProblem | None:
+        waits = [problem for problem in self.problems if problem.name in WAIT_CHECKS]
+        return next((problem for problem in waits if problem.waited is None), None)
+
+    @property
     def longest_wait(self) -> RunProblem | None:
         waits = [problem for problem in self.problems if problem.waited is not None]
         return max(waits, key=lambda problem: (problem.needed_repair, problem.waited or 0.0), default=None)
@@ -63,7 +68,7 @@ class Cause:
     problems: tuple[RunProblem, ...]
     effects: tuple[Effect, ...]
     observed: tuple[str, ...]
-    """Unless a rule explains it: the state of the stack at the failure, and what the hosts reported."""
+    """Unless a rule fully explains it: the state of the stack at the failure, and what the hosts reported."""
 
     @property
     def ids(self) -> list[str]:
@@ -102,6 +107,9 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
 
     causes = []
     for identity, own_problems in problems_by_cause.items():
+        unexplained = own_problems
+        if identity.rule and not manifest.cluster:  # servers can have defects that their files do not show
+            unexplained = [problem for problem in own_problems if _needs_observations(problem, records)]
         cause = Cause(
             kind=identity.kind,
             rule=identity.rule,
@@ -109,7 +117,7 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
             locations=tuple(dict.fromkeys(locations_by_cause[identity])),
             problems=tuple(own_problems),
             effects=tuple(_list_effects(own_problems, records, manifest)),
-            observed=() if identity.rule else _list_observations(own_problems, records),
+            observed=_list_observations(unexplained, records),
         )
         causes.append(cause)
     return sorted(causes, key=_rank)
@@ -190,6 +198,12 @@ def _count_lost(problems: Sequence[RunProblem]) -> int:
     for problem in problems:
         lost_by_check[problem.nodeid, problem.name] += problem.lost
     return max(lost_by_check.values())
+
+
+def _needs_observations(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> bool:
+    """Return whether a rule is not enough: the findings say why a start failed, and name a campaign's known bugs."""
+    record = records.get(problem.nodeid)
+    return problem.severity is Severity.NO_START or bool(record and record.campaign)
 
 
 def _list_observations(problems: Sequence[RunProblem], records: Mapping[str, ScenarioRecord]) -> tuple[str, ...]:

@@ -72,11 +72,12 @@ def _to_problem(rated: RatedProblem) -> RunProblem:
 def _add_harm(problem: RunProblem, check: Check) -> RunProblem:
     # An application may log a message as sent that no broker has confirmed.
     counts_confirmed = check.counts_lost and check.name != APPLICATION_LOSS
+    is_finished_wait = check.name in WAIT_CHECKS and bool(check.metric)  # a lower bound has no metric
     return replace(
         problem,
         subjects=check.subjects.failed,
         lost=int(check.value or 0) if counts_confirmed else 0,
-        waited=check.value if check.name in WAIT_CHECKS else None,
+        waited=check.value if is_finished_wait else None,
         needed_repair=check.needed_repair,
     )
 

@@ -280,6 +280,8 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "经典队列只有一个副本",
         (
             '队列的类型无法更改，因此先消费完消息并删除该队列，再以 "x-queue-type": "quorum" 声明；'
+            "声明时去掉 auto_delete、x-max-priority、x-queue-mode、x-queue-version 和 x-queue-master-locator，"
+            "如有 reject-publish-dlx 则改为 reject-publish；"
             "客户端中的声明也要同样修改。"
         ),
     ),

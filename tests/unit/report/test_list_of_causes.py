@@ -10,6 +10,7 @@ import pytest
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.commands.output.json_document import describe_result
+from pytest_rmqha.config.diagnosis.replication import CLASSIC_ARGUMENTS, CLASSIC_QUEUE
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.report import allure
@@ -20,7 +21,7 @@ from pytest_rmqha.report.html import page
 from pytest_rmqha.report.locales.translator import CHINESE
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.causes import collect_causes
-from pytest_rmqha.results.model import Check, FaultOutage, Manifest
+from pytest_rmqha.results.model import Check, Deselected, Error, FaultOutage, Manifest, Setting
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.support.summaries import make_failed_record, make_record, summarise
@@ -152,3 +153,38 @@ def test_category_of_a_test_in_allure_names_all_its_causes(tmp_path):
     assert list_categories(both.nodeid) == [
         "1. A network partition loses messages; 2. The VIP stays on a balancer whose HAProxy hangs"
     ]
+
+
+def test_rule_does_not_hide_what_the_hosts_reported_on_servers_or_at_a_failed_start():
+    finding = "keepalived.service is not enabled on lbb"
+    stalled = make_failed_record("H2", replace(STALL, locations=KILLALL, findings=(finding,)))
+    no_start = Error("InvariantNotUpheld", "no VIP", locations=KILLALL, findings=(finding,), stack_not_up=True)
+
+    assert f"    State: {finding}" in summarise(stalled, settings={"servers": Setting("my-stack")})
+    assert f"    State: {finding}" in summarise(make_failed_record("G1", exception=no_start))
+    assert f"    State: {finding}" not in summarise(stalled)
+
+
+@pytest.mark.parametrize("locations", [KILLALL, ()])
+def test_wait_that_never_ended_is_not_given_as_a_finite_one(locations):
+    finite = replace(STALL, metric="publishing", locations=locations)
+    endless = Check("delivery_stalls_for_at_most", "failed", "it never ended", value=11, unit="s", locations=locations)
+
+    causes, _, _ = "\n".join(summarise(make_failed_record("G7", finite, endless))).partition("\n\n")
+
+    assert "it never ended" in causes
+
+
+def test_failure_of_a_resumed_run_is_not_said_to_lack_a_remedy():
+    earlier = Deselected("t.py::test_P2", ("P2",), "it failed in run one", code="failed_earlier", run="one")
+
+    text = "\n".join(summarise(make_record("N1"), left_out=[earlier]))
+
+    assert "it failed in run one" in text
+    assert "No rule knows" not in text
+
+
+def test_remedy_for_a_classic_queue_names_what_a_quorum_queue_cannot_have():
+    fix = RULES_BY_ID[CLASSIC_QUEUE].fix
+
+    assert all(name in fix for name in (*CLASSIC_ARGUMENTS, "auto_delete", "reject-publish-dlx"))

@@ -444,7 +444,8 @@ rule(
     message="RabbitMQ 4 keeps a classic queue on one broker",
     fix=(
         'Drain and delete the queue, because its type cannot change, and declare it with "x-queue-type": "quorum", '
-        "in your clients too."
+        "in your clients too, without any auto_delete, x-max-priority, x-queue-mode, x-queue-version or "
+        "x-queue-master-locator, and with reject-publish in place of any reject-publish-dlx."
     ),
     edit=edits.use_quorum_queues,
     example=Example(before=queue_json({}), after=queue_json({"x-queue-type": "quorum"}), series="4.0"),

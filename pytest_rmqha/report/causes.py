@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import MAX_SHOWN
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.expectations.scenarios import describe_test
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.locales.translator import Words
@@ -78,7 +79,7 @@ def name_scenario(words: Words, manifest: Manifest, name: str, nodeid: str) -> s
 
 
 def _find_fix(words: Words, cause: Cause) -> str:
-    if cause.rule:
+    if cause.rule and cause.fix == RULES_BY_ID[cause.rule].fix:
         _, fix = words.cause(cause.rule)
         return fix
     if cause.kind is CauseKind.BROKER_BUG:

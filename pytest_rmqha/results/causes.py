@@ -113,7 +113,7 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
         cause = Cause(
             kind=identity.kind,
             rule=identity.rule,
-            fix=identity.fix,
+            fix=_choose_fix(identity, own_problems),
             locations=tuple(dict.fromkeys(locations_by_cause[identity])),
             problems=tuple(own_problems),
             effects=tuple(_list_effects(own_problems, records, manifest)),
@@ -146,6 +146,12 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> di
             identity = own_item
         causes.setdefault(identity, []).append(location)
     return causes or {own_item: []}
+
+
+def _choose_fix(identity: _Identity, problems: Sequence[RunProblem]) -> str:
+    if identity.rule and RULES_BY_ID[identity.rule].prefers_fix_of_check:
+        return next((problem.fix for problem in problems if problem.fix), identity.fix)
+    return identity.fix
 
 
 def _classify(problem: RunProblem, record: ScenarioRecord | None) -> CauseKind:

@@ -194,6 +194,7 @@ class Rule:
     symptoms: Sequence[Symptom] = ()  # may be empty only if the rule reports before a run
     message: str  # how the line causes the symptoms
     fix: str = ""  # one imperative sentence
+    prefers_fix_of_check: bool = False  # a check can compute a more exact remedy, such as the value to set
     edit: Edit | None = None  # how ``rmqha fix`` carries that out
     example: Example
     severity: Severity = Severity.OTHER  # the harm, which orders the plan; with LOSS, a run lists its fix first too

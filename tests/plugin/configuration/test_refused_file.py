@@ -47,4 +47,4 @@ def test_the_refused_line_is_annotated(
         ". Fix: Correct what the message names, and check the files again with 'rmqha config check'."
     )
     assert cli.main(["report", "summary", str(folder)]) == 0
-    assert "haproxy.cfg:3: error: unknown keyword 'blance' [haproxy]`" in capsys.readouterr().out
+    assert r"haproxy.cfg:3: error: unknown keyword 'blance' \[haproxy\]<br>" in capsys.readouterr().out

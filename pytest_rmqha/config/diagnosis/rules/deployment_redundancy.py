@@ -79,6 +79,7 @@ def _fails_under_any_agreement(match: Match) -> bool:
 @finder_rule(
     id="deployment.too-few-brokers",
     title="The cluster cannot survive the loss of one host",
+    prefers_fix_of_check=True,
     severity=Severity.OUTAGE,
     defect_if=always,
     predicts=Prediction("G14", confirmed_on=(), when=_fails_under_any_agreement, lacks_redundancy=True),

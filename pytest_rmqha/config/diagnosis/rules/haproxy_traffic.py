@@ -326,6 +326,7 @@ def connects_slowly(line: str, _: Context) -> bool:
 rule(
     id="haproxy.low-maxconn",
     title="HAProxy admits too few connections",
+    prefers_fix_of_check=True,
     pattern=r"\s*((default-)?server\s(.*\s)?)?maxconn\s+[1-9]\d?\b",  # maxconn 1 to 99
     rank=2,
     symptoms=[Symptom.CONNECTIONS_SERVED],

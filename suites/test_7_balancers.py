@@ -105,6 +105,7 @@ EXPECTED_OUTAGE = 12.0  # seconds; longer than any outage that a balancer promis
 
 DOWN_WITHIN = seconds(15)
 MOVED_WITHIN = seconds(2)
+FREEZE_RATE = 50  # messages per second to each queue; at the usual rate, a failing V12 can starve two cores
 
 SPLIT_BRAIN = (Symptom.ONE_HOLDER,)
 
@@ -422,7 +423,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
         victim = choose_victim(rmq_stage, "leader")
     else:
         victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
-    workload = rmq_stage.workload_led_by(rmq_stage.cluster.others(victim)[0])
+    workload = rmq_stage.workload_led_by(rmq_stage.cluster.others(victim)[0], rate=FREEZE_RATE)
     victim_servers = {balancer: amqp_servers(balancer, victim) for balancer in rmq_stage.balancers}
     healthy_servers = list_other_servers(rmq_stage, victim)
 

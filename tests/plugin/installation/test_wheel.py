@@ -173,7 +173,7 @@ def test_no_path_leads_from_the_current_folder_into_the_installation(
 
     output = run_installed(fresh / "python", "-c", script, *arguments, cwd=tmp_path)
 
-    assert "\nG3 is undecided" in output
+    assert "\n 1. Undecided: " in output
     assert ("\nsuites/test_0_promises.py::" in output) is ("-vv" in options)
     assert "../" not in output
     (manifest,) = tmp_path.glob("reports/*/manifest.json")

@@ -32,7 +32,7 @@ def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pyteste
 @pytest.mark.slow
 @pytest.mark.parametrize(("version", "is_listed"), [("3.10", True), ("4.3", False)])
 def test_races_of_mirrored_queues_are_listed_and_excuse_no_loss(session, pytester, version, is_listed):
-    result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it():\n    broken()', f"--rmq-version={version}")
+    result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it():\n    broken()', f"--rmq-version={version}", "-v")
 
     (document,) = (pytester.path / "reports").glob("*/verdict.html")
     result.stdout.fnmatch_lines(["NOT SAFE: *"])

@@ -102,7 +102,7 @@ def test_caught_failure_or_failed_teardown_still_fails(agreed: Agreed) -> None:
     down = '\n\n@pytest.fixture\ndef down():\n    yield\n    raise NotHealed("the cut is still there")\n'
     result = agreed(down + scenario("slow()", "it", "down"))
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["P2 is undecided: *", "accepted deviation: P2: *"])
+    result.stdout.fnmatch_lines([" 1. Undecided: * (P2)", "accepted deviation: P2: *"])
 
 
 def test_loss_takes_precedence_over_a_deviation_judged_with_it(agreed: Agreed) -> None:

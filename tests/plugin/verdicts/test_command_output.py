@@ -101,7 +101,7 @@ def test_traceback_of_a_diagnosed_error_is_shown_only_when_verbose(rmqha, words,
 
     result = rmqha(["verify", "shop", *words], PLANTED=planted)
 
-    assert "R9 is undecided" in result.out
+    assert " 1. Undecided: " in result.out
     assert "the link is still cut" in result.out
     assert ("= FAILURES =" in result.out) is has_traceback
 

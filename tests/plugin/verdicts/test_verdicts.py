@@ -18,9 +18,9 @@ from tests.support.waits import WAIT_TIMEOUT, wait_until
 @pytest.mark.parametrize(
     ("body", "message"),
     [
-        ("assert True", "  the scenario asserts nothing*"),
-        ('pytest.skip("not today")', "  the scenario ended as skipped (not today)*"),
-        ('pytest.xfail("known")', "  the scenario ended as xfailed (known)*"),
+        ("assert True", "    Seen: the scenario asserts nothing*"),
+        ('pytest.skip("not today")', "    Seen: the scenario ended as skipped (not today)*"),
+        ('pytest.xfail("known")', "    Seen: the scenario ended as xfailed (known)*"),
     ],
 )
 def test_scenario_without_a_verdict_fails(session: Session, body: str, message: str) -> None:
@@ -28,7 +28,7 @@ def test_scenario_without_a_verdict_fails(session: Session, body: str, message: 
 
     result.assert_outcomes(failed=1)
     result.stdout.fnmatch_lines([message])
-    result.stdout.fnmatch_lines(["N1 is undecided: *", "1 test: 1 promise test; 1 undecided"])
+    result.stdout.fnmatch_lines([" 1. Undecided: * (N1)", "1 test: 1 promise test; 1 undecided"])
 
 
 @pytest.mark.slow
@@ -57,7 +57,7 @@ def test_failed_verdict_counts_even_if_the_test_catches_it(session: Session, cau
         """
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["N1 failed: *" if caught == "broken()" else "N1 is undecided: *"])
+    result.stdout.fnmatch_lines(["N1 failed: *" if caught == "broken()" else " 1. Undecided: * (N1)"])
 
 
 def test_skip_in_a_fixture_fails_the_run(session: Session) -> None:

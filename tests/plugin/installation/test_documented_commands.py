@@ -16,7 +16,6 @@ import pytest
 from pytest_rmqha import cli
 from pytest_rmqha.backends.servers.collect import write_folder
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.results.model import Check, Manifest
 from pytest_rmqha.results.runs import manifest
 from tests.support.doc_blocks import BLOCK, NAMED
@@ -110,10 +109,11 @@ def prepare_folder(page: str, folder: Path) -> None:
 
 
 def write_tutorials_run(folder: Path) -> None:
-    """Replace the sample with a run that has the failure of the tutorial, and the fix of the present rule."""
-    fix = next(rule.fix for rule in ALL_RULES if rule.fix.startswith("Add nopreempt"))
-    message = "the return of lb1 caused 1 interruption in 12 s (limit 0); a returning balancer must not take the VIP"
-    check = Check("the_return_interrupts_nobody", "failed", message, locations=(Location("keepalived.conf", fix=fix),))
+    """Replace the sample with a run that has the failure of the tutorial."""
+    text = "nopreempt or preempt_delay is not set"
+    lines = [Location(f"{host}/keepalived.conf", text=text, rule="keepalived.preemption") for host in ("lb1", "lb2")]
+    message = "the return of lb1 caused 1 interruption in 12 s (limit 0)"
+    check = Check("the_return_interrupts_nobody", "failed", message, locations=tuple(lines))
     result = Manifest(run="RUN", settings={}, scenarios=[make_failed_record("G8", check)], left_out=[])
     manifest.write(folder, result.as_dict())
 

@@ -89,7 +89,7 @@ def mark_starved_checks(record: ScenarioRecord, faults: Sequence[FaultOutage]) -
 
 
 def _withdraw_excuse(check: Check) -> Check:
-    return replace(check, outcome=FAILED, value=check.excused_value) if check.blames_machine else check
+    return replace(check, outcome="failed", value=check.excused_value) if check.blames_machine else check
 
 
 def find_unrecovered(faults: Sequence[FaultOutage]) -> list[FaultOutage]:

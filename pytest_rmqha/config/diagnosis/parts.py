@@ -24,7 +24,7 @@ BALANCERS = "balancers"
 ENTRY_POINT = "entry point"
 
 
-class AmqpPort(NamedTuple):
+class RoutedPort(NamedTuple):
     """A port on which HAProxy accepts AMQP, with its frontend and backends."""
 
     name: str
@@ -58,7 +58,7 @@ def list_parts(files: Configuration, balancers: list[Context]) -> set[str]:
     return parts
 
 
-def find_ports(match: Match) -> list[AmqpPort]:
+def find_ports(match: Match) -> list[RoutedPort]:
     """Return the AMQP ports to which a line of HAProxy applies. A match without a line concerns them all."""
     context = match.context
     if match.file != context.haproxy:
@@ -72,7 +72,7 @@ def find_ports(match: Match) -> list[AmqpPort]:
     return ports
 
 
-def _list_ports(context: Context) -> Iterator[AmqpPort]:
+def _list_ports(context: Context) -> Iterator[RoutedPort]:
     files = context.stack.configuration
     other_vips = files.other_vips if files else ()
     amqp_sections = find_amqp_sections(context.sections, context.stack.amqp_ports)
@@ -82,7 +82,7 @@ def _list_ports(context: Context) -> Iterator[AmqpPort]:
             continue
         address = bind.address.rpartition(":")[0]
         name = f"port {ports.first} of VIP {address}" if address in other_vips else f"port {ports.first}"
-        yield AmqpPort(name, [bind.section, *list_destinations(bind.section, context.sections)])
+        yield RoutedPort(name, [bind.section, *list_destinations(bind.section, context.sections)])
 
 
 def _name_vips(match: Match) -> list[str]:

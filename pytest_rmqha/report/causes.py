@@ -112,7 +112,7 @@ def _list_seen(words: Words, manifest: Manifest, cause: Cause) -> list[str]:
 
     if cause.rule:
         losses = [effect for effect in cause.effects if effect.lost]
-        harms = [_describe_harm(words, manifest, effect) for effect in losses or cause.effects[:1]]
+        harms = [_describe_harm(words, manifest, effect) for effect in losses or [cause.clearest_effect]]
         return [_add_ids(words, words("semicolon").join(harms), cause.ids)]
 
     texts = []

@@ -79,6 +79,15 @@ class Cause:
         return list(dict.fromkeys(location.position for location in self.locations))
 
     @property
+    def clearest_effect(self) -> Effect:
+        """The worst effect with a problem that has no other cause, or else the worst of all."""
+        own_lines = set(self.locations)
+        for effect in self.effects:
+            if any(own_lines.issuperset(problem.locations) for problem in effect.problems):
+                return effect
+        return self.effects[0]
+
+    @property
     def breaks_promise(self) -> bool:
         return self.kind not in (CauseKind.UNDECIDED, CauseKind.DEMONSTRATION)
 

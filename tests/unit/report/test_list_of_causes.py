@@ -108,6 +108,14 @@ def test_first_page_is_translated_and_quotes_lines_as_text(tmp_path):
     assert "script <killall>" in text
 
 
+def test_cause_is_shown_with_an_effect_of_its_own_rather_than_a_shared_one():
+    shared = make_failed_record("G7", replace(STALL, locations=(*KILLALL, AUTOHEAL)))
+
+    lines = summarise(shared, RUN.scenarios[-1])
+
+    assert "    Seen: link between two brokers cut: no broker paused (G7, P7)" in lines
+
+
 def test_checks_behind_a_cause_need_the_verbose_summary():
     assert "  no broker paused" not in format_summary(RUN, None)
     assert "  no broker paused" in format_summary(RUN, None, verbose=True)

@@ -8,7 +8,7 @@ A connection that ends during an injected fault proves nothing. Any other discon
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.base.timeline import Event, EventKind
@@ -55,7 +55,7 @@ class Wait:
 
 
 def find_excused_periods(events: Iterable[Event]) -> tuple[ExcusedPeriod, ...]:
-    """Return (start, end) of every fault, rebuild of the stack and fail-back of a VIP.
+    """Return (start, end) of every fault, outage that outlasts its fault, rebuild of the stack and fail-back of a VIP.
 
     The end of a fault is infinite until it is confirmed gone, or the stack is rebuilt.
     """
@@ -72,7 +72,31 @@ def find_excused_periods(events: Iterable[Event]) -> tuple[ExcusedPeriod, ...]:
             begun.clear()
     periods.extend((start, math.inf) for start in begun.values())
     periods.extend((at, at) for at in _find_fail_backs(ordered))
+    periods.extend(_find_lasting_outages(ordered))
     return tuple(periods)
+
+
+def _find_lasting_outages(events: Sequence[Event]) -> Iterator[ExcusedPeriod]:
+    """Yield the time after a fault in which its publishers were still cut off, as by a stale ARP entry.
+
+    TCP doubles its pause between retransmissions, so an idle client can take as long again to learn of a reset.
+    """
+    publishers: set[str] = set()
+    gone_at: dict[str, float] = {}  # for each publisher that has not reconnected since the last fault
+    for event in events:
+        if event.kind == EventKind.FAULT_GONE:
+            gone_at = dict.fromkeys(publishers, event.at)
+        elif event.kind == EventKind.FAULT_INJECTED:
+            gone_at.clear()
+        elif event.kind == EventKind.SCENARIO_END:
+            gone_at.clear()
+            publishers.clear()
+        elif event.kind == EventKind.CLIENT and event.text == "first_confirm":
+            publishers.add(event.subject)
+            start = gone_at.pop(event.subject, event.at)
+            outage = event.at - start
+            if outage > MARGIN_AFTER_FAULT:
+                yield start, event.at + outage
 
 
 def _is_rebuild(event: Event) -> bool:

@@ -279,8 +279,8 @@ def _never_pauses(match: Match) -> bool:
     message="only pause_minority with three or more brokers keeps just the majority serving",
     fix="Use pause_minority with at least three brokers.",
     edit=edits.pause_minority,
-    # autoheal sometimes gives up.
-    races=(Race("P2", (RECOVERS,)), Race("P7", (RECOVERS,))),
+    # autoheal sometimes gives up, and can keep the messages of either side.
+    races=(Race("P2", (RECOVERS,)), Race("P3", ("what_a_minority_confirms_survives",)), Race("P7", (RECOVERS,))),
     example=changed_setting(STRATEGY_KEY, before="autoheal", after="pause_minority"),
 )
 def mishandles_partitions(line: str, context: Context) -> bool:

@@ -239,7 +239,7 @@ def _has_public_listener(context: Context, include_tls: bool) -> bool:
 
 @rule(
     id="rabbitmq.expects-proxy-protocol",
-    title="A broker expects the PROXY protocol in vain",
+    title="HAProxy does not send the PROXY header that a broker expects",
     pattern=r"\s*proxy_protocol\s*=\s*true",
     rank=1,
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.NOT_MARKED_UP],

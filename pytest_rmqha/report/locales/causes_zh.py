@@ -48,7 +48,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     ),
     "rabbitmq.heartbeat-misfit": ("心跳间隔过短，或相对于 HAProxy 的空闲超时过长", "将 heartbeat 设为 5 至 20 秒。"),
     "rabbitmq.expects-proxy-protocol": (
-        "节点要求 PROXY 协议，但代理并未发送",
+        "节点要求 PROXY 协议，但 HAProxy 并未发送",
         "为 HAProxy 的 AMQP 后端服务器添加 send-proxy，或删除此行。",
     ),
     "rabbitmq.force-boot": ("强制启动可能丢弃较新的数据", "仅在其他节点永久丢失时手动强制启动。"),

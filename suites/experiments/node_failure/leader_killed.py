@@ -15,20 +15,24 @@ from experiments.balancers.detection import find_misrouted, find_slowest_detecti
 from experiments.balancers.reaction import await_lasting_service
 from experiments.clients import default_publisher
 from experiments.events import find_last_event, list_down_events, list_events
-from experiments.node_failure.failover import FAILOVER_WITHIN, await_failover, await_replicas
+from experiments.node_failure.failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
-from experiments.probes.definitions import declare_everything, read_exports
+from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
 from experiments.waits import await_counter, makes_progress
 from pytest_rmqha.scenarios.experiment import Companion, Steps
+from pytest_rmqha.scenarios.sharing import run_alone
 from pytest_rmqha.testing import (
     Cluster,
+    Connect,
     EventKind,
     Fault,
+    History,
     Node,
     NoVerdict,
     Replicas,
     Stage,
+    Stream,
     Symptom,
     UnsupportedSetting,
     Workload,
@@ -55,34 +59,105 @@ ATTEMPTS_PER_OTHER_NODE = 12  # declarations for each other node on which Rabbit
 def kill_leader_node(stage: Stage) -> LeaderKilled:
     """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
     victim = stage.choose_broker_with_clients(get_victim(stage.cluster))
-    observed = LeaderKilled(stage, victim)  # declares a replicated and a quorum queue that the victim leads
-
-    with observed.workload.running():
-        observed.start_further_publishers()
-        with stage.chaos.inject(killed(stage.cluster, victim)):
-            observed.await_new_leaders()
-            observed.probe_during_outage()
-        observed.probe_after_restart()
-
-    observed.summarise()
-    return observed
+    kill = killed(stage.cluster, victim)
+    return run_alone(stage.chaos, _observe_kill(stage, kill), kill)
 
 
 def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
-    """Take the steps of ``kill_leader_node`` around the kill of another experiment, which saves the gate a boot."""
-    observed = LeaderKilled(stage, stage.cluster.node(kill.targets[0]))
+    """Take the steps around the kill. It may be that of another experiment, which saves the gate a boot."""
+    cluster = stage.cluster
+    victim = cluster.node(kill.targets[0])
+    keeper = cluster.others(victim)[0]
+    queues = _declare_queues(stage, victim=victim, keeper=keeper)
+    workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
+    servers = _find_servers(stage, victim)
+    in_sync = cluster.replicas(queues.replicated).in_sync
+    two_replicas_before = cluster.replicas(queues.two_replicas) if queues.two_replicas else None
+    workload.prepare()
+    _leave_backlogs(workload, queues)
 
-    def observe_outage() -> None:
-        observed.await_new_leaders()
-        observed.probe_during_outage()
+    with workload.running():
+        clients_on_victim = stage.place_publishers(workload, queues.led_elsewhere, victim)
+        default_publisher.begin(workload, queues.quorum)
+        other_clients = _list_clients_elsewhere(cluster, workload, victim)
+        _start_flood(workload, queues.flooded, victim)
 
-    with observed.workload.running():
-        observed.start_further_publishers()
-        yield observe_outage
-        observed.probe_after_restart()
+        # The victim is killed, the function is called, and the victim is started again.
+        outage = yield lambda: _observe_outage(stage, workload, queues, victim, servers, in_sync, clients_on_victim)
 
-    observed.summarise()
-    return observed
+        is_default_served = default_publisher.is_served(workload)
+        default_publisher.end(workload)
+        flood_unanswered = _count_unanswered(workload, FLOOD)
+        workload.republish(FLOOD, host=workload.access.host)
+        unreplicated_counts = {str(node): cluster.settled_messages(queues.unreplicated, node) for node in cluster.nodes}
+        _consume_backlogs(workload, queues)
+
+    history = workload.history
+    standard_history = history.without_waits_of(default_publisher.NAME)  # its outage is judged separately
+    return LeaderKilled(
+        **vars(outage),
+        victim=victim.name,
+        workload=workload,
+        other_leader_before=keeper.name,
+        two_replicas_before=two_replicas_before,
+        clients_on_victim=clients_on_victim,
+        flood_unanswered=flood_unanswered,
+        unreplicated_counts=unreplicated_counts,
+        history=omit_misrouted(stage, standard_history),
+        misrouted=find_misrouted(stage, standard_history),
+        others_stayed_up=only_victim_was_down(stage, servers),
+        clients_elsewhere=len(other_clients),
+        disconnected_elsewhere=_find_disconnected(stage, other_clients),
+        exports_after=read_exports(cluster),
+        flood=find_stream(history, FLOOD),
+        default_publisher=default_publisher.summarise(stage, history, is_default_served),
+    )
+
+
+def _observe_outage(
+    stage: Stage,
+    workload: Workload,
+    queues: Queues,
+    victim: Node,
+    servers: Mapping[str, frozenset[str]],
+    in_sync: frozenset[str],
+    clients_on_victim: tuple[str, ...],
+) -> LeaderDown:
+    """Wait for new leaders, look at the other queues and the balancers, and declare what the victim then misses."""
+    cluster = stage.cluster
+    keeper = cluster.others(victim)[0]
+    hand_over = _measure_hand_over(stage)
+    failover = await_failover(cluster, victim, in_sync, FAILOVER_WITHIN.minus(hand_over))
+    led_at = clock.now()
+    makes_progress(workload, seconds(15))
+    reconnected = _await_reconnected(stage, clients_on_victim)
+
+    responses = unreplicated_queues.try_declarations(stage, workload, queues.unreplicated, victim)
+    other_leader = cluster.leader_of(queues.led_elsewhere)
+
+    two_replicas = None
+    may_be_replaced_late = False
+    if queues.two_replicas:
+        earliest_deadline_alone = clock.now() + NEW_MIRROR_WITHIN.minus(hand_over).seconds
+        two_replicas = _await_new_mirror(cluster, queues.two_replicas, keeper, victim)
+        # The wait begins later if the kill is shared, and the mirror may have met its limit only because of that.
+        may_be_replaced_late = stage.is_companion and clock.now() > earliest_deadline_alone
+
+    down_after = await_marked_down(stage, servers)
+    slowest_detection = find_slowest_detections(stage, servers, down_after)
+    declared = declare_everything(cluster, keeper, user=f"rmqha-during.{stage.started:.0f}")
+    await_lasting_service(stage, workload, led_at)
+    return LeaderDown(
+        failover=failover,
+        reconnected=reconnected,
+        unreplicated_response=responses.active,
+        other_leader_after=other_leader.name,
+        two_replicas_during=two_replicas,
+        may_be_replaced_late=may_be_replaced_late,
+        backend_down_after=down_after,
+        slowest_detection=slowest_detection,
+        declared_during=declared,
+    )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -97,91 +172,40 @@ class Queues:
     unreplicated: str  # exists only on the victim, and must return with its messages
 
 
-class LeaderKilled:
-    """The steps of the experiment, in their order. Each keeps what it observes in public attributes, for the tests.
+@dataclass(frozen=True, kw_only=True)
+class LeaderDown:
+    """Observations while the victim was down. Nodes are given by node name, and times in seconds after the kill."""
 
-    Nodes are given by node name, and times in seconds after the kill.
-    """
+    failover: Failover
+    reconnected: set[str]
+    unreplicated_response: str
+    other_leader_after: str
+    two_replicas_during: Replicas | None
+    may_be_replaced_late: bool
+    backend_down_after: dict[str, float]
+    slowest_detection: dict[str, float]
+    declared_during: NamesByKind
 
-    def __init__(self, stage: Stage, victim: Node) -> None:
-        """Declare the queues, note their replicas, and leave a backlog in those that have no live traffic."""
-        self._stage = stage
-        self._victim = victim
-        self._keeper = stage.cluster.others(victim)[0]
-        self.victim = victim.name
-        self.other_leader_before = self._keeper.name
 
-        queues = _declare_queues(stage, victim=victim, keeper=self._keeper)
-        self._queues = queues
-        self.workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
-        self._victim_servers = _find_servers(stage, victim)
-        self._in_sync = stage.cluster.replicas(queues.replicated).in_sync
-        self.two_replicas_before = stage.cluster.replicas(queues.two_replicas) if queues.two_replicas else None
-        self.workload.prepare()
-        _leave_backlogs(self.workload, queues)
+@dataclass(frozen=True, kw_only=True)
+class LeaderKilled(LeaderDown):
+    """All observations of the experiment, including those from before the kill and after the restart."""
 
-    def start_further_publishers(self) -> None:
-        """Start publishers on the victim, one with a library's defaults, and one that sends at full speed."""
-        self.clients_on_victim = self._stage.place_publishers(self.workload, self._queues.led_elsewhere, self._victim)
-        default_publisher.begin(self.workload, self._queues.quorum)
-        self._other_clients = _list_clients_elsewhere(self._stage.cluster, self.workload, self._victim)
-        _start_flood(self.workload, self._queues.flooded, self._victim)
-
-    def await_new_leaders(self) -> None:
-        """Wait until other nodes lead the victim's queues and serve the clients, whose outages the history records."""
-        self._hand_over = _measure_hand_over(self._stage)
-        within = FAILOVER_WITHIN.minus(self._hand_over)
-        self.failover = await_failover(self._stage.cluster, self._victim, self._in_sync, within)
-        self._led_at = clock.now()
-        makes_progress(self.workload, seconds(15))
-        self.reconnected = _await_reconnected(self._stage, self.clients_on_victim)
-
-    def probe_during_outage(self) -> None:
-        """Look at the other queues and the balancers, and declare definitions that the victim misses."""
-        stage = self._stage
-        queues = self._queues
-        responses = unreplicated_queues.try_declarations(stage, self.workload, queues.unreplicated, self._victim)
-        self.unreplicated_response = responses.active
-        self.other_leader_after = stage.cluster.leader_of(queues.led_elsewhere).name
-
-        self.two_replicas_during: Replicas | None = None
-        self.may_be_replaced_late = False
-        if queues.two_replicas:
-            earliest_deadline_alone = clock.now() + NEW_MIRROR_WITHIN.minus(self._hand_over).seconds
-            self.two_replicas_during = _await_new_mirror(stage.cluster, queues.two_replicas, self._keeper, self._victim)
-            # The wait begins later if the kill is shared, and the mirror may have met its limit only because of that.
-            self.may_be_replaced_late = stage.is_companion and clock.now() > earliest_deadline_alone
-
-        self.backend_down_after = await_marked_down(stage, self._victim_servers)
-        self.slowest_detection = find_slowest_detections(stage, self._victim_servers, self.backend_down_after)
-        self.declared_during = declare_everything(stage.cluster, self._keeper, user=f"rmqha-during.{stage.started:.0f}")
-        await_lasting_service(stage, self.workload, self._led_at)
-
-    def probe_after_restart(self) -> None:
-        """Republish the messages that the kill left without an answer, and count and consume the backlogs."""
-        self._is_default_served = default_publisher.is_served(self.workload)
-        default_publisher.end(self.workload)
-
-        self.flood_unanswered = _count_unanswered(self.workload, FLOOD)
-        self.workload.republish(FLOOD, host=self.workload.access.host)
-
-        cluster = self._stage.cluster
-        unreplicated = self._queues.unreplicated
-        self.unreplicated_counts = {str(node): cluster.settled_messages(unreplicated, node) for node in cluster.nodes}
-        _consume_backlogs(self.workload, self._queues)
-
-    def summarise(self) -> None:
-        """Read the history, the timeline and each node's definitions, once the workload has ended."""
-        history = self.workload.history
-        standard_history = history.without_waits_of(default_publisher.NAME)  # its outage is judged separately
-        self.history = omit_misrouted(self._stage, standard_history)
-        self.misrouted = find_misrouted(self._stage, standard_history)
-        self.others_stayed_up = only_victim_was_down(self._stage, self._victim_servers)
-        self.clients_elsewhere = len(self._other_clients)
-        self.disconnected_elsewhere = _find_disconnected(self._stage, self._other_clients)
-        self.exports_after = read_exports(self._stage.cluster)
-        self.flood = find_stream(history, FLOOD)
-        self.default_publisher = default_publisher.summarise(self._stage, history, self._is_default_served)
+    victim: str
+    workload: Workload
+    other_leader_before: str
+    two_replicas_before: Replicas | None
+    clients_on_victim: tuple[str, ...]
+    flood_unanswered: int
+    unreplicated_counts: dict[str, int]
+    history: History
+    misrouted: tuple[Connect, ...]
+    others_stayed_up: bool
+    clients_elsewhere: int
+    disconnected_elsewhere: tuple[str, ...]
+    exports_after: dict[str, NamesByKind]
+    flood: Stream
+    default_publisher: default_publisher.DefaultPublisherResult
 
 
 def get_victim(cluster: Cluster) -> Node:

@@ -8,7 +8,6 @@ import pytest
 from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.scenarios.sharing import run_alone
 from tests.mutation.scenarios import SUITES
 
 CONFIRMED_AT = 100.0
@@ -40,11 +39,8 @@ def observe(leader_killed, monkeypatch):
         monkeypatch.setattr(leader_killed, "await_replicas", await_replicas)
         events = [MagicMock(kind=kind, at=CONFIRMED_AT) for kind in (EventKind.FAULT_INJECTED, EventKind.FAULT_SEEN)]
         stage = MagicMock(events=events, started=0.0, is_companion=hand_over > 0)
-        observed = leader_killed.LeaderKilled(stage, MagicMock())
-        observed.start_further_publishers()
-        observed.await_new_leaders()
-        observed.probe_during_outage()
-        return stage, observed
+        observe_outage = next(leader_killed.LEADER_KILL.steps(stage, MagicMock()))
+        return stage, observe_outage()
 
     return run
 
@@ -75,18 +71,7 @@ def test_mirror_in_doubt_leaves_its_scenario_undecided(leader_killed, monkeypatc
         suite.test_killed_mirror_is_replaced_under_ha_mode_exactly(lambda _experiment: kill, None, None)
 
 
-def test_shared_kill_has_the_same_steps_as_a_kill_of_its_own(leader_killed, monkeypatch):
-    def list_steps(run):
-        recorder = MagicMock()
-        monkeypatch.setattr(leader_killed, "LeaderKilled", recorder.observed)
-        run(MagicMock(chaos=recorder.chaos))
-        return [name for name, _arguments, _options in recorder.mock_calls]
+def test_fault_lasts_until_the_balancers_have_reacted(leader_killed, observe):
+    observe(hand_over=0)
 
-    def share_kill(stage):
-        kill = MagicMock()
-        run_alone(stage.chaos, leader_killed.LEADER_KILL.steps(stage, kill), kill)
-
-    steps = list_steps(leader_killed.kill_leader_node)
-
-    assert steps.index("chaos.inject().__enter__") < steps.index("observed().await_new_leaders")
-    assert list_steps(share_kill) == steps
+    leader_killed.await_lasting_service.assert_called_once()

@@ -7,7 +7,6 @@ from typing import NamedTuple
 import pytest
 from experiments.restart.lost_disk import MESSAGES, MIRRORED, PLAIN, lose_disk_of_last_stopped_node
 from experiments.restart.start_alone import (
-    DISTRIBUTION,
     SoloStart,
     client_ports,
     extend_by_watch_time,
@@ -127,7 +126,7 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
     with load.running(), stop_brokers_in_turn(rmq_stage, title):
         first_wait = watch_waiting(first, start_timed(first), rmq_stage.series)
         second_wait = watch_waiting(second, start_timed(second), rmq_stage.series)
-        ports_of_first = client_ports(listening_ports(first))
+        ports_of_first = client_ports(listening_ports(first), first)
         start_in_order((first, second, third))
 
     reason = f"two brokers must wait for the third: the first {first_wait}; the second {second_wait}"
@@ -274,8 +273,8 @@ def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
 
     def read_progress() -> BootProgress:
         ports = listening_ports(node)
-        is_at_stage = DISTRIBUTION in ports and has_reached(node, since)
-        return BootProgress(is_at_stage, client_ports(ports))
+        is_at_stage = node.distribution_port in ports and has_reached(node, since)
+        return BootProgress(is_at_stage, client_ports(ports, node))
 
     progress = await_match(
         read_progress,

@@ -7,6 +7,7 @@ from typing import Any
 
 from pytest_rmqha.backends.containers import restart_loop
 from pytest_rmqha.backends.containers.composition import Composition
+from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.model.topology import Topology
 from tests.support.inputs.configurations import make_configuration
 
@@ -23,5 +24,6 @@ ENGINE: Any = SimpleNamespace(
 def make_composition(topology: Topology, services: dict[str, Any] | None = None, **sections: Any) -> Composition:
     members = {member.service: {"networks": {"stack": None}} for member in topology.members}
     source = {"networks": {"stack": {}}, **sections, "services": {**members, **(services or {})}}
-    files = make_configuration(topology, {name: [] for name in members})
+    own = {member.service: MemberFiles(environment=dict(member.environment)) for member in topology.members}
+    files = make_configuration(topology, own)
     return Composition(ENGINE, files, source, IMAGES, {})

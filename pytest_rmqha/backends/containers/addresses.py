@@ -12,7 +12,6 @@ from pytest_rmqha.model.topology import Pairs, Topology
 
 FIRST_HOST = 197
 """Allocation starts at this host number, which deployments rarely use."""
-DISTRIBUTION_PORTS = {"epmd": 4369, "dist": 25672}
 FIXED_ADDRESSES = 4  # machine, spare, client and switch
 
 

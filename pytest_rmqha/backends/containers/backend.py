@@ -23,14 +23,13 @@ from pytest_rmqha.backends.common.files import (
 from pytest_rmqha.backends.containers import broker_image, next_version
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
-from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, allocate
+from pytest_rmqha.backends.containers.addresses import allocate
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.config.agreement.reader import read_load
-from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.application import read_application
@@ -181,10 +180,6 @@ def validate_files(files: Configuration, problems: Problems | None = None) -> No
     with problems.collecting():
         allocate(files.topology)
     collect_problems(files, problems)
-    if files.topology.links:
-        for broker_files in files.brokers.values():
-            with problems.collecting():
-                require_distribution_port(broker_files, DISTRIBUTION_PORTS["dist"])
     problems.raise_if_any()
 
 

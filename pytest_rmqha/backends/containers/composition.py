@@ -15,11 +15,13 @@ from pytest_rmqha.backends.containers import project, restart_loop
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.hosts import ROUTE_TO_LOOPBACK, ContainerHosts, Host
-from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, allocate, list_names, render_hosts_file
+from pytest_rmqha.backends.containers.addresses import LinkAddress, allocate, list_names, render_hosts_file
 from pytest_rmqha.backends.containers.disks import mount_disks
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.rabbitmq.distribution import read_port_variable
 from pytest_rmqha.deployment.compose_file.container_settings import PLACEHOLDER_ADDRESS
 from pytest_rmqha.model.topology import HAPROXY, HostSpec, Topology
+from pytest_rmqha.stack.node import EPMD
 
 KEEPALIVED_NEEDS = ("NET_ADMIN", "NET_RAW", "NET_BROADCAST")
 
@@ -71,6 +73,10 @@ class Composition:
         is_broker = any(broker.service == service for broker in self.topology.brokers)
         return self.service_images.get(service) or self.images["broker" if is_broker else "balancer"]
 
+    def get_ports(self, link: LinkAddress) -> dict[str, int]:
+        """Return the ports that a link forwards, by the names of their proxies."""
+        return {"epmd": EPMD, "dist": self.configuration.distribution_ports[link.target]}
+
     def has_start_script(self, broker: str) -> bool:
         """Return whether a deployment starts this broker through a script of its own."""
         if not self.configuration.deployment.allows_start_scripts:
@@ -119,6 +125,8 @@ class Composition:
         deployment = self.configuration.deployment
         body["environment"] = {**(body.get("environment") or {}), **self.variables}
         body["environment"] |= project.UNBOUND_SCHEDULERS
+        # The default is NODE_PORT + 20000 (rabbit_env.erl), and a script may set NODE_PORT without our knowledge.
+        body["environment"]["RABBITMQ_DIST_PORT"] = str(read_port_variable(self.configuration.members[service]))
         needs_log_file = deployment.allows_start_scripts and project.reads_log_file(deployment.services[service])
         if not needs_log_file:
             body["environment"] |= project.LOG_TO_CONSOLE
@@ -186,7 +194,7 @@ class Composition:
         redirects = {}
         for link in self.addresses.links:
             if link.source in services:
-                for port in DISTRIBUTION_PORTS.values():
+                for port in self.get_ports(link).values():
                     redirects[link.upstream, port] = link.address
         return redirects
 

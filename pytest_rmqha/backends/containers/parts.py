@@ -35,7 +35,7 @@ from pytest_rmqha.backends.containers.adapters.engine import Engine, as_tool_fai
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.adapters.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
-from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, LinkAddress
+from pytest_rmqha.backends.containers.addresses import LinkAddress
 from pytest_rmqha.backends.containers.certificate import Certificates
 from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.backends.containers.next_version import BrokerVersion, UpgradePath
@@ -189,7 +189,7 @@ class Parts(RunningStack):
 
     def _make_composition(self, source: Mapping[str, Any]) -> Composition:
         cookie = self.secrets.cookie if self.configuration.deployment.needs_cookie else ""
-        variables = project.find_broker_variables(self.topology, self.series, self.configuration.members, cookie)
+        variables = project.find_broker_variables(self.topology, self.series, cookie)
         if self.initial_flags is not None:
             variables[project.FEATURE_FLAGS] = ",".join(sorted(self.initial_flags))
         return Composition(
@@ -264,6 +264,7 @@ class Parts(RunningStack):
             containers=self.engine,
             hosts=self.composition.hosts,
             called=self.configuration.node_names[spec.service],
+            distribution_port=self.configuration.distribution_ports[spec.service],
             services=services,
             has_start_script=self.composition.has_start_script(spec.service),
             disks=self.disks,
@@ -287,7 +288,7 @@ class Parts(RunningStack):
         )
 
     def _make_link(self, link: LinkAddress, proxies: Proxies) -> Link:
-        names = tuple(link.proxy(port) for port in DISTRIBUTION_PORTS)
+        names = tuple(link.proxy(port) for port in self.composition.get_ports(link))
         return Link(self.cluster.node(link.source), self.cluster.node(link.target), names, proxies)
 
     def filter_on(self, service: str) -> PacketFilter:

@@ -7,17 +7,14 @@ no``: a killed member must stay down until the fault is healed.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from pathlib import PurePosixPath
 from typing import Any
 
-from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS
-from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
 from pytest_rmqha.model.expectations.series import KHEPRI_FLAG, MNESIA, Series
-from pytest_rmqha.model.topology import BrokerSpec, Pairs, Topology
+from pytest_rmqha.model.topology import Pairs, Topology
 from pytest_rmqha.stack.member import CLIENT as CLIENT_SERVICE
 
 CLIENT = CLIENT_SERVICE
@@ -108,9 +105,7 @@ def list_other_services(document: Mapping[str, Any], topology: Topology) -> dict
     return addresses
 
 
-def find_broker_variables(
-    topology: Topology, series: Series, files: Mapping[str, Sequence[ConfigFile]], cookie: str
-) -> dict[str, str]:
+def find_broker_variables(topology: Topology, series: Series, cookie: str) -> dict[str, str]:
     """Return the variables that the run adds to every broker's. ``cookie`` is empty if they bring their own."""
     variables = {}
     # A new broker must stay on Mnesia where Khepri is the default, because there is no way back. This enables every
@@ -118,20 +113,10 @@ def find_broker_variables(
     if series.store == MNESIA and not series.store_is_by_default:
         variables[FEATURE_FLAGS] = f"-{KHEPRI_FLAG}"
 
-    # The distribution port must be that of the link proxies.
-    if any(_may_move_distribution_port(broker, files[broker.service]) for broker in topology.brokers):
-        variables["RABBITMQ_DIST_PORT"] = str(DISTRIBUTION_PORTS["dist"])
-
     # The variable overrides the cookie file for the CLI tools, and from 3.9.4 on for the broker too.
     if cookie and any(dict(broker.environment).get(COOKIE) for broker in topology.brokers):
         variables[COOKIE] = cookie
     return variables
-
-
-def _may_move_distribution_port(broker: BrokerSpec, files: Sequence[ConfigFile]) -> bool:
-    """Return whether the broker may set that port, which defaults to NODE_PORT + 20000 (rabbit_env.erl)."""
-    environment = dict(broker.environment)
-    return may_be_set("NODE_PORT", files, environment) or may_be_set("DIST_PORT", files, environment)
 
 
 def add_data_volume(document: Document, service: str) -> None:

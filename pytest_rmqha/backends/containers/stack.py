@@ -274,6 +274,7 @@ class Stack(Parts):
             settled = pool.submit(bring_up.settle_disks, self)
             with self._timed("files in place"):
                 bring_up.require_unchanged_files(self)
+                bring_up.require_proxied_ports(self)
             if self.rolls_out and self.configuration is self.tested.configuration:
                 self.tested_state = self.read_state()
             self.connect()

@@ -1,4 +1,4 @@
-"""Reports what cannot be checked in the members' files, and refuses a distribution port that a run cannot use.
+"""Reports what cannot be checked in the members' files.
 
 A defect in the files is a diagnosis rule instead. ``diagnosis.stack_check`` reports both.
 """
@@ -8,11 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from pytest_rmqha.base.advice import (
-    Advice,
-    Correction,
-    advise,
-)
 from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.lint.vrrp import check_vrrp
 from pytest_rmqha.config.loading.origin import Files
@@ -21,10 +16,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding, make_finding
-from pytest_rmqha.errors import UserInputError
 
-_PORT_IN_ENVIRONMENT = re.compile(r"(?:\binet_dist_listen_(?:min|max)\W+|DIST_PORT\s*=\s*[\"']?)(\d+)")
-"""Matches ``inet_dist_listen_min 25673`` and ``DIST_PORT=25673``."""
 _NONSTANDARD_SETTINGS_PATH = re.compile(
     r"""
     (?:^|[\s;]) (?:RABBITMQ_)? (?:CONFIG_FILES?|ADVANCED_CONFIG_FILE) = ["']?
@@ -40,7 +32,6 @@ _NONSTANDARD_SETTINGS_PATH = re.compile(
     re.VERBOSE,
 )
 """Matches ``CONFIG_FILE=/opt/mq/main.conf``, but not ``CONFIG_FILE=/etc/rabbitmq/rabbitmq.conf``."""
-_DISTRIBUTION_PORT_KEYS = ("distribution.listener.port_range.min", "distribution.listener.port_range.max")
 
 
 def list_unchecked(brokers: Mapping[str, Files], balancers: Mapping[str, Files], vip: str) -> list[Finding]:
@@ -86,36 +77,3 @@ def _check_conditions(haproxy: ConfigFile) -> Iterator[Finding]:
             if line.starts_with(".if"):
                 text = f"{line.text.strip()} is not evaluated; all lines up to its .endif are assumed to apply"
                 yield _report_unchecked(haproxy, line.number, text)
-
-
-def require_distribution_port(files: Files, port: int) -> None:
-    """Raise UserInputError if a broker sets a distribution port other than ``port``, which no proxy would forward."""
-    other_ports = {}
-    edits = []
-    for file, line, value in _find_distribution_ports(files):
-        if not value.isdecimal() or int(value) != port:
-            other_ports[file.where(line)] = value
-            source, source_line = file.place(line)
-            edits.append(Correction(str(source.origin), source_line, value, str(port)))
-    if not other_ports:
-        return
-
-    positions = " and ".join(other_ports)
-    got = " and ".join(dict.fromkeys(other_ports.values()))
-    expected = f"the default {port}, because the proxies between brokers forward only that port and epmd's"
-    remedy: str | list[Advice] = "remove the setting for this run; it does not affect the results"
-    if all(edit.line for edit in edits):  # a variable has no line
-        remedy = [advise(*edits, when="for this run only, whose results it does not affect")]
-    raise UserInputError(f"distribution port in {positions}", got, expected, remedy)
-
-
-def _find_distribution_ports(files: Files) -> Iterator[tuple[ConfigFile, int, str]]:
-    """Yield the file, the line and the value wherever a broker's files set a distribution port."""
-    values = read_settings(files).values
-    for key in _DISTRIBUTION_PORT_KEYS:
-        if setting := values.get(key):
-            yield setting.file, setting.line, setting.value
-    for env_conf in read_env_conf(files, get_member(files).environment).files.values():
-        for number, line in env_conf.bare_lines:
-            for value in _PORT_IN_ENVIRONMENT.findall(line):
-                yield env_conf, number, value

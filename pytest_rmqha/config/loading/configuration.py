@@ -34,6 +34,7 @@ from pytest_rmqha.config.loading.origin import (
 from pytest_rmqha.config.loading.site_settings import SiteSettings, read_site_settings
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
+from pytest_rmqha.config.rabbitmq.distribution import find_distribution_port
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment, Service
@@ -235,6 +236,10 @@ class Configuration:
     @cached_property
     def node_names(self) -> Mapping[str, str]:
         return resolve_node_names(self.topology, self.members)
+
+    @cached_property
+    def distribution_ports(self) -> Mapping[str, int]:
+        return {broker: find_distribution_port(files) for broker, files in self.brokers.items()}
 
     def origin(self, *, greets_ports: bool = False) -> list[str]:
         """Return the header lines: where each file comes from, non-default endpoints, and what is not tested."""

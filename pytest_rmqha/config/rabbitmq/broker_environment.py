@@ -195,14 +195,6 @@ def find_effective_assignment(
     return None
 
 
-def may_be_set(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> bool:
-    """Return whether a variable is set, even if only under a condition that needs a shell to evaluate."""
-    for assignment in read_env_conf(files, environment).conditional:
-        if assignment.name.removeprefix(PREFIX) == name:
-            return True
-    return find_effective_assignment(name, files, environment) is not None
-
-
 def find_unevaluated(files: Sequence[ConfigFile]) -> Iterator[LineProblem]:
     """Yield the lines whose relevant values need a shell. Node names are validated separately."""
     conf = read_env_conf(files, get_member(files).environment)

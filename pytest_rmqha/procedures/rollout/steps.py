@@ -122,6 +122,7 @@ def _collect_fixed_properties(configuration: Configuration, members: Iterable[st
         "the hosts' names, interfaces or kernel settings": configuration.topology.hosts,
         "the images": configuration.topology.images,
         "the node names": configuration.node_names,
+        "the distribution ports": configuration.distribution_ports,
         "the port that clients connect to": configuration.services.front,
         "the management API's endpoint": configuration.services.management,
     }

@@ -29,9 +29,7 @@ def test_following_the_first_message_leads_to_a_plan(pytester, session, hosts, o
     assert ("version: SERIES" in message) == (not options)
     advised = re.findall(r"roles: \{.*?\}|version: SERIES", message)
     (folder / "rmqha.yaml").write_text("\n".join(advised).replace("SERIES", "4.1"))
-    removed = " ".join(re.findall(r"distribution port in (.*?): got", message)).split()
     added = dict.fromkeys(re.findall(r"auth_\w+\.9 = \w+", message))
     for path in folder.rglob("rabbitmq.conf"):
-        kept = [line for at, line in enumerate(SETTINGS.splitlines(), 1) if f"{path}:{at}" not in removed]
-        path.write_text("\n".join([*kept, *added]))
+        path.write_text(SETTINGS + "\n".join(added))
     assert session(*arguments).ret == 0

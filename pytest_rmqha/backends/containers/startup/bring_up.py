@@ -21,7 +21,6 @@ from pytest_rmqha.backends.containers.adapters import podman
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.adapters.open_files import granted_limits
-from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.backends.containers.disks import HIGHEST_LIMIT, find_stray_data
 from pytest_rmqha.backends.containers.member_files import copy_broker_files as copy_broker_files
 from pytest_rmqha.backends.containers.member_files import copy_files as copy_files
@@ -38,7 +37,7 @@ from pytest_rmqha.base import dialling
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.base.waiting import Budget, await_match, format_value, seconds
+from pytest_rmqha.base.waiting import Budget, await_match, format_value, matches_in_time, seconds
 from pytest_rmqha.checkers.logs import ENDED
 from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, find_login
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -162,11 +161,24 @@ def start_links(stack: Parts) -> None:
 
     proxies = []
     for link in stack.link_map:
-        for port_name, port in DISTRIBUTION_PORTS.items():
+        for port_name, port in stack.composition.get_ports(link).items():
             listen = f"{link.address}:{port}"
             upstream = f"{link.upstream}:{port}"
             proxies.append({"name": link.proxy(port_name), "listen": listen, "upstream": upstream, "enabled": True})
     stack.proxies.populate(proxies)
+
+
+def require_proxied_ports(stack: Parts) -> None:
+    """Raise UnsupportedSetting if a broker listens for its peers on another port, where no cut would affect them."""
+    if not stack.link_map:
+        return
+    for node in stack.nodes:
+        what = f"the distribution port of {node}"
+        if not matches_in_time(node.dialled, lambda state: state == PortState.OPEN, what=what, within=seconds(10)):
+            raise UnsupportedSetting(
+                f"{node} does not listen for its peers on port {node.distribution_port}, which the run expected from "
+                "its files. To do: set RABBITMQ_DIST_PORT to a literal number, and set that port nowhere else"
+            )
 
 
 def start_members(stack: Parts) -> None:

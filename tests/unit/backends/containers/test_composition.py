@@ -17,11 +17,13 @@ from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.backends.containers.member_setup import PreflightContainer
 from pytest_rmqha.backends.containers.startup import bring_up
+from pytest_rmqha.base import waiting
+from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
-from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.errors import ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.model.expectations import Series
 from tests.support.compositions import ENGINE, IMAGES, LABELS, OFFICIAL, make_composition
 from tests.support.inputs.topologies import make_topology
@@ -192,14 +194,37 @@ def test_a_broker_reaches_the_distribution_ports_of_its_peers_through_its_own_li
 def test_a_link_is_an_epmd_and_a_distribution_proxy() -> None:
     created: list[Any] = []
     proxies = SimpleNamespace(version=lambda: "2", populate=created.extend)
-    links = make_composition(make_topology(2)).addresses.links[:1]
+    composition = make_composition(make_topology(2))
+    stack = Mock(proxies=proxies, composition=composition, link_map=composition.addresses.links[:1])
 
-    bring_up.start_links(cast(Any, SimpleNamespace(proxies=proxies, engine=SimpleNamespace(start=str), link_map=links)))
+    bring_up.start_links(stack)
 
     assert created == [
         {"name": "rmq1>rmq2:epmd", "listen": "198.18.40.201:4369", "upstream": "198.18.40.20:4369", "enabled": True},
         {"name": "rmq1>rmq2:dist", "listen": "198.18.40.201:25672", "upstream": "198.18.40.20:25672", "enabled": True},
     ]
+
+
+@pytest.mark.parametrize(("variable", "port"), [("RABBITMQ_DIST_PORT", 9100), ("RABBITMQ_NODE_PORT", 25672)])
+def test_link_forwards_the_port_that_its_target_is_given(variable: str, port: int) -> None:
+    topology = make_topology(2)
+    first, second = topology.brokers
+    second = replace(second, environment=((variable, "9100"),))
+
+    composition = make_composition(replace(topology, brokers=(first, second)))
+
+    assert composition.render()["services"]["rmq2"]["environment"]["RABBITMQ_DIST_PORT"] == str(port)
+    assert set(composition.hosts.find("rmq1").redirects) == {(second.address, 4369), (second.address, port)}
+    assert set(composition.hosts.find("rmq2").redirects) == {(first.address, 4369), (first.address, 25672)}
+
+
+def test_broker_that_bypasses_the_link_proxies_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting._Process, "scale", 0.001)
+    proxied = Mock(dialled=lambda: PortState.OPEN)
+    elsewhere = Mock(dialled=lambda: PortState.REFUSED, distribution_port=9100)
+
+    with pytest.raises(UnsupportedSetting, match="does not listen for its peers on port 9100"):
+        bring_up.require_proxied_ports(Mock(nodes=[proxied, elsewhere]))
 
 
 def test_members_with_one_address_share_a_host() -> None:
@@ -218,7 +243,6 @@ def test_members_with_one_address_share_a_host() -> None:
         (Series("4.1"), {}, "ours", {}),
         (Series("4.2"), {}, "ours", {}),
         (Series("4.2", "mnesia"), {}, "ours", {"RABBITMQ_FEATURE_FLAGS": "-khepri_db"}),
-        (Series("4.2"), {"RABBITMQ_NODE_PORT": "5670"}, "ours", {"RABBITMQ_DIST_PORT": "25672"}),
         (Series("4.2"), {project.COOKIE: "theirs"}, "ours", {project.COOKIE: "ours"}),
         (Series("4.2"), {project.COOKIE: "theirs"}, "", {}),
     ],
@@ -231,7 +255,7 @@ def test_brokers_get_only_the_variables_that_the_run_needs(
         topology, brokers=(topology.brokers[0], replace(topology.brokers[1], environment=tuple(stated.items())))
     )
 
-    assert project.find_broker_variables(topology, series, {"rmq1": [], "rmq2": []}, cookie) == added
+    assert project.find_broker_variables(topology, series, cookie) == added
 
 
 class Creation:

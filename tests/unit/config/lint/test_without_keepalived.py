@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from tests.support.static_checks import check_members
@@ -37,4 +36,3 @@ def test_brokers_that_are_joined_by_hand_have_no_findings(proxies: str, files: l
 
     assert check_members(brokers, PROXIES[proxies], addresses, series, by_hand=True) == []
     require_password_login(brokers["mq1"])
-    require_distribution_port(brokers["mq1"], 25672)

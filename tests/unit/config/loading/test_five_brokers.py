@@ -9,7 +9,6 @@ import yaml
 
 from pytest_rmqha.backends.containers.addresses import allocate, list_names
 from pytest_rmqha.backends.containers.backend import validate_files
-from pytest_rmqha.backends.containers.project import find_broker_variables
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
@@ -68,7 +67,7 @@ def test_each_broker_is_found_by_its_short_and_its_long_name(files: Configuratio
 
 
 def test_brokers_use_the_distribution_ports_of_the_link_proxies(files: Configuration) -> None:
-    assert find_broker_variables(files.topology, Series("3.10"), files.members, "c") == {"RABBITMQ_DIST_PORT": "25672"}
+    assert set(files.distribution_ports.values()) == {25672}
 
 
 def test_scenarios_of_exactly_three_brokers_are_left_out_with_the_reason(files: Configuration) -> None:

@@ -10,15 +10,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.lint.consistency import require_distribution_port
 from pytest_rmqha.config.loading.folder import load_members
 from pytest_rmqha.config.loading.origin import find_imported_definitions, loaded_definitions
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.distribution import find_distribution_port
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
-from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import BrokerSpec, Topology
 from tests.support.inputs.file_variants import ENCODINGS, QUICK, reformatted, separators
 from tests.support.static_checks import check_members
@@ -196,8 +195,7 @@ def test_setting_lookups_include_the_classic_file() -> None:
     assert "rabbitmq.config:7: {cluster_partition_handling" in suspects("partition", [files])
     assert '{default_pass, <<"***' in suspects("open doors", [files])
     assert "hunter2x" not in suspects("open doors", [files])
-    with pytest.raises(UserInputError, match=r"rabbitmq\.config:2: got 9100"):
-        require_distribution_port(files, 25672)
+    assert find_distribution_port(files) == 9100
 
     messages = {
         (Path(finding.file).name, finding.line): finding.text
@@ -382,11 +380,10 @@ def test_compose_variables_count_in_comparison_and_diagnosis() -> None:
     assert "server on port" not in suspects("connections served", [broker, balancer])
 
 
-def test_a_distribution_port_in_the_compose_file_is_refused() -> None:
+def test_a_distribution_port_in_the_compose_file_is_found() -> None:
     broker = MemberFiles(environment={ARGUMENTS: "-kernel inet_dist_listen_min 9100"})
 
-    with pytest.raises(UserInputError, match="distribution port in the Compose file's environment: got 9100"):
-        require_distribution_port(broker, 25672)
+    assert find_distribution_port(broker) == 9100
 
 
 def test_a_member_of_a_topology_has_its_variables(tmp_path: Path) -> None:

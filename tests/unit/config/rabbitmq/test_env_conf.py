@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.config.lint.consistency import check_settings
-from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -63,11 +62,6 @@ def test_value_that_needs_a_shell_is_reported_once_with_its_line(text: str, mess
     assert (finding.place, finding.severity) == ("/mine/rabbitmq-env.conf:2", UNCHECKED)
     assert message in finding.text
     assert amqp_ports([broker(text)]) == (5672,)
-
-
-def test_conditionally_sourced_file_may_set_the_port() -> None:
-    assert may_be_set("NODE_PORT", broker("x && . /site"), {})
-    assert not may_be_set("NODE_PORT", broker(""), {})
 
 
 def test_erlangs_arguments_are_read_by_the_same_rules() -> None:

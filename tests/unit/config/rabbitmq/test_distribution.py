@@ -1,4 +1,4 @@
-"""A custom distribution port is refused in advance, because the link proxies could not reach it."""
+"""The distribution port is read from the files, so that the link proxies can forward it."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.lint.consistency import require_distribution_port
+from pytest_rmqha.config.rabbitmq.distribution import find_distribution_port
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import UserInputError
 
 
 def file(name: str, text: str) -> ConfigFile:
@@ -25,12 +24,8 @@ def file(name: str, text: str) -> ConfigFile:
         ("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel inet_dist_listen_min 9100"'),
     ],
 )
-def test_another_port_is_refused_with_its_line(name: str, line: str) -> None:
-    with pytest.raises(
-        UserInputError, match=rf"distribution port in /mine/{name}:2: got 9100; expected the default 25672"
-    ):
-        first = "%% first" if name.endswith(".config") else "# first"
-        require_distribution_port([file(name, f"{first}\n{line}\n")], 25672)
+def test_own_port_is_found(name: str, line: str) -> None:
+    assert find_distribution_port([file(name, line)]) == 9100
 
 
 @pytest.mark.parametrize(
@@ -41,16 +36,23 @@ def test_another_port_is_refused_with_its_line(name: str, line: str) -> None:
         ("rabbitmq.conf", "listeners.tcp.default = 5672"),
         ("advanced.config", "%% inet_dist_listen_min, 9100"),
         ("advanced.config", "[{kernel, [{net_ticktime, 8}]}]."),
+        ("rabbitmq-env.conf", "DIST_PORT=$(cat /port)"),
+        ("rabbitmq-env.conf", "DIST_PORT=70000"),
         ("haproxy.cfg", "DIST_PORT=9100"),
     ],
 )
-def test_default_port_and_unrelated_settings_are_accepted(name: str, line: str) -> None:
-    require_distribution_port([file(name, line)], 25672)
+def test_other_settings_leave_the_default_port(name: str, line: str) -> None:
+    assert find_distribution_port([file(name, line)]) == 25672
+
+
+def test_setting_overrides_the_variable() -> None:
+    setting = file("rabbitmq.conf", "distribution.listener.port_range.min = 9100")
+
+    assert find_distribution_port([setting, file("rabbitmq-env.conf", "DIST_PORT=9000")]) == 9100
 
 
 def test_a_port_in_a_further_file_counts_once_that_file_is_sourced() -> None:
     site = file("site.env", "# DIST_PORT=9000\nDIST_PORT=9100\n")
-    require_distribution_port([file("rabbitmq-env.conf", ""), site], 25672)
 
-    with pytest.raises(UserInputError, match=r"/mine/site\.env:2: got 9100"):
-        require_distribution_port([file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), site], 25672)
+    assert find_distribution_port([file("rabbitmq-env.conf", ""), site]) == 25672
+    assert find_distribution_port([file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), site]) == 9100

@@ -134,6 +134,7 @@ def test_the_compose_file_of_the_page_is_a_topology() -> None:
 def test_a_word_of_the_glossary_is_there_once_and_takes_one_line() -> None:
     glossary = (DOCS / "results.md").read_text(encoding="utf-8").partition("## Glossary")[2]
     rows = re.findall(r"^\| (.*?) \| (.*?) \|$", glossary, re.MULTILINE)
-    words = [word for word, _ in rows if word != "term"]
+    terms = [term for term, _ in rows if term != "term"]
+    words = ", ".join(terms).split(", ")
     assert {"time limit", "verdict", "result", "deviation", "promise", "demonstration", "experiment"} <= set(words)
     assert sorted(set(words)) == sorted(words)

@@ -92,6 +92,14 @@ def test_every_name_of_the_testing_module_is_documented() -> None:
     assert set(testing.__all__) - documented == set()
 
 
+def test_the_names_that_most_tests_need_are_documented() -> None:
+    section = PAGE.partition("## What most tests need")[2].partition("\n## ")[0]
+    names = set(re.findall(r"`(\w+)`", section.partition("|---|")[2]))
+    documented = {entry.partition("(")[0] for entry in ENTRIES}
+
+    assert names and names <= documented
+
+
 def test_every_fixture_is_documented() -> None:
     public_fixtures = {name for name in vars(fixtures) if name.startswith("rmq_")}
 

@@ -1,4 +1,4 @@
-"""The README shows a test of the example project, and the figures of the mutation benchmark's table."""
+"""The README shows a test of the example project. It and the page of limits have the benchmark's figures."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from tests.support.doc_blocks import BLOCK
 
 ROOT = Path(__file__).resolve().parents[4]
 README = " ".join((ROOT / "README.md").read_text(encoding="utf-8").split())
+LIMITS = " ".join((ROOT / "docs" / "limits.md").read_text(encoding="utf-8").split())
 BENCHMARK = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8").partition("\n## Results\n")[2]
 
 PREDICTED = re.compile(r"the promise that fails for (\d+) of the mutants")
@@ -38,28 +39,29 @@ def test_mistakes_that_are_detected_and_predicted() -> None:
     detected = outcomes["caught"] + outcomes["rejected"]
     [predicted] = PREDICTED.findall(BENCHMARK)
 
-    assert f"Of [{outcomes.total()} configuration mistakes]" in README
-    assert f"a run detects {detected}, and the plan alone predicts {predicted}." in README
+    assert f"A run detects {detected} of {outcomes.total()} configuration mistakes." in README
+    assert f"Of its {outcomes.total()} configuration mistakes" in LIMITS
+    assert f"a run detects {detected}, and the plan alone predicts {predicted}." in LIMITS
 
 
 def test_mistakes_that_are_corrected() -> None:
     fixes = count_column("fix", "Mutants")
     corrected = fixes["passes"] + fixes["restores the reference"]
 
-    assert f"corrects {corrected}, and drafts a correction of {fixes['passes after a decision']} more" in README
+    assert f"corrects {corrected}, and drafts a correction of {fixes['passes after a decision']} more" in LIMITS
 
 
 def test_sound_stacks_that_passed_a_whole_gate() -> None:
     [(passed, total)] = WHOLE_GATES.findall(BENCHMARK)
 
-    assert f"Of {total} sound stacks of different shapes, {passed} passed the whole gate." in README
+    assert f"Of {total} sound stacks of different shapes, {passed} passed the whole gate." in LIMITS
 
 
 def test_sound_edits_that_passed_a_whole_gate() -> None:
     [(passed, total)] = re.findall(r"(\d+) of the (\d+) sound edits", BENCHMARK)
     rows = BENCHMARK.partition("| cases on one stack |")[2].count("\n| ")
 
-    assert f"{passed} of {total} sound edits of the shipped stack, which were combined into {rows} runs." in README
+    assert f"{passed} of {total} sound edits of the shipped stack, which were combined into {rows} runs." in LIMITS
 
 
 def test_the_code_is_a_whole_test_of_the_example_project() -> None:

@@ -211,7 +211,7 @@ class _SettingsReader:
                 self.values[key] = BrokerSetting(key=key, value=value, file=file, line=line)
 
 
-def _read_arguments(files: MemberFiles) -> Iterator[BrokerSetting]:
+def read_arguments(files: MemberFiles) -> Iterator[BrokerSetting]:
     """Yield the settings in the broker's Erlang arguments, the Compose file's first."""
     overridden_names = set()
     if compose_arguments := read_compose_arguments(files):
@@ -278,7 +278,7 @@ def read_settings(files: Sequence[ConfigFile]) -> BrokerSettings:
 @lru_cache(maxsize=CACHE_SIZE)
 def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str], ...]) -> BrokerSettings:
     files = MemberFiles(own, environment=dict(environment))
-    from_variables = {setting.key: setting for setting in _read_arguments(files)}
+    from_variables = {setting.key: setting for setting in read_arguments(files)}
     reader = _SettingsReader(files, values=dict(from_variables))
     _read_files_in_order(reader, files)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import read_arguments, read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile, get_member
 
 DEFAULT_PORT = 25672
@@ -14,7 +14,9 @@ DEFAULT_PORT = 25672
 def find_distribution_port(files: Sequence[ConfigFile]) -> int:
     """Return the port that the broker has in a run. It takes the first of a range, which is free on its own host."""
     first_of_range = read_settings(files).values.get("distribution.listener.port_range.min")
-    if first_of_range and _is_port(first_of_range.value):
+    # RabbitMQ overwrites "-kernel inet_dist_listen_min" with DIST_PORT, before it reads its files (rabbit_env.erl).
+    is_overwritten = first_of_range in read_arguments(get_member(files))
+    if first_of_range and not is_overwritten and _is_port(first_of_range.value):
         return int(first_of_range.value)
     return read_port_variable(files)
 

@@ -380,10 +380,10 @@ def test_compose_variables_count_in_comparison_and_diagnosis() -> None:
     assert "server on port" not in suspects("connections served", [broker, balancer])
 
 
-def test_a_distribution_port_in_the_compose_file_is_found() -> None:
+def test_a_distribution_port_in_erlang_arguments_has_no_effect() -> None:
     broker = MemberFiles(environment={ARGUMENTS: "-kernel inet_dist_listen_min 9100"})
 
-    assert find_distribution_port(broker) == 9100
+    assert find_distribution_port(broker) == 25672
 
 
 def test_a_member_of_a_topology_has_its_variables(tmp_path: Path) -> None:

@@ -21,7 +21,6 @@ def file(name: str, text: str) -> ConfigFile:
         ("advanced.config", "[{kernel, [{inet_dist_listen_min, 9100}, {inet_dist_listen_max, 25672}]}]."),
         ("rabbitmq-env.conf", "DIST_PORT=9100"),
         ("rabbitmq-env.conf", 'RABBITMQ_DIST_PORT="9100"'),
-        ("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel inet_dist_listen_min 9100"'),
     ],
 )
 def test_own_port_is_found(name: str, line: str) -> None:
@@ -38,6 +37,7 @@ def test_own_port_is_found(name: str, line: str) -> None:
         ("advanced.config", "[{kernel, [{net_ticktime, 8}]}]."),
         ("rabbitmq-env.conf", "DIST_PORT=$(cat /port)"),
         ("rabbitmq-env.conf", "DIST_PORT=70000"),
+        ("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel inet_dist_listen_min 9100"'),
         ("haproxy.cfg", "DIST_PORT=9100"),
     ],
 )

@@ -30,7 +30,6 @@ from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Node
 
 pytestmark = [pytest.mark.rmq_scenario("P16"), pytest.mark.rmq_requires("khepri"), pytest.mark.timeout(0)]
-SUITES = Path(__file__).parents[2] / "suites"
 PAGE, TABLE = 19999, Path("reports/candidates.md")
 MINUTES = float(os.environ.get("RMQHA_MINUTES", "1"))
 RECOMMENDED, HELD, CPU = "write", 25.0, 15.0
@@ -148,10 +147,7 @@ def measure_costs(stage: Stage, watched: Watched, names: list[str]) -> dict[str,
     return costs
 
 
-def test_recommended_check_drains_only_the_isolated_broker(
-    rmq_stage: Stage, watched: Watched, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.syspath_prepend(str(SUITES))
+def test_recommended_check_drains_only_the_isolated_broker(rmq_stage: Stage, watched: Watched) -> None:
     from experiments.partitions.isolated_backend import metadata_leader  # type: ignore[import-not-found]
 
     stage = rmq_stage

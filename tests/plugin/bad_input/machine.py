@@ -125,6 +125,7 @@ def _run_in_child(
         os.dup2(opened, descriptor)
         os.close(opened)
     gc.freeze()  # keeps the preloaded modules out of pytest's final garbage collections
+    sys.path[:] = [path for path in sys.path if path != SHIPPED_SUITES]  # a user lacks our pythonpath setting
     os.chdir(folder)
     os.environ.clear()
     os.environ.update(environment)

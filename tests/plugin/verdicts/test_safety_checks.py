@@ -150,9 +150,7 @@ def test_every_shipped_scenario_has_the_marker(request, monkeypatch):
 
 
 @pytest.mark.parametrize("file", sorted(suites_folder().glob("test_*.py")), ids=lambda file: file.stem)
-def test_shipped_file_sets_the_marker_itself_so_that_a_copy_keeps_it(file, monkeypatch):
-    monkeypatch.syspath_prepend(file.parent)
-
+def test_shipped_file_sets_the_marker_itself_so_that_a_copy_keeps_it(file):
     declared = importlib.import_module(file.stem).pytestmark
 
     marks = declared if isinstance(declared, list) else [declared]

@@ -15,7 +15,6 @@ from pytest_rmqha.checkers.logs import (
     format_log_lines,
 )
 from pytest_rmqha.session.markers import rmq_allows_log
-from tests.mutation.scenarios import SUITES
 
 ENDED = (
     "2026-01-01T00:00:00Z start-broker: the broker ended with 1 by itself; it is started again in 10 s "
@@ -185,8 +184,7 @@ def test_repeated_boot_failure_is_not_excused_as_a_race() -> None:
     )
 
 
-def test_suites_use_the_log_excuse_that_is_tested_here(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(str(SUITES))
+def test_suites_use_the_log_excuse_that_is_tested_here() -> None:
     mark = importlib.import_module("pytest_rmqha.testing.oracle").ALLOW_FAILED_BOOT.mark
 
     assert rmq_allows_log(*mark.args, **mark.kwargs).pattern == ALLOW_FAILED_BOOT.pattern

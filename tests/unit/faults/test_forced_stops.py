@@ -16,7 +16,6 @@ from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.session.runtest import observations
 from pytest_rmqha.workload.fault_intervals import list_grace_periods
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import World
 
 KILLED = "did not shut down within 30 s of SIGTERM and had to be killed"
@@ -85,8 +84,7 @@ def test_grace_period_is_deducted_once_and_only_from_a_stop_of_the_cluster(make_
     assert make_checker(seconds(120))(history).measured == counted
 
 
-def test_scenario_about_a_graceful_stop_is_undecided_after_a_kill(monkeypatch):
-    monkeypatch.syspath_prepend(SUITES)
+def test_scenario_about_a_graceful_stop_is_undecided_after_a_kill():
     require_graceful_stops = importlib.import_module("experiments.events").require_graceful_stops
     require_graceful_stops([Event(1, EventKind.FAULT_INJECTED, "stop")])
 

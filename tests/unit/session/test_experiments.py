@@ -6,7 +6,6 @@ import functools
 import importlib
 import types
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -22,8 +21,6 @@ from pytest_rmqha.session.collection import code_inspection
 from pytest_rmqha.session.collection.code_inspection import find_experiments, find_faults, is_experiment
 from pytest_rmqha.session.collection.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, Marks
-
-SUITES = Path(__file__).resolve().parents[3] / "suites"
 
 
 def kill_node(stage: Stage) -> object:
@@ -152,8 +149,7 @@ def test_a_declared_function_is_an_experiment_whatever_its_signature() -> None:
     assert is_experiment(experiment()(lambda leased: None))
 
 
-def test_a_shipped_helper_that_takes_the_stage_is_no_experiment(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(str(SUITES))
+def test_a_shipped_helper_that_takes_the_stage_is_no_experiment() -> None:
     assert not is_experiment(importlib.import_module("experiments.application").hold_fault)
 
 

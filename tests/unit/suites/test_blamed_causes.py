@@ -73,11 +73,6 @@ def stacks():
     return {name: Stack(name) for name in STACKS}
 
 
-@pytest.fixture(autouse=True)
-def _importable_suites(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
-
-
 def observe(symptom, stack):
     return stack.diagnose(symptom)
 

@@ -22,8 +22,7 @@ from tests.mutation.scenarios import SUITES
 
 
 @pytest.fixture
-def shipped_tests(monkeypatch) -> list[pytest.Function]:
-    monkeypatch.syspath_prepend(str(SUITES))
+def shipped_tests() -> list[pytest.Function]:
     tests = []
     for file in sorted(SUITES.glob("test_*.py")):
         module = importlib.import_module(file.stem)

@@ -16,7 +16,6 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.execution import scenario
 from pytest_rmqha.execution.overload import is_timed
 from pytest_rmqha.model.queues.queue import Queue
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fake_evidence import A, B, Evidence
 from tests.support.doubles.fakes import FakeClock, FakeStack, World
 
@@ -41,8 +40,7 @@ def waited(monkeypatch):
 
 
 @pytest.fixture
-def experiments(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def experiments():
     return lambda name: importlib.import_module(f"experiments.{name}")
 
 

@@ -25,13 +25,11 @@ from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.node import EVALUATED
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import Answer, World
 
 
 @pytest.fixture
-def suite(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite() -> Callable[[str], Any]:
     return importlib.import_module
 
 

@@ -14,14 +14,12 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.expectations import Series
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
-from tests.mutation.scenarios import SUITES
 
 REFUSED = "(404, \"NOT_FOUND - home node 'rabbit@rmq2' of durable queue 'plain' is down or inaccessible\")"
 
 
 @pytest.fixture
-def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite() -> Any:
     return importlib.import_module
 
 

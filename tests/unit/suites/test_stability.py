@@ -7,14 +7,12 @@ import pytest
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import BudgetSpent
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock
 
 
 @pytest.fixture
 def wait(monkeypatch):
     """Provide a wait for 3 s of stability, which passes the elapsed time to ``ask`` and returns it with the answer."""
-    monkeypatch.syspath_prepend(str(SUITES))
     module, fake_clock = importlib.import_module("experiments.waits"), FakeClock()
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
     began, options = (

@@ -5,7 +5,6 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import World
 
 
@@ -18,9 +17,8 @@ def stop_at(fault):
 
 
 @pytest.fixture
-def stage(monkeypatch):
+def stage():
     """Provide a stage whose clients all reach the first broker."""
-    monkeypatch.syspath_prepend(str(SUITES))
     world = World()
     stage = MagicMock(cluster=world.cluster)
     stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]

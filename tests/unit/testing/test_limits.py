@@ -35,18 +35,12 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.checks import make_diagnoser
 from tests.mutation.mutant import write_reference
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeStack, World
 from tests.support.doubles.scripted_engine import run_engine
 from tests.support.inputs.read_folders import read
 from tests.support.inputs.small_deployments import write_deployment
 
 DIAGNOSIS = Diagnosis((Location("haproxy.cfg", 3, "check"),), ("on lb1, nothing listens",))
-
-
-@pytest.fixture(autouse=True)
-def suites(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(str(SUITES))
 
 
 @pytest.fixture

@@ -14,12 +14,10 @@ from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.objectives import BROKER_KILL, COLD_START, FAULT_ELSEWHERE, Objectives, describe_tick_time_cost
 from pytest_rmqha.workload.history import History, Sample, Stream, TrafficGap
-from tests.mutation.scenarios import SUITES
 
 
 @pytest.fixture
-def oracle(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def oracle() -> Any:
     return importlib.import_module("pytest_rmqha.testing.oracle")
 
 

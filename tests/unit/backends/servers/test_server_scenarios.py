@@ -21,14 +21,12 @@ from pytest_rmqha.model.protocols import UnitDescription
 from pytest_rmqha.model.queues.plan import Inventory
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.stack.vip import Vip
-from tests.mutation.scenarios import SUITES
 
 SOON = seconds(0.05)
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite():
     return importlib.import_module("test_6_servers")
 
 

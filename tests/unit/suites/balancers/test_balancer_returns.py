@@ -15,15 +15,13 @@ from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.model.topology import Services
 from tests.mutation.mutant import REFERENCE
 from tests.mutation.mutants import BY_ID
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock
 
 VIP = "192.0.2.100"
 
 
 @pytest.fixture
-def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def experiment() -> Any:
     return lambda name: importlib.import_module(f"experiments.{name}")
 
 

@@ -9,8 +9,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.mutation.scenarios import SUITES
-
 BROKERS = ("rabbit@mq1", "rabbit@mq2", "rabbit@mq3")
 
 
@@ -37,8 +35,7 @@ class BalancedClients:
 
 
 @pytest.fixture
-def sample(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def sample():
     experiment = importlib.import_module("experiments.baseline.healthy_stack")
 
     def take(choose):

@@ -10,10 +10,7 @@ from pytest_rmqha.stack.vip import Vip
 
 
 @pytest.mark.parametrize(("pid_afterwards", "was_killed"), [(43, True), (42, False)])
-def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(
-    monkeypatch, pytestconfig, pid_afterwards, was_killed
-):
-    monkeypatch.syspath_prepend(pytestconfig.rootpath / "suites")
+def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(pid_afterwards, was_killed):
     stage = Mock(is_disposable=False)
     unit = stage.manager.describe_unit.return_value
     unit.main_pid = 42

@@ -12,15 +12,13 @@ import pytest
 
 from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.workload.history import Connect, History
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock
 
 WAY = "192.0.2.100:5672"
 
 
 @pytest.fixture
-def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def experiment() -> Any:
     return importlib.import_module("experiments.balancers.balancer_logs")
 
 

@@ -14,7 +14,6 @@ import pytest
 from pytest_rmqha.base import waiting
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.errors import NoVerdict
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World
 
@@ -24,7 +23,6 @@ AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
 @pytest.fixture
 def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     """Return an importer of experiment modules whose waits use a fake clock."""
-    monkeypatch.syspath_prepend(str(SUITES))
     fake_clock = FakeClock()
 
     def imported(name: str) -> Any:

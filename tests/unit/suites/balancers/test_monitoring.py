@@ -17,7 +17,6 @@ from pytest_rmqha.base import waiting
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, ServiceEndpoint
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import Answer, FakeClock, World
 
 
@@ -29,7 +28,6 @@ def fake_clock() -> FakeClock:
 @pytest.fixture
 def suite(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Callable[[str], Any]:
     """A module of the suites whose waits pass on ``fake_clock``."""
-    monkeypatch.syspath_prepend(str(SUITES))
 
     def imported(name: str) -> Any:
         module = importlib.import_module(name)

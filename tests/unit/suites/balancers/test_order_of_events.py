@@ -7,7 +7,6 @@ import pytest
 
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.workload.history import History, TrafficGap
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
 
@@ -16,8 +15,7 @@ FAIL_BACK = TrafficGap("p.load", "publish", 8.9, 25)
 
 
 @pytest.fixture
-def experiments(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def experiments():
     return lambda name: importlib.import_module(f"experiments.balancers.{name}")
 
 

@@ -13,7 +13,6 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.workload.history import Connect, History
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
 
@@ -23,8 +22,7 @@ KEEPALIVED = "vrrp_script chk {\n  interval 2\n  fall 2\n}\n"
 
 
 @pytest.fixture
-def experiments(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def experiments():
     return lambda name: importlib.import_module(f"experiments.{name}")
 
 

@@ -12,15 +12,13 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.vip import haproxy_reloaded, list_haproxy_workers
 from pytest_rmqha.workload.history import PROBER, Connect
-from tests.mutation.scenarios import SUITES
 
 HARD_STOP = Location("haproxy.cfg", 5, "hard-stop-after 1h", why="sessions are cut", fix="Remove it.")
 PROBES = (Connect(PROBER, 1, 0.1, True), Connect(PROBER, 11, 0.1, True))
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite():
     return importlib.import_module("test_7_reload_and_outage")
 
 

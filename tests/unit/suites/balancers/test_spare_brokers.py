@@ -11,14 +11,12 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.testing import judge, skip_diagnosis
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeStack, World
 from tests.support.rewritten import file
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite():
     return importlib.import_module
 
 

@@ -16,7 +16,6 @@ from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.topology import HostSpec
 from pytest_rmqha.stack import vip as vips
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import Answer, FakeClock, World
 
 LINK = "02:00:00:00:00:01"
@@ -25,7 +24,6 @@ HEALED = 130.0
 
 @pytest.fixture
 def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.balancers.failover")
     fake_clock = FakeClock()
     waits = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)

@@ -8,16 +8,13 @@ from typing import Any
 
 import pytest
 
-from tests.mutation.scenarios import SUITES
-
 NODES = ("a", "b", "c")
 BACK = "b"
 Deal = Callable[[int, Mapping[str, int]], str]
 
 
 @pytest.fixture
-def views(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def views() -> Any:
     return importlib.import_module("experiments.balancers.monitoring")
 
 

@@ -11,7 +11,6 @@ from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.model.topology import Services
 from pytest_rmqha.stack.vip import Vip
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.inputs.topologies import make_topology
 from tests.support.rewritten import file
@@ -88,7 +87,6 @@ class ThreeBalancers:
 
 @pytest.fixture
 def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
     FakeClock().install(monkeypatch)
     return importlib.import_module
 

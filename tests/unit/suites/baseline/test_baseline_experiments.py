@@ -12,7 +12,6 @@ import pytest
 
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.queues.queue import LossyQueues
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import World
 from tests.support.inputs.definitions import bind, export, policy, queue
 
@@ -20,8 +19,7 @@ A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
 
 
 @pytest.fixture
-def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def experiment() -> Any:
     return lambda name: importlib.import_module(f"experiments.{name}")
 
 

@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from tests.mutation.scenarios import SUITES
 from tests.support.waits import WAIT_TIMEOUT
 
 
@@ -48,10 +47,7 @@ def closed_port() -> Iterator[int]:
         yield reserved.getsockname()[1]
 
 
-def test_unanswered_path_does_not_hide_an_open_page(
-    port: int, closed_port: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.syspath_prepend(str(SUITES))
+def test_unanswered_path_does_not_hide_an_open_page(port: int, closed_port: int) -> None:
     script = importlib.import_module("experiments.baseline.healthy_stack").PROBE_HTTP
     doors = [
         [f"{scheme}://127.0.0.1:{at}{path}", ""]

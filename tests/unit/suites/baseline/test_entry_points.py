@@ -31,7 +31,6 @@ BROKERS = ("198.18.0.1", "198.18.0.2", "198.18.0.3")
 
 @pytest.fixture
 def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
     fake_clock = FakeClock()
     waits = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
     monkeypatch.setattr("pytest_rmqha.base.waiting.await_match", waits)

@@ -26,7 +26,6 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.listeners import ports_closed
 from pytest_rmqha.model.topology import DEFAULT_SERVICES
 from pytest_rmqha.workload.workload import Access
-from tests.mutation.scenarios import SUITES
 from tests.support.inputs.certificates import make_pem
 
 VIP, STANDBY, BROKERS = "198.18.0.100", "198.18.0.12", ("rmq1", "rmq2", "rmq3")
@@ -94,7 +93,6 @@ def survey_no_ports(_stage, within):
 
 @pytest.fixture
 def checks(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
     monkeypatch.setattr("experiments.baseline.entry_ports.seconds", lambda _: seconds(0))
     monkeypatch.setattr("experiments.baseline.entry_ports.WATCH_SELECTIVE_PORT", seconds(0))
     monkeypatch.setattr("experiments.baseline.entry_ports.survey_ports", survey_no_ports)

@@ -13,7 +13,6 @@ import pytest
 
 from pytest_rmqha.base import dialling
 from pytest_rmqha.model.client_protocols import ClientProtocol
-from tests.mutation.scenarios import SUITES
 from tests.support.inputs.certificates import make_pem
 
 CONNACK = b"\x20\x02\x00\x02"
@@ -35,8 +34,7 @@ ANSWERS = {
 
 
 @pytest.fixture
-def greetings(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def greetings():
     return importlib.import_module("experiments.probes.greetings")
 
 

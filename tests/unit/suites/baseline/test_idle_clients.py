@@ -7,12 +7,10 @@ from unittest.mock import MagicMock
 
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.waiting import seconds
-from tests.mutation.scenarios import SUITES
 from tests.support.clock_readings import add_reading
 
 
-def test_disconnection_before_a_step_remains_evidence(monkeypatch):
-    monkeypatch.syspath_prepend(SUITES)
+def test_disconnection_before_a_step_remains_evidence():
     module = importlib.import_module("experiments.baseline.idle_connections")
     remote = RemoteClock()
     for at, offset in ((100, 5000), (150, 5000), (160, 5600)):
@@ -31,7 +29,6 @@ def test_disconnection_before_a_step_remains_evidence(monkeypatch):
 
 def test_background_clients_that_start_late_keep_the_brokers_heartbeat(monkeypatch):
     """With the heartbeat of the short run, they would pass G2 on brokers that have heartbeats turned off."""
-    monkeypatch.syspath_prepend(SUITES)
     module = importlib.import_module("experiments.baseline.idle_connections")
     monkeypatch.setattr(module, "AFTER_REPAIR", [])
     stack = MagicMock(front="198.18.40.46", load_password="secret")

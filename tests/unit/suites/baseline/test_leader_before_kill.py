@@ -8,7 +8,6 @@ import pytest
 
 from pytest_rmqha.base.waiting import await_match
 from pytest_rmqha.errors import NoAnswer, NoVerdict
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock
 
 VICTIM = Mock()
@@ -18,7 +17,6 @@ TIMEOUT = NoAnswer("ReadTimeout")
 
 @pytest.fixture
 def require_leader(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.baseline.queue_leader_killed")
     clock = FakeClock()
     monkeypatch.setattr(module, "await_match", partial(await_match, clock=clock.now, sleep=clock.sleep))

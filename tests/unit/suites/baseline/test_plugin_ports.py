@@ -18,7 +18,6 @@ from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.workload.workload import Access
-from tests.mutation.scenarios import SUITES
 
 VIP, STANDBY = "198.18.0.100", "198.18.0.12"
 ADDRESSES = {"rmq1": "198.18.0.1", "rmq2": "198.18.0.2", "rmq3": "198.18.0.3"}
@@ -124,7 +123,6 @@ class Simulation:
 @pytest.fixture
 def run(monkeypatch):
     """Provide a function that runs the experiment, and returns its failed checks and its notes."""
-    monkeypatch.syspath_prepend(str(SUITES))
     monkeypatch.setattr("experiments.probes.port_survey.WATCH_WITHOUT_FAULT", seconds(0))
     monkeypatch.setattr("experiments.probes.amqp_ports.NOTICED_WITHIN", seconds(0))
     checks = importlib.import_module("experiments.probes.port_survey")

@@ -7,7 +7,6 @@ import pytest
 
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.stack.applications.activity import PUBLISH, Activity, Connection, Counter
@@ -17,8 +16,7 @@ ORDERS = ("vhost", "orders")
 
 
 @pytest.fixture
-def experiments(monkeypatch):
-    monkeypatch.syspath_prepend(str(shipped.suites_folder()))
+def experiments():
     return importlib.import_module("test_10_application")
 
 

@@ -14,14 +14,12 @@ import pytest
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.errors import NoVerdict
-from tests.mutation.scenarios import SUITES
 from tests.support.client_limits import write_limited_folder
 from tests.support.inputs.fix_folders import open_workspace
 
 
 @pytest.fixture
-def load_module(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def load_module():
     return importlib.import_module
 
 

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.base import waiting
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 
 
@@ -23,7 +22,6 @@ def fake_clock():
 @pytest.fixture
 def suite(monkeypatch, fake_clock):
     """Import a module of the suites, whose waits pass on ``fake_clock``."""
-    monkeypatch.syspath_prepend(str(SUITES))
 
     def load(name):
         module = importlib.import_module(name)

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from tests.mutation.scenarios import SUITES
 
 
 def make_not_found_error() -> KeyError:
@@ -22,7 +21,7 @@ def make_not_found_error() -> KeyError:
     ("answer", "refused"),
     [(make_not_found_error(), True), (ToolFailed("400 404 NOT_FOUND - no queue"), True), ([], False)],
 )
-def test_each_api_response_is_described(answer: Any, refused: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_api_response_is_described(answer: Any, refused: bool) -> None:
     def ask(_method: str, path: str, _body: object, **_how: object) -> Any:
         if path.startswith("exchanges/"):
             return {"routed": False}
@@ -33,7 +32,6 @@ def test_each_api_response_is_described(answer: Any, refused: bool, monkeypatch:
     exchanges: list[str] = []
     api = SimpleNamespace(ask=ask, put_exchange=lambda _vhost, name: exchanges.append(name))
     cluster = SimpleNamespace(vhost="s", any_answering=lambda: SimpleNamespace(api=api))
-    monkeypatch.syspath_prepend(str(SUITES))
     experiment = importlib.import_module("experiments.clients.unsafe_clients")
 
     responses = experiment.publish_and_get(cluster)

@@ -16,7 +16,6 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.workload.history import History, Stream
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fake_containers import Answer
 from tests.support.doubles.fakes import World
 
@@ -26,8 +25,7 @@ STEPS = ("shovel_plugin_enabled", "shovel_running", "await_empty", "delete_old_q
 
 
 @pytest.fixture
-def module(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
-    monkeypatch.syspath_prepend(str(SUITES))
+def module() -> Callable[[str], Any]:
     return importlib.import_module
 
 

@@ -23,7 +23,6 @@ from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.procedures.rollout.state import compare_states
 from pytest_rmqha.procedures.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import World
 from tests.support.inputs.configurations import read_configuration
 
@@ -32,8 +31,7 @@ REJECTING = {"max-length": 10, "overflow": "reject-publish"}
 
 
 @pytest.fixture
-def experiment(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def experiment():
     return importlib.import_module("experiments.maintenance.rollout")
 
 

@@ -9,12 +9,10 @@ import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.faults.maintenance import drained, rebalanced
-from tests.mutation.scenarios import SUITES
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite():
     return importlib.import_module("test_6_routine")
 
 

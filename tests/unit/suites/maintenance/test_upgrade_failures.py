@@ -26,11 +26,6 @@ Error during startup: {error,
 """
 
 
-@pytest.fixture(autouse=True)
-def suites(monkeypatch):
-    monkeypatch.syspath_prepend(ROOT / "suites")
-
-
 @pytest.mark.parametrize(
     ("symptoms", "text"),
     [

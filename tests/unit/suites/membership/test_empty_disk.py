@@ -12,7 +12,6 @@ from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.scenarios.stage import Stage
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import Answer, FakeClock, FakeStack, World
 
 CONFIRMS_NOTHING = "second_cluster_confirms_nothing"
@@ -59,8 +58,7 @@ class EmptiedBroker:
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite():
     return importlib.import_module("test_5_empty_disk")
 
 

@@ -6,8 +6,6 @@ import importlib
 
 import pytest
 
-from tests.mutation.scenarios import SUITES
-
 DIAGNOSED = """Clustering node rabbit@rmq3 with rabbit@rmq1x
 Error: unable to perform an operation on node 'rabbit@rmq1x'. Please see diagnostics information and suggestions below.
 rabbit@rmq1x:
@@ -33,6 +31,5 @@ Error:
         ("", ""),
     ],
 )
-def test_reason_for_a_refused_join_is_extracted(text: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(str(SUITES))
+def test_reason_for_a_refused_join_is_extracted(text: str, reason: str) -> None:
     assert importlib.import_module("experiments.membership.refused_join").reason_of(text) == reason

@@ -11,7 +11,6 @@ import pytest
 
 from pytest_rmqha.base.waiting import matches_in_time
 from pytest_rmqha.errors import ToolFailed
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 
 CLUSTER = frozenset({4369, 25672})
@@ -25,7 +24,6 @@ class Watched:
     """
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
-        patch.syspath_prepend(str(SUITES))
         self.experiment = importlib.import_module("experiments.restart.start_alone")
         self.clock = FakeClock()
         self.ports: list[tuple[float, frozenset[int] | None]] = [(0, CLUSTER)]

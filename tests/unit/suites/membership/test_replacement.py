@@ -7,14 +7,12 @@ import importlib
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
-from tests.mutation.scenarios import SUITES
 
 
 @pytest.mark.parametrize(
     ("nodes", "outcome", "missing"), [("abc", Outcome.HELD, "none"), ("ab", Outcome.BROKEN, "orders: c")]
 )
-def test_every_queue_needs_a_replica_on_the_new_broker(monkeypatch, nodes, outcome, missing):
-    monkeypatch.syspath_prepend(str(SUITES))
+def test_every_queue_needs_a_replica_on_the_new_broker(nodes, outcome, missing):
     in_sync = {"jobs": frozenset("abc"), "orders": frozenset(nodes)}
 
     verdict = importlib.import_module("test_5_replacement").check_replicas(in_sync, frozenset("abc"))

@@ -10,13 +10,11 @@ import pytest
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.cluster import killed_at_once
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import World
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite():
     return importlib.import_module("test_1_long_failures")
 
 

@@ -9,7 +9,6 @@ from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.scenarios.sharing import run_alone
-from tests.mutation.scenarios import SUITES
 
 CONFIRMED_AT = 100.0
 
@@ -17,7 +16,6 @@ CONFIRMED_AT = 100.0
 @pytest.fixture
 def leader_killed(monkeypatch):
     """Return the experiment's module, without the steps that need a cluster."""
-    monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.node_failure.leader_killed")
     steps = ("_declare_queues", "_start_flood", "default_publisher", "unreplicated_queues", "declare_everything")
     for name in (*steps, "_await_reconnected", "await_lasting_service"):

@@ -8,12 +8,10 @@ import pytest
 
 from pytest_rmqha.base.waiting import await_match, is_timeout, seconds
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from tests.mutation.scenarios import SUITES
 
 
 @pytest.fixture
-def module(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def module():
     return importlib.import_module("test_2_mirror_synchronisation")
 
 

@@ -12,7 +12,6 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.workload.history import History
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import Answer, World
 
 BUDGET = SimpleNamespace(of=lambda *_: seconds(10), following=lambda *_: seconds(10))
@@ -24,8 +23,7 @@ def world(request):
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite():
     return importlib.import_module
 
 

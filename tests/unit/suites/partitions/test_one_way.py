@@ -13,7 +13,6 @@ import pytest
 
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import Budget, seconds
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 
 
@@ -55,8 +54,7 @@ def partition(monkeypatch: pytest.MonkeyPatch) -> Iterator[Partition]:
 
 
 @pytest.fixture
-def cuts(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    monkeypatch.syspath_prepend(str(SUITES))
+def cuts() -> ModuleType:
     return importlib.import_module("experiments.partitions.cuts")
 
 

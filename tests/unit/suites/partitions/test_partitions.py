@@ -10,12 +10,10 @@ import pytest
 from pytest_rmqha.checkers.availability import measure_stall_after
 from pytest_rmqha.model.objectives import LATEST, RECONNECT
 from pytest_rmqha.workload.history import History, TrafficGap
-from tests.mutation.scenarios import SUITES
 
 
 @pytest.fixture
-def partitions(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def partitions() -> Any:
     return importlib.import_module("experiments.partitions.cuts")
 
 

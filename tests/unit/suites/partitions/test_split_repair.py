@@ -9,7 +9,6 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.stack.node import Node
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import Answer, FakeClock, World
 
 
@@ -24,7 +23,6 @@ from tests.support.doubles.fakes import Answer, FakeClock, World
     ],
 )
 def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, stays_split, is_disposable, expected):
-    monkeypatch.syspath_prepend(str(SUITES))
     split = importlib.import_module("experiments.partitions.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()

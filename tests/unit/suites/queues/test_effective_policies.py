@@ -7,8 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.mutation.scenarios import SUITES
-
 FRESH = {"vhost": "v", "name": "qü", "online": ["rabbit@a"]}
 ROWS = [["v", "qü", "short", {"message-ttl": 5}], ["w", "qü", None, {}]]
 OUTPUT = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
@@ -25,8 +23,7 @@ OUTPUT = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
     ],
     ids=["fresh", "no answer", "not known there", "already reported", "its replicas lag, too"],
 )
-def test_only_a_lagging_policy_is_added(monkeypatch, queue, output, added):
-    monkeypatch.syspath_prepend(str(SUITES))
+def test_only_a_lagging_policy_is_added(queue, output, added):
     completed = importlib.import_module("experiments.workloads.user_queues").fill_in_policies
 
     assert list(completed([queue], SimpleNamespace(evaluate=lambda _: output))) == [{**queue, **added}]

@@ -20,17 +20,11 @@ from pytest_rmqha.model.queues.overflow import EXCESS, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClient
 from tests.support.inputs.definitions import export, inventory, policy, queue
 
 DEAD_LETTERS = {"dead_letter_exchange": "", "dead_letter_routing_key": "z"}
 OVERFLOW_LINE = '"x-overflow": "reject-publish-dlx"'
-
-
-@pytest.fixture(autouse=True)
-def suites(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
 
 
 def prepare(*entries):

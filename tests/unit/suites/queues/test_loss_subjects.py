@@ -6,7 +6,6 @@ import pytest
 
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.config.source import shipped
 from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
@@ -18,8 +17,7 @@ def make_stream(queue, lost):
 
 
 @pytest.mark.parametrize("loaded", ["a", "b"])
-def test_loss_is_about_every_queue_of_the_kind_whichever_was_loaded(monkeypatch, loaded):
-    monkeypatch.syspath_prepend(str(shipped.suites_folder()))
+def test_loss_is_about_every_queue_of_the_kind_whichever_was_loaded(loaded):
     queue_loss = importlib.import_module("experiments.workloads.queue_loss")
     queues = []
     for name, queue_type in {"a": "classic", "b": "classic", "c": "quorum"}.items():

@@ -7,7 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.queue import Queue
@@ -17,9 +16,8 @@ MIRRORS = {"slave_nodes": ["b"], "synchronised_slave_nodes": ["b"]}
 
 
 @pytest.fixture
-def prepare(monkeypatch):
+def prepare():
     """Return a function that gives the checks of a stack with one queue, and that queue."""
-    monkeypatch.syspath_prepend(str(shipped.suites_folder()))
 
     def make(series, fields, *, is_defined=True):
         entry = {"vhost": "agents", "name": "tasks", "durable": True, "node": "a", **fields}

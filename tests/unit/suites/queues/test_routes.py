@@ -13,7 +13,6 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.queues.plan import build_routers
-from tests.mutation.scenarios import SUITES
 from tests.support.inputs.definitions import bind, exchange, inventory, queue
 
 HASH = "x-consistent-hash"
@@ -44,8 +43,7 @@ class Broker:
 
 
 @pytest.fixture
-def publish(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def publish():
     routes = importlib.import_module("experiments.baseline.routes")
 
     def run(entries, *brokers):

@@ -13,7 +13,6 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.queues.passages import ShovelRouter
 from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.workload.history import History, Stream
-from tests.mutation.scenarios import SUITES
 from tests.support.inputs.definitions import bind, exchange, export, inventory, queue, shovel
 
 ENTRIES = (
@@ -30,8 +29,7 @@ ALL = Bitmap.first(5)
 
 
 @pytest.fixture(autouse=True)
-def shovels(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def shovels():
     return importlib.import_module("experiments.baseline.shovels")
 
 

@@ -12,7 +12,6 @@ from pytest_rmqha.client.consumer import OFFSET, Consumer
 from pytest_rmqha.client.ledger import Ledger
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.model.queues.plan import limits_in_reach, make_plan
-from tests.mutation.scenarios import SUITES
 from tests.support.inputs.definitions import inventory, queue
 
 PLAN = make_plan(inventory(queue("log", "stream", max_length_bytes=1000), queue("orders")))
@@ -20,8 +19,7 @@ LOG, ORDERS = sorted(PLAN.targets, key=lambda target: target.queue.name)
 
 
 @pytest.fixture
-def module(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def module():
     return importlib.import_module("experiments.workloads.queue_load")
 
 

@@ -14,7 +14,6 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History, Stream
-from tests.mutation.scenarios import SUITES
 from tests.support.inputs.definitions import export, inventory, policy, queue
 
 HIDDEN = "definitions.hidden-policy"
@@ -22,11 +21,6 @@ VOIDED = "definitions.voided-policy"
 RETRY = queue("pay.retry", message_ttl=5000)
 DEAD_LETTERS = {"dead-letter-exchange": "pay"}
 TTL_LINE = (DROPS_MESSAGES, '"x-message-ttl": 5000')
-
-
-@pytest.fixture(autouse=True)
-def suites(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
 
 
 def make_policy(name, priority, definition, **fields):

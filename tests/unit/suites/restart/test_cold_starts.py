@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.base.waiting import matches_in_time
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 
 
@@ -20,7 +19,6 @@ def fake_clock() -> FakeClock:
 
 @pytest.fixture
 def experiment(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
     experiment = importlib.import_module("experiments.restart.durability")
     monkeypatch.setattr(
         "experiments.waits.matches_in_time",

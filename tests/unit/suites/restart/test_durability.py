@@ -12,13 +12,11 @@ import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict, ToolFailed
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import Answer, World
 
 
 @pytest.fixture
-def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite() -> Any:
     return importlib.import_module
 
 

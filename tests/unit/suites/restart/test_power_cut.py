@@ -22,7 +22,6 @@ from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import RecoveryPoint
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Cluster
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.support.inputs.definitions import inventory, queue
 
@@ -30,11 +29,6 @@ PLAN = make_plan(inventory(queue("log", "stream"), queue("orders")))
 TARGETS = {target.queue.name: target for target in PLAN.targets}
 MESSAGE_COUNT = 120  # in each queue, of which 100 were published before the cut
 LAST_3_S = range(70, 100)
-
-
-@pytest.fixture(autouse=True)
-def suites(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
 
 
 @pytest.fixture(autouse=True)

@@ -14,7 +14,6 @@ from pytest_rmqha.model.expectations.problems import Problem, Symptom
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History
-from tests.mutation.scenarios import SUITES
 from tests.support.inputs.definitions import VHOST, export, inventory, policy, queue
 from tests.support.inputs.read_folders import locate_suspects
 
@@ -28,9 +27,8 @@ MANUAL_SYNC = "definitions.no-automatic-sync"
 
 
 @pytest.fixture
-def list_blamed_rules(monkeypatch, tmp_path):
+def list_blamed_rules(tmp_path):
     """Return a function that judges a power cut under load on one queue, and gives the rules of its failures."""
-    monkeypatch.syspath_prepend(str(SUITES))
     suite = importlib.import_module("test_4_power_cut")
     (tmp_path / "definitions.json").write_text(json.dumps(export(*ENTRIES), indent=1))
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")

@@ -11,7 +11,6 @@ import pytest
 
 from pytest_rmqha.base.waiting import await_match, matches_in_time
 from pytest_rmqha.errors import ToolFailed
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.listening_ports import CLUSTER_PORTS, make_listening_answer
 
@@ -23,7 +22,6 @@ FAILED = ("9999 Timeout contacting cluster nodes: [rabbit@host2].", '9999 "rabbi
 def experiment(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
     """Return an importer of experiment modules whose waits use a fake clock."""
     fake_clock = FakeClock()
-    monkeypatch.syspath_prepend(str(SUITES))
 
     def load(name: str) -> Any:
         module = importlib.import_module(name)

@@ -11,14 +11,12 @@ import pytest
 
 from pytest_rmqha.base.waiting import await_match, matches_in_time, seconds
 from pytest_rmqha.errors import ToolFailed
-from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.listening_ports import CLUSTER_PORTS, TCP_TABLE_HEADER, format_tcp_table, make_listening_answer
 
 
 @pytest.fixture
-def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.syspath_prepend(str(SUITES))
+def experiment() -> Any:
     return importlib.import_module("experiments.restart.start_alone")
 
 

@@ -11,7 +11,6 @@ import pytest
 
 from pytest_rmqha.base.waiting import poll_until
 from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
-from tests.mutation.scenarios import SUITES
 from tests.support.upgrades import make_sources, read_line
 
 ADVANCED_CONFIG = """\
@@ -68,7 +67,6 @@ def broker():
 @pytest.fixture
 def watch(monkeypatch, tmp_path, broker):
     """Return a function that begins to watch the broker's log, before the upgrade."""
-    monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.upgrade.broker_errors")
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=lambda: broker.time))
     monkeypatch.setattr(module, "watch_for", broker.sleep)

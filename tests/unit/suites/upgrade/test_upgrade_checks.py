@@ -13,7 +13,6 @@ from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpa
 from pytest_rmqha.procedures.upgrade.steps import Waypoint, plan_upgrade
 from pytest_rmqha.testing import Budgets, Outcome, check
 from pytest_rmqha.workload.history import PROBER, Connect, History, Stream, TrafficGap
-from tests.mutation.scenarios import SUITES
 
 LOCATION = Location("definitions.json", 7, fix="Remove it.")
 TEN = Bitmap.first(10)
@@ -21,8 +20,7 @@ LOAD = Stream("load", "load", 10, confirmed=TEN, delivered=TEN)
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def suite():
     return importlib.import_module("experiments.upgrade.checks")
 
 

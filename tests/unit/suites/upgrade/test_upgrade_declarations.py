@@ -6,7 +6,6 @@ import pytest
 
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.procedures.rollout.state import list_definitions
-from tests.mutation.scenarios import SUITES
 from tests.support.upgrades import ORDERS, define_exchange, define_queue, make_sources, read_line
 
 DEPRECATED = "it closes the connection with 541 INTERNAL_ERROR - Feature `{}` is deprecated"
@@ -17,8 +16,7 @@ VERSION_1 = {"x-queue-version": 1}
 
 
 @pytest.fixture
-def declarations(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def declarations():
     return importlib.import_module("experiments.upgrade.declarations")
 
 

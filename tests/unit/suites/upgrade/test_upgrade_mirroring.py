@@ -6,7 +6,6 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.stack.steady import VHOST_PREFIX
-from tests.mutation.scenarios import SUITES
 from tests.support.upgrades import define_policy, make_sources, read_line, report_queue
 
 MIRRORED = {"ha-mode": "all", "ha-sync-mode": "automatic"}
@@ -14,8 +13,7 @@ LIMITED = {"max-length": 5}
 
 
 @pytest.fixture
-def mirroring(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def mirroring():
     return importlib.import_module("experiments.upgrade.mirroring")
 
 

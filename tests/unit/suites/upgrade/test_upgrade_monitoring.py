@@ -48,7 +48,6 @@ def broker():
 
 @pytest.fixture
 def watch(monkeypatch, broker):
-    monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.upgrade.monitoring")
     monkeypatch.setattr(module, "STATISTICS_WITHIN", seconds(0.01))
 

@@ -13,21 +13,18 @@ from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.procedures.upgrade.corrections import Replacement
 from pytest_rmqha.testing import Outcome
 from pytest_rmqha.workload.history import History, Stream
-from tests.mutation.scenarios import SUITES
 from tests.support.upgrades import define_queue, report_queue
 
 QUORUM = {"x-queue-type": "quorum"}
 
 
 @pytest.fixture
-def definitions(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
+def definitions():
     return importlib.import_module("experiments.upgrade.definitions")
 
 
 @pytest.fixture
 def make_restart(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.upgrade.restart")
 
     def make_restart(*, is_upgrade=True, is_drained=True):

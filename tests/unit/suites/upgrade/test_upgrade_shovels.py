@@ -8,7 +8,6 @@ import pytest
 from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.procedures.upgrade.static_shovels import find_static_shovels
 from pytest_rmqha.testing import NOT_TESTED, Note, Outcome
-from tests.mutation.scenarios import SUITES
 from tests.support.upgrades import make_sources
 
 SHOVELS = "{rabbitmq_shovel, [{shovels, [{inbound, [{source, []}]}]}]}"
@@ -20,7 +19,6 @@ def define_shovel(name, destination="amqp://"):
 
 
 def test_dynamic_shovels_that_never_ran_are_named_as_not_tested(monkeypatch):
-    monkeypatch.syspath_prepend(str(SUITES))
     inspection = importlib.import_module("experiments.upgrade.inspection")
     parameters = [define_shovel("a"), define_shovel("b"), define_shovel("c", "amqp://other.example")]
     running, stopped, external = read_shovels(parameters, {"mq1"})
@@ -55,7 +53,6 @@ def test_static_shovel_is_found_beside_a_logger_filter(tmp_path):
     ],
 )
 def test_step_is_undecided_if_a_file_with_shovels_cannot_be_parsed(monkeypatch, tmp_path, text, is_undecided):
-    monkeypatch.syspath_prepend(str(SUITES))
     inspection = importlib.import_module("experiments.upgrade.inspection")
     for name in ("take_snapshot", "Sources", "collect_declarations", "list_host_names", "BrokerErrors", "Monitoring"):
         monkeypatch.setattr(inspection, name, MagicMock())

@@ -14,12 +14,9 @@ from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.faults.node import start_if_stopped
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.protocols import ServiceState
-from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.balancers import Balancer, BalancerProcess, list_processes
 from pytest_rmqha.stack.vip import VRRP_PROTOCOL, Vip, match_advertisements
 
-# Prints "PID (PROGRAM) STATE PARENT ..." for each process, and tolerates those that exit meanwhile.
-LIST_PROCESSES_SCRIPT = "cat /proc/[0-9]*/stat 2>/dev/null; true"
-ZOMBIE = "Z"
 HAPROXY_START = 10.0  # seconds until a started HAProxy has checked its servers
 
 Action = Callable[[], object]
@@ -149,10 +146,10 @@ def haproxy_reloaded(balancer: Balancer) -> Fault:
 
     The fault is in effect once a new worker runs, which needs master-worker mode (``-W``).
     """
-    old_processes = _list_processes(balancer, "haproxy")
+    old_processes = list_processes(balancer, "haproxy")
 
     def in_effect() -> bool:
-        has_new_worker = any(pid not in old_processes for pid in _list_processes(balancer, "haproxy"))
+        has_new_worker = any(pid not in old_processes for pid in list_processes(balancer, "haproxy"))
         return has_new_worker and not _is_unresponsive(balancer)
 
     return Fault(
@@ -169,8 +166,8 @@ def haproxy_reloaded(balancer: Balancer) -> Fault:
 
 def list_haproxy_workers(balancer: Balancer) -> list[str]:
     """Return the process ids of HAProxy's workers. There are none unless it runs in master-worker mode."""
-    processes = _list_processes(balancer, "haproxy")
-    return [pid for pid, parent in processes.items() if parent in processes]
+    processes = list_processes(balancer, "haproxy")
+    return [pid for pid, process in processes.items() if process.parent in processes]
 
 
 def keepalived_reloaded(balancer: Balancer) -> Fault:
@@ -182,7 +179,7 @@ def keepalived_reloaded(balancer: Balancer) -> Fault:
     earlier_reloads = list_reloads()
     return Fault(
         title=f"keepalived reloaded on {balancer}",
-        inject=lambda: _signal_parent(balancer, _list_processes(balancer, "keepalived"), "HUP"),
+        inject=lambda: _signal_parent(balancer, list_processes(balancer, "keepalived"), "HUP"),
         heal=lambda: None,
         in_effect=lambda: bool(list_reloads() - earlier_reloads),
         is_gone=lambda: True,
@@ -191,22 +188,9 @@ def keepalived_reloaded(balancer: Balancer) -> Fault:
     )
 
 
-def _list_processes(balancer: Balancer, program: str) -> dict[str, str]:
-    """Map the program's processes to their parents. The official HAProxy image has no pgrep."""
-    output = balancer.run("sh", "-c", LIST_PROCESSES_SCRIPT)
-    parents = {}
-    for line in output.splitlines():
-        if f" ({program}) " not in line:
-            continue
-        pid, _name, state, parent, *_ = line.split()
-        if state != ZOMBIE:
-            parents[pid] = parent
-    return parents
-
-
-def _signal_parent(balancer: Balancer, processes: Mapping[str, str], signal: str) -> None:
+def _signal_parent(balancer: Balancer, processes: Mapping[str, BalancerProcess], signal: str) -> None:
     """Signal those of a program's processes that are not the child of another."""
-    parents = [pid for pid, parent in processes.items() if parent not in processes]
+    parents = [pid for pid, process in processes.items() if process.parent not in processes]
     balancer.run("sh", "-c", f'kill -{signal} "$@"', "sh", *parents)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.model.protocols import BackendStates, Filter, Hosts, ServiceControl, ServiceState
@@ -18,16 +19,21 @@ CHECK_PENDING = "INI"
 """HAProxy reports this check status until a server's first health check has finished."""
 DISCARD_PORT = 9
 
-# Process states, as ``pgrep -r`` takes them.
-ACTIVE_PROCESS_STATES = "R,S,D,I"
+# Prints "PID (PROGRAM) STATE PARENT ..." for each process, and tolerates those that exit meanwhile.
+LIST_PROCESSES_SCRIPT = "cat /proc/[0-9]*/stat 2>/dev/null; true"
+START_TIME_FIELD = 21
+ZOMBIE = "Z"
 STOPPED_PROCESS_STATE = "T"
 
-# Takes the arguments of pkill, such as -KILL -x haproxy, so $3 is the program.
-# 1. Save the command line of its oldest living process, for BOOT_SCRIPT.
-# 2. Print the host's uptime, which dates the signal, and send the signal.
+# Takes a program, a signal and the program's process ids, the oldest first.
+# 1. Save the command line of the oldest, for BOOT_SCRIPT.
+# 2. Print the host's uptime, which dates the signal, and send the signal. A younger process may have exited meanwhile.
 SIGNAL_SCRIPT = """\
-mkdir -p /run/rmqha; pid=$(pgrep -o -x -r R,S,D,I,T "$3") && cat /proc/$pid/cmdline >/run/rmqha/$3.command
-cat /proc/uptime; exec pkill "$@"
+program=$1 signal=$2 oldest=$3; shift 3
+mkdir -p /run/rmqha; cat /proc/$oldest/cmdline >/run/rmqha/$program.command
+cat /proc/uptime
+kill -$signal $oldest || exit
+for pid; do kill -$signal $pid || true; done
 """
 # Starts the program $1 as its service manager would. $2 is its default command line.
 # 1. Export the variables of its environment file.
@@ -84,27 +90,27 @@ class Balancer(HostedMember):
 
         The time is read on the host, because a busy machine may take over a second to start a command.
         """
+        pids = list(list_processes(self, program))
+        if not pids:
+            raise ToolFailed(f"{program} is not running on {self.service}, so it cannot be sent SIG{signal}")
         if signal == "KILL":
             # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
-            self.run("pkill", "-STOP", "-x", program)
-        uptime = self.run("sh", "-c", SIGNAL_SCRIPT, "sh", f"-{signal}", "-x", program)
+            self.run("sh", "-c", SIGNAL_SCRIPT, "sh", program, "STOP", *pids)
+        uptime = self.run("sh", "-c", SIGNAL_SCRIPT, "sh", program, signal, *pids)
         if not uptime.strip():
             return None
         return self.clock.from_uptime(float(uptime.split()[0]))
 
     def runs(self, program: str) -> bool:
         """Return whether a process named ``program`` exists and is neither stopped nor a zombie."""
-        return self.state() == ServiceState.RUNNING and self._has_process(program, ACTIVE_PROCESS_STATES)
+        return self.state() == ServiceState.RUNNING and self._has_process(program, is_stopped=False)
 
     def has_stopped(self, program: str) -> bool:
         """Return whether a process named ``program`` is alive but stopped by a signal (state T)."""
-        return self.state() == ServiceState.RUNNING and self._has_process(program, STOPPED_PROCESS_STATE)
+        return self.state() == ServiceState.RUNNING and self._has_process(program, is_stopped=True)
 
-    def _has_process(self, program: str, states: str) -> bool:
-        result = self.service_control.exec_often(self.service, "pgrep", "-x", "-r", states, program)
-        if result.code not in (0, 1):  # 1 means that no process matches
-            raise ToolFailed(f"pgrep {program} in {self.service} exited with code {result.code}: {result.err.strip()}")
-        return result.code == 0
+    def _has_process(self, program: str, *, is_stopped: bool) -> bool:
+        return any(process.is_stopped == is_stopped for process in list_processes(self, program).values())
 
     def boot(self, program: str) -> None:
         """Start ``haproxy`` or ``keepalived`` with the command line that it had when it was last signalled."""
@@ -165,3 +171,25 @@ def belongs_to(broker: Node, server: str, address: str, port: int | None) -> boo
         short_hostname = broker.hostname.partition(".")[0]
         return server_name in (broker.service, broker.hostname, short_hostname)
     return host.strip("[]") == broker.address and port in (None, int(server_port))
+
+
+class BalancerProcess(NamedTuple):
+    parent: str
+    is_stopped: bool
+
+
+def list_processes(balancer: Balancer, program: str) -> dict[str, BalancerProcess]:
+    """Return the program's living processes by their ids, the oldest first.
+
+    The official HAProxy image has no pgrep or pkill. BusyBox's cannot select a state, and match the program's path.
+    """
+    result = balancer.service_control.exec_often(balancer.service, "sh", "-c", LIST_PROCESSES_SCRIPT)
+    if result.code != 0:
+        raise ToolFailed(f"listing the processes of {balancer} failed with code {result.code}: {result.err.strip()}")
+    rows = [line.split() for line in result.out.splitlines() if f" ({program}) " in line]
+    rows.sort(key=lambda row: int(row[START_TIME_FIELD]))
+    processes = {}
+    for pid, _name, state, parent, *_ in rows:
+        if state != ZOMBIE:
+            processes[pid] = BalancerProcess(parent, is_stopped=state == STOPPED_PROCESS_STATE)
+    return processes

@@ -19,7 +19,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.protocols import ClientWire
-from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.balancers import LIST_PROCESSES_SCRIPT, Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Detour, Link, Links
 from pytest_rmqha.stack.member import ClientHost
@@ -45,6 +45,13 @@ __all__ = [
     "Objects",
     "World",
 ]
+
+PROCESS_IDS = {"haproxy": 7, "keepalived": 8}
+
+
+def format_process(pid: int, program: str, *, state: str = "S", parent: int = 1, started: int = 0) -> str:
+    """Return the beginning of a line of /proc/PID/stat."""
+    return f"{pid} ({program}) {state} {parent} {'0 ' * 17}{started}\n"
 
 
 class FakeClock:
@@ -275,20 +282,23 @@ class World:
         return Link(source, target, (f"{source}>{target}:epmd", f"{source}>{target}:dist"), self.proxies)
 
     def _answer_command(self, service: str, command: tuple[str, ...]) -> Answer:
-        """Answer ``ip addr`` from ``holders``, and ``pgrep`` from ``stopped`` and ``frozen``."""
+        """Answer ``ip addr`` from ``holders``, and the list of processes from ``stopped`` and ``frozen``."""
         if command[0] == "ip":
             addresses = "1: lo    inet 127.0.0.1/8 scope host lo\n"
             if service in self.holders:
                 addresses += "2: eth0    inet 192.0.2.100/32 scope global"
             return Answer(out=addresses)
-        if command[0] == "pgrep":
-            program = (service, command[-1])
-            if program in self.stopped:
-                return Answer(code=1)
-            is_frozen = program in self.frozen
-            searches_frozen = "T" in command  # the process state after SIGSTOP
-            return Answer(code=0 if is_frozen == searches_frozen else 1)
+        if LIST_PROCESSES_SCRIPT in command:
+            return Answer(out=self._list_processes(service))
         return Answer()
+
+    def _list_processes(self, service: str) -> str:
+        lines = []
+        for program, pid in PROCESS_IDS.items():
+            if (service, program) not in self.stopped:
+                state = "T" if (service, program) in self.frozen else "S"
+                lines.append(format_process(pid, program, state=state))
+        return "".join(lines)
 
     def has_queue(self, name: str, *, vhost: str = "/", **payload: Any) -> dict[str, Any]:
         """Add a queue to every node's API, and return its payload, which the nodes share.

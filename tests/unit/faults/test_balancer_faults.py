@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults import Fault, vip
 from pytest_rmqha.stack.balancers import BOOT_SCRIPT, DEFAULT_COMMANDS, SIGNAL_SCRIPT
-from tests.support.doubles.fakes import Answer, World
+from tests.support.doubles.fakes import PROCESS_IDS, Answer, World
 
 
 @pytest.fixture
@@ -64,7 +64,7 @@ def format_boot(program: str) -> str:
     ("make_fault", "program", "signal", "heal"),
     [
         (vip.haproxy_killed, "haproxy", "KILL", format_boot("haproxy")),
-        (vip.haproxy_frozen, "haproxy", "STOP", f"sh -c {SIGNAL_SCRIPT} sh -CONT -x haproxy"),
+        (vip.haproxy_frozen, "haproxy", "STOP", f"sh -c {SIGNAL_SCRIPT} sh haproxy CONT 7"),
         (vip.keepalived_stopped, "keepalived", "TERM", format_boot("keepalived")),
         (vip.keepalived_killed, "keepalived", "KILL", format_boot("keepalived")),
     ],
@@ -85,10 +85,11 @@ def test_single_balancer_program_is_stopped_and_restarted(
     assert (fault.in_effect(), fault.is_gone()) == (True, False)
 
     fault.heal()
-    stopped_first = [f"lb1: pkill -STOP -x {program}"] if signal == "KILL" else []
+    pid = PROCESS_IDS[program]
+    stopped_first = [f"lb1: sh -c {SIGNAL_SCRIPT} sh {program} STOP {pid}"] if signal == "KILL" else []
     assert world.containers.done == [
         *stopped_first,
-        f"lb1: sh -c {SIGNAL_SCRIPT} sh -{signal} -x {program}",
+        f"lb1: sh -c {SIGNAL_SCRIPT} sh {program} {signal} {pid}",
         f"lb1: {heal}",
     ]
     affected.clear()
@@ -124,7 +125,7 @@ def test_host_that_dies_during_the_probe_does_not_confirm_a_program_fault(
 ) -> None:
     states = iter(["running", "exited"])
     monkeypatch.setattr(world.containers, "state", lambda _service: next(states))
-    monkeypatch.setattr(world.containers, "exec", lambda *_command: Answer(code=1))
+    monkeypatch.setattr(world.containers, "exec", lambda *_command: Answer())
     world.pages["lb1"].servers = None
 
     assert not make_fault(world.balancers[0], world.vip).in_effect()

@@ -32,7 +32,7 @@ class ExitMonitor:
         *,
         vip: bool = True,
     ) -> None:
-        # Without a VIP, the proxy is the main process, so its container's state is enough. Its image may lack pgrep.
+        # Without a VIP, the proxy is the main process, so its container's state is enough.
         self._programs = STARTED if vip else {}
         self._nodes = nodes
         self._balancers = balancers

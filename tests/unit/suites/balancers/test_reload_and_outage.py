@@ -12,6 +12,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.vip import haproxy_reloaded, list_haproxy_workers
 from pytest_rmqha.workload.history import PROBER, Connect
+from tests.support.doubles.fakes import format_process
 
 HARD_STOP = Location("haproxy.cfg", 5, "hard-stop-after 1h", why="sessions are cut", fix="Remove it.")
 PROBES = (Connect(PROBER, 1, 0.1, True), Connect(PROBER, 11, 0.1, True))
@@ -77,23 +78,28 @@ def test_watch_includes_a_hard_stop_that_comes_soon(experiment, hard_stops, watc
     assert experiment.choose_watch(hard_stops) == watched
 
 
-@pytest.mark.parametrize(
-    ("processes", "workers"), [("7 (haproxy) S 1\n9 (haproxy) S 7\n", ["9"]), ("7 (haproxy) S 1\n", [])]
-)
+MASTER = format_process(7, "haproxy")
+WORKER = format_process(9, "haproxy", parent=7)
+
+
+def make_balancer(processes):
+    return Mock(**{"service_control.exec_often.return_value": Mock(code=0, out=processes)})
+
+
+@pytest.mark.parametrize(("processes", "workers"), [(MASTER + WORKER, ["9"]), (MASTER, [])], ids=["master", "alone"])
 def test_haproxy_has_workers_only_below_a_master(processes, workers):
-    assert list_haproxy_workers(Mock(**{"run.return_value": processes})) == workers
+    assert list_haproxy_workers(make_balancer(processes)) == workers
 
 
 def test_a_reload_is_in_effect_only_with_a_new_process():
-    processes = "1 (init) S 0\n7 (haproxy) S 1\n9 (haproxy) S 7\n"
-    balancer = Mock(**{"run.return_value": processes})
+    balancer = make_balancer(format_process(1, "init", parent=0) + MASTER + WORKER)
     fault = haproxy_reloaded(balancer)
 
     fault.inject()
     assert balancer.run.call_args.args[-2:] == ("sh", "7"), "only the master is signalled"
     assert not fault.in_effect()
 
-    balancer.run.return_value = f"{processes}31 (haproxy) S 7\n"
+    balancer.service_control.exec_often.return_value.out += format_process(31, "haproxy", parent=7)
     assert fault.in_effect()
 
 

@@ -34,11 +34,10 @@ BUSY_SHARE = 0.6
 IDLE_CORES = 2
 """A machine is busy if other work takes ``BUSY_SHARE`` of its cores, and leaves fewer than this many."""
 SAMPLE_CPU = f"head -n 1 /proc/stat; sleep {SAMPLE_SECONDS}; head -n 1 /proc/stat"
-CREATE_CHAIN = (
-    "nft add table inet rmqha && "
-    "nft 'add chain inet rmqha cut { type filter hook input priority 0 ; }' && "
-    "nft list tables"
-)
+CREATE_RULES = """\
+nft 'table inet rmqha { chain cut { type filter hook input priority 0; tcp dport 9 counter drop; }; }'
+nft 'table ip rmqha { chain link { type nat hook output priority -100; tcp dport 9 dnat to 127.0.0.1; }; }'
+"""
 NEEDS_IMAGES = "cannot be checked until the images are built (make images)"
 INSTALL_HINT = "on Debian, run 'rmqha verify --install-engine' as root"
 
@@ -74,12 +73,12 @@ def _shorten(text: str) -> str:
     return truncate(" ".join(text.split()), 120)
 
 
-def _find_image(role: str) -> str | None:
-    """Return the tag of the reference stack's image for a role, or None if the engine lacks it."""
-    specs = {spec.role: spec for spec in image_specs(series.REFERENCE, {})}
-    if find_missing([specs[role]]):
+def _find_client_image() -> str | None:
+    """Return the tag of the client's image, which every series shares, or None if the engine lacks it."""
+    [client] = [spec for spec in image_specs(series.REFERENCE, {}) if spec.role == "client"]
+    if find_missing([client]):
         return None
-    return specs[role].tag
+    return client.tag
 
 
 def _pass_unless_raised(describe: Callable[[], str]) -> CheckResult:
@@ -115,21 +114,21 @@ def _connect() -> docker.DockerClient:
 
 
 def _check_nftables() -> CheckResult:
-    """Create an nftables chain in a container's network namespace, as network faults do."""
-    image = _find_image("balancer")
+    """Create a filter rule and a NAT rule in a container, as network faults and the links between brokers do."""
+    image = _find_client_image()
     if image is None:
         return CheckResult(passed=None, detail=NEEDS_IMAGES)
-    options = {"entrypoint": ["sh"], "command": ["-c", CREATE_CHAIN], "cap_add": ["NET_ADMIN"], "init": True}
+    options = {"entrypoint": ["sh"], "command": ["-ec", CREATE_RULES], "cap_add": ["NET_ADMIN"], "init": True}
     code, output = run_once(endpoint.connect(timeout=30), image, within=30, **options)
     if code != 0:
         return CheckResult(passed=False, detail=_shorten(output))
-    return CheckResult(passed=True, detail=f"a chain can be created in a container: {_shorten(output)}")
+    return CheckResult(passed=True, detail="filter and NAT rules can be created in a container")
 
 
 def _check_host_names() -> CheckResult:
     client = _connect()
     if podman.is_podman(client):
-        image = _find_image("client")
+        image = _find_client_image()
         if image is None:
             return CheckResult(passed=None, detail=NEEDS_IMAGES)
         labels = run_owner.build_owner_labels(f"doctor-{secrets.token_hex(4)}")
@@ -144,7 +143,7 @@ def _check_host_names() -> CheckResult:
 
 def _check_power_cuts() -> CheckResult:
     """Create and remove one disk, as a run does for each broker."""
-    image = _find_image("client")
+    image = _find_client_image()
     if image is None:
         return CheckResult(passed=None, detail=NEEDS_IMAGES)
     engine = Engine(f"doctor-{secrets.token_hex(4)}")
@@ -178,7 +177,7 @@ def _check_idle_cores() -> CheckResult:
     is_local = engine_check.engine_address().startswith("unix://") and info["KernelVersion"] == platform.release()
     if is_local:
         ticks = _sample_own_cpu()
-    elif image := _find_image("client"):
+    elif image := _find_client_image():
         ticks = _sample_engine_cpu(image)
     else:
         return CheckResult(passed=None, detail=NEEDS_IMAGES)
@@ -223,7 +222,9 @@ CHECKS: tuple[MachineRequirement, ...] = (
         "set DOCKER_HOST to the intended engine (see: docker context ls)",
     ),
     MachineRequirement("host names", _check_host_names, podman.REMEDY),
-    MachineRequirement("nftables", _check_nftables, "use a kernel with nf_tables (network faults require it)"),
+    MachineRequirement(
+        "nftables", _check_nftables, "use a kernel with nf_tables and nft_nat (network faults require them)"
+    ),
     MachineRequirement(
         "power cuts", _check_power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False
     ),

@@ -26,7 +26,7 @@ def test_warning_needs_a_lack_of_idle_cores(
     output = f"cpu 0 0 0 0 0 0 0 0\ncpu {ticks} 0 0 0 0\n"
     monkeypatch.setattr(endpoint, "connect", Mock())
     monkeypatch.setattr(doctor, "_connect", lambda: client)
-    monkeypatch.setattr(doctor, "_find_image", lambda _role: "client")
+    monkeypatch.setattr(doctor, "_find_client_image", lambda: "client")
     monkeypatch.setattr(doctor, "run_once", Mock(return_value=(0, output)))
     lines: list[str] = []
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import signal
+import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,13 +14,14 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.containers import backend as from_settings
-from pytest_rmqha.backends.containers import machine
+from pytest_rmqha.backends.containers import doctor, machine
 from pytest_rmqha.backends.containers.doctor import MachineRequirement
 from pytest_rmqha.backends.containers.next_version import resolve_upgrade
 from pytest_rmqha.commands import verify
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
+from pytest_rmqha.settings.image_spec import image_specs
 from pytest_rmqha.settings.inputs import read_topology
 
 
@@ -49,6 +51,23 @@ def test_low_resources_are_tolerated_and_unknown_results_are_rechecked() -> None
     unknown = check("later", None)
     assert machine.check_requirements([check("disk", False, stops=False), unknown], messages.append) == [unknown]
     assert messages == ["disk: disk as it is. Continuing anyway. If it fails: mend disk"]
+
+
+@pytest.mark.parametrize(("unsupported", "passes"), [("nothing", True), ("filter", False), ("dnat", False)])
+def test_nftables_is_checked_with_the_images_of_any_series(monkeypatch, unsupported, passes):
+    present = {spec.tag for spec in image_specs("4.3", {})}
+    nft = f'nft() {{ case "$*" in *{unsupported}*) return 1 ;; esac; }}\n'
+
+    def run_once(_client, _image, *, command, **_):
+        options, script = command
+        return subprocess.run(["sh", options, nft + script]).returncode, ""
+
+    monkeypatch.setattr(doctor, "find_missing", lambda specs: [spec for spec in specs if spec.tag not in present])
+    monkeypatch.setattr(doctor.endpoint, "connect", lambda timeout: None)
+    monkeypatch.setattr(doctor, "run_once", run_once)
+    [requirement] = [requirement for requirement in doctor.CHECKS if requirement.name == "nftables"]
+
+    assert doctor.run(requirement).passed is passes
 
 
 @pytest.mark.parametrize(("override", "error"), [(None, ToolFailed), ("mine:1", UserInputError)])

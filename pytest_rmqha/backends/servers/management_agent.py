@@ -43,38 +43,32 @@ Stopped
 
 def restart_stopped_brokers(evaluate: Evaluate) -> list[str]:
     """Return the nodes on which RabbitMQ was started again. Raise ToolFailed if one does not stay up."""
-    try:
-        return _repeat_until_none(evaluate, START_STOPPED_BROKERS, "the paused brokers to resume")
-    except _StillDown as error:
-        raise ToolFailed(f"{error} did not resume after the partition. Run rabbitmqctl start_app there") from None
+    failure = "{nodes} did not resume after the partition. Run rabbitmqctl start_app there"
+    return _repeat_until_none(evaluate, START_STOPPED_BROKERS, "the paused brokers to resume", failure)
 
 
 def restart_crashed_agents(evaluate: Evaluate) -> list[str]:
     """Return the nodes whose agent was started again. Raise ToolFailed if one does not stay up."""
-    try:
-        return _repeat_until_none(evaluate, START_CRASHED_AGENTS, "the management agents to run")
-    except _StillDown as error:
-        raise ToolFailed(
-            f"the management agent of {error} has crashed, and could not be started again. "
-            "That broker reports no statistics until you restart it"
-        ) from None
+    failure = (
+        "the management agent of {nodes} has crashed, and could not be started again. "
+        "That broker reports no statistics until you restart it"
+    )
+    return _repeat_until_none(evaluate, START_CRASHED_AGENTS, "the management agents to run", failure)
 
 
-class _StillDown(Exception):
-    """The message lists the nodes."""
-
-
-def _repeat_until_none(evaluate: Evaluate, statements: str, what: str) -> list[str]:
+def _repeat_until_none(evaluate: Evaluate, statements: str, what: str, failure: str) -> list[str]:
     """Evaluate the statements until they return no node, and return all nodes that they have returned."""
     all_nodes: list[str] = []
+    still_down: list[str] = []
 
     def start() -> list[str]:
-        nodes: list[str] = query_broker(evaluate, statements)
-        all_nodes.extend(node for node in nodes if node not in all_nodes)
-        return nodes
+        nonlocal still_down
+        still_down = query_broker(evaluate, statements)
+        all_nodes.extend(node for node in still_down if node not in all_nodes)
+        return still_down
 
     try:
         await_match(start, lambda nodes: not nodes, what=what, within=RESTART_WITHIN, every=RETRY_INTERVAL)
     except BudgetSpent:
-        raise _StillDown(format_list(all_nodes)) from None
+        raise ToolFailed(failure.format(nodes=format_list(still_down))) from None
     return all_nodes

@@ -333,6 +333,16 @@ def test_management_agent_that_does_not_stay_up_gives_no_verdict(site, monkeypat
         guard.after_scenario()
 
 
+def test_management_agent_that_has_recovered_is_not_named_in_the_error(site, monkeypatch):
+    guard = make_guard(site)
+    guard.before_fault(make_fault("links", "mq2"), ())
+    site.crashed_agents = [["rabbit@mq1", "rabbit@mq3"]] + [["rabbit@mq3"]] * 5
+    FakeClock(stride=100).hold(monkeypatch, "backends.servers.management_agent")
+
+    with pytest.raises(ToolFailed, match="agent of rabbit@mq3 has crashed"):
+        guard.after_scenario()
+
+
 def test_outage_of_the_brokers_reaches_the_vips_whose_check_depends_on_them(shared_site):
     faults = [make_fault("broker", *BROKERS), make_fault("links", "mq1", "mq2"), make_fault("broker", "mq1")]
     assert not any(map(make_guard(shared_site).explain_refusal, faults))

@@ -76,3 +76,28 @@ def test_first_run_takes_the_series_from_the_pulled_image(present, monkeypatch):
     machine.get_images(settings, registry=None, say=print)
 
     assert present == {spec.tag for spec in image_specs("4.0", {"broker": FLOATING})}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "environment", "line"),
+    [
+        ((), "", "3.10"),
+        ((), "4.3", "4.3"),
+        (("--broker-image=rabbitmq:4.2-management",), "", "4.2"),
+        (("--broker-image=rabbitmq:4.2-management",), "4.0", "4.0"),
+        (("--broker-image=rabbitmq:4.2-management", "--line=4.1"), "", "4.1"),
+        (("--broker-image=team/rabbit:1",), "", "3.10"),
+    ],
+)
+@pytest.mark.usefixtures("present")
+def test_images_beside_a_custom_broker_match_its_series(
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    arguments: tuple[str, ...],
+    environment: str,
+    line: str,
+) -> None:
+    monkeypatch.setenv("RMQ_VERSION", environment)
+
+    assert cli.main(["images", "list", *arguments]) == 0
+    assert {output.split()[0] for output in capsys.readouterr().out.splitlines()} == {line}

@@ -31,7 +31,8 @@ from pytest_rmqha.model.expectations.series import (
     normalise_version,
     remove_patch,
 )
-from pytest_rmqha.settings.image_spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
+from pytest_rmqha.model.releases import EXPIRING_SUITES
+from pytest_rmqha.settings.image_spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, image_specs, official_image
 
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
 PROGRAMS: Mapping[str, str] = {
@@ -225,10 +226,17 @@ def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Pul
     except ToolFailed as error:
         if spec.role != "balancer":
             raise
-        raise ToolFailed(
-            f"{error}\nTo do: if Debian no longer serves {spec.suite}, build the images of a newer series and name "
-            "its balancer with --rmq-balancer-image."
-        ) from error
+        raise ToolFailed(f"{error}\nTo do: {_advise_other_balancer(spec.suite)}.") from error
+
+
+def _advise_other_balancer(suite: str) -> str:
+    """Return how to use the balancer from the newest other suite that Debian has released."""
+    candidates = [name for name, packages in PACKAGED.items() if packages.suite not in (suite, *EXPIRING_SUITES)]
+    [balancer] = [spec for spec in image_specs(candidates[-1], {}) if spec.role == "balancer"]
+    return (
+        f"if Debian {suite} cannot provide the packages, run 'rmqha images build --version {balancer.series}', "
+        f"and then pass --rmq-balancer-image={balancer.tag}, which has HAProxy {PACKAGED[balancer.series].haproxy}"
+    )
 
 
 def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:

@@ -6,12 +6,12 @@ have read anyway. Only after a loss of messages does it query the brokers.
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple, TypedDict, cast
 
+from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.timeline import Event, EventKind
@@ -63,11 +63,11 @@ def describe_abnormal_state(stage: Stage, events: Sequence[Event]) -> tuple[str,
     """Return at most four masked sentences about an experiment that has ended."""
     own_events = [event for event in events if event.at >= stage.started]
     sentences: list[str] = []
-    with contextlib.suppress(Exception):
+    with warn_on_error("look for data in memory"):
         sentences += _describe_data_in_memory(stage)
-    with contextlib.suppress(Exception):
+    with warn_on_error("describe the brokers that HAProxy marked DOWN"):
         sentences += _describe_down_marks(stage.stack, own_events)
-    with contextlib.suppress(Exception):
+    with warn_on_error("describe the queues with one copy"):
         sentences += _describe_single_copies(own_events)
     return tuple(escape(clean(sentence)) for sentence in sentences)
 
@@ -153,7 +153,7 @@ def _format_down_marks(marks: Sequence[_DownMark]) -> str:
 def find_single_copies(stack: LeasedStack) -> dict[str, SingleCopies]:
     """Return the user's queues that had one copy at the last check of steady state, by the service that holds it."""
     by_service: dict[str, SingleCopies] = {}
-    with contextlib.suppress(Exception):
+    with warn_on_error("find the queues with one copy"):
         services = {node.name: node.service for node in stack.cluster.nodes}
         for queue in stack.steady.last_queues:
             if not _is_users_queue(queue) or not _has_one_copy(queue):

@@ -6,10 +6,13 @@ are never logged: they can hold secrets that the harness does not know.
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import shlex
-from collections.abc import Sequence
+import traceback
+from collections.abc import Iterator, Sequence
 
+from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean, masked
 
 LOGGER = logging.getLogger("pytest_rmqha")
@@ -28,6 +31,16 @@ def log_request(verb: str, target: str) -> None:
     """Log a request that is about to be sent. ``target`` is a URL or the name of the recipient."""
     if LOGGER.isEnabledFor(logging.DEBUG):
         LOGGER.debug("request to %s: %s", _mask(target), verb, stacklevel=2)
+
+
+@contextlib.contextmanager
+def warn_on_error(action: str) -> Iterator[None]:
+    """Turn an error of a step on which no verdict depends into a logged warning. Its traceback is logged at DEBUG."""
+    try:
+        yield
+    except Exception as error:
+        LOGGER.warning("could not %s: %s: %s", action, type(error).__name__, escape(_mask(str(error))))
+        LOGGER.debug("%s", _mask("".join(traceback.format_tb(error.__traceback__))))
 
 
 def _mask(text: str) -> str:

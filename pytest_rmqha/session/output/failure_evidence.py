@@ -5,11 +5,11 @@ The stack saves it under ``evidence/NAME`` in the run folder, unless ``--rmq-dum
 
 from __future__ import annotations
 
-import contextlib
 import traceback
 from collections.abc import Sequence
 from pathlib import Path
 
+from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.checkers.logs import BrokerBugs
@@ -78,11 +78,11 @@ def save_for_experiment(
     Return the known RabbitMQ bugs that the logs show between ``since`` and ``until`` (monotonic seconds), unless the
     error already names one. Later log entries belong to other experiments.
     """
-    with contextlib.suppress(Exception):
+    with warn_on_error("save the evidence"):
         if not has_evidence(folder, experiment):
             stack.dump(experiment, "".join(traceback.format_exception(error)))
         attach(folder, experiment)
-    with contextlib.suppress(Exception):
+    with warn_on_error("search the logs for known bugs"):
         if not getattr(error, "known_defects", ()):
             return stack.diagnoses(since, until)
     return ()
@@ -90,7 +90,7 @@ def save_for_experiment(
 
 def save_for_start_up(stack: ManagedStack, folder: Path, error: BaseException) -> None:
     """Save and attach evidence of a failed start-up, if any member exists. After an interrupt, save only the logs."""
-    with contextlib.suppress(Exception):
+    with warn_on_error("save the evidence of the start-up"):
         if stack.engine.services():
             stack.dump("bring-up", f"{type(error).__name__}: {error}\n", logs_only=not isinstance(error, Exception))
             attach(folder, "bring-up")

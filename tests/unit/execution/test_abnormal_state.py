@@ -166,10 +166,15 @@ def test_no_broker_is_queried_after_an_allowed_loss(stage):
     stage.cluster.nodes[0].evaluate.assert_not_called()
 
 
-def test_failed_observation_leaves_the_others(stage):
+def test_failed_observation_is_logged_and_leaves_the_others(stage, caplog):
+    caplog.set_level("DEBUG")
     lose_messages(stage)
-    stage.cluster.nodes[0].evaluate.side_effect = RuntimeError
+    stage.cluster.nodes[0].evaluate.side_effect = RuntimeError("no amqp://shop:hunter22@mq1")
     inject(stage, "mq2")
     mark_down(stage, "edge1/amqp/mq1")
 
-    assert len(describe(stage)) == 1
+    sentences = describe(stage)
+
+    assert "could not look for data in memory: RuntimeError: no amqp://" in caplog.text
+    assert "hunter22" not in caplog.text
+    assert len(sentences) == 1

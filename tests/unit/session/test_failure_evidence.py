@@ -132,7 +132,7 @@ def test_no_evidence_is_kept_before_containers_exist(tmp_path: Path) -> None:
     assert stack.dumped == []
 
 
-def test_failure_to_collect_evidence_does_not_hide_the_error(tmp_path: Path) -> None:
+def test_failure_to_collect_evidence_is_only_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     class Gone(DumpingStack):
         def services(self) -> tuple[str, ...]:
             raise OSError("the engine is gone")
@@ -142,3 +142,7 @@ def test_failure_to_collect_evidence_does_not_hide_the_error(tmp_path: Path) -> 
 
     save_for_start_up(Gone(tmp_path), tmp_path, ValueError())
     assert save_for_experiment(Gone(tmp_path), tmp_path, "p", ValueError(), 0.0) == ()
+    assert caplog.messages == [
+        "could not save the evidence of the start-up: OSError: the engine is gone",
+        "could not save the evidence: OSError: the disk is full",
+    ]

@@ -1,4 +1,4 @@
-"""Runs a companion beside its lead (see ``faults.sharing``), and keeps the errors of each from ending the other."""
+"""Runs a companion beside its lead (see ``scenarios.sharing``), so that an error of one does not end the other."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ Steps = Generator[Callable[[], Any], Any, _Result]
 
 @dataclass(frozen=True, kw_only=True)
 class Companion:
-    """An experiment that can use another's fault. Each function receives a stage; see ``faults.sharing``."""
+    """An experiment that can use another's fault. Each function receives a stage; see ``scenarios.sharing``."""
 
     experiment: Callable[[Any], Any]
     """The experiment that its tests observe. It runs the steps alone."""

@@ -1,4 +1,4 @@
-"""Decides which of the selected experiments share a fault (see ``faults.sharing``)."""
+"""Decides which of the selected experiments share a fault (see ``scenarios.sharing``)."""
 
 from __future__ import annotations
 

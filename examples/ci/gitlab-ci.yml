@@ -18,9 +18,26 @@ workflow:
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
       changes: [config/**/*, agreement.yaml, rmqha.lock, .gitlab-ci.yml]
+    - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+
+# A merge request lists Code Quality findings only if its target branch has a report to compare with. This one is empty,
+# because the agreement says which findings are known. Only GitLab Ultimate also marks them in the diff.
+baseline:
+  stage: build
+  rules:
+    - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  before_script: []
+  script:
+    - echo '[]' > codequality.json
+  artifacts:
+    expire_in: never
+    reports:
+      codequality: codequality.json
 
 plan: # needs no Docker
   stage: build
+  rules: &merge_requests
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event"
   script:
     - rmqha verify --plan --fail-on-new --json > plan.json || status=$?
     - rmqha report annotations plan.json --format=gitlab > codequality.json
@@ -32,6 +49,7 @@ plan: # needs no Docker
 
 verify:
   stage: test
+  rules: *merge_requests
   parallel: 3
   timeout: 40 minutes
   script:
@@ -49,6 +67,7 @@ verify:
 
 verdict:
   stage: deploy
+  rules: *merge_requests
   when: always
   script:
     - test -d shards || { echo "Nothing was tested. See the jobs 'plan' and 'verify'."; exit 1; }

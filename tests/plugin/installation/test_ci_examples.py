@@ -190,6 +190,17 @@ def test_change_to_the_agreement_alone_is_checked(runner: Runner, service: type)
     assert (runner.exit_codes["plan"], runner.exit_codes["verdict"]) == (4, 1), runner.format_logs()
 
 
+def test_gitlab_gives_every_commit_of_the_default_branch_a_report_to_compare_with(tmp_path: Path) -> None:
+    pipeline = yaml.safe_load((EXAMPLES / "gitlab-ci.yml").read_text())
+    rule = {"if": "$CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH"}
+    assert rule in pipeline["workflow"]["rules"]
+    [job] = [job for job in pipeline.values() if "script" in job and rule in job["rules"]]
+
+    subprocess.run(["sh", "-ec", "\n".join(job["script"])], cwd=tmp_path, check=True)
+
+    assert json.loads((tmp_path / job["artifacts"]["reports"]["codequality"]).read_text()) == []
+
+
 def test_github_restores_the_cache_of_the_default_branch() -> None:
     workflow = yaml.load((EXAMPLES / "github-actions.yml").read_text(), yaml.BaseLoader)
     saved, restored = (

@@ -12,6 +12,7 @@ from tests.support.pipelines.runner import Runner, git
 
 PIPELINE = ".gitlab-ci.yml"
 STAGES = ("build", "test", "deploy")
+IS_MERGE_REQUEST = '$CI_PIPELINE_SOURCE == "merge_request_event"'
 
 
 class GitLabRun:
@@ -30,7 +31,7 @@ class GitLabRun:
         return not any(self._runner.exit_codes.values())
 
     def _is_triggered(self) -> bool:
-        [rule] = self._pipeline["workflow"]["rules"]
+        [rule] = [rule for rule in self._pipeline["workflow"]["rules"] if rule["if"] == IS_MERGE_REQUEST]
         patterns = [f":(glob){pattern}" for pattern in rule["changes"]]
         commits = f"{self._runner.base}...{self._runner.branch}"
         return bool(git(self._runner.repository, "diff", "--name-only", commits, "--", *patterns))
@@ -40,7 +41,7 @@ class GitLabRun:
         uploads = self._runner.make_folder(f"uploads-{stage}")
         for name, definition in self._pipeline.items():
             is_due = after_success or definition.get("when") == "always"
-            if definition.get("stage") == stage and is_due:
+            if definition.get("stage") == stage and is_due and {"if": IS_MERGE_REQUEST} in definition["rules"]:
                 for instance, variables in self._list_instances(name, definition).items():
                     self._run_job(instance, definition, variables, uploads)
         shutil.copytree(uploads, self.artifacts, dirs_exist_ok=True)

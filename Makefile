@@ -20,29 +20,10 @@ SELECTED_TESTS = -m "$(TEST_MARKERS)"
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options rules scenarios public claims report images apps engine environment sshd shellcheck clean
 .PHONY: check docs fast browser venv programs test-all test-slow test-browser test-images test-contract test-servers test-sabotage
 
-help:  ## list the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
+help:
+	@awk -F ':.*## ' 'sub(/^##@ /, "") { printf "\n%s:\n", $$0 } /^[a-z-]+:.*## / { printf "  %-13s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-engine:  ## install Docker Engine and Compose if they are missing (as root on Debian)
-	@scripts/engine.sh
-
-environment:  ## create .venv from requirements.lock
-	@scripts/bootstrap.sh
-
-sshd:  ## install the OpenSSH server for the tests of remote workers (as root on Debian; its service stays off)
-	@scripts/sshd.sh
-
-shellcheck:  ## install ShellCheck for the tests of upgrade.sh (as root on Debian)
-	@scripts/shellcheck.sh
-
-browser:  ## install Chromium and npm for the tests that open the reports (as root on Debian)
-	@scripts/browser.sh
-
-images: engine environment  ## pull or build the images of the default release series (RMQ_VERSION, RMQ_REGISTRY)
-	@.venv/bin/rmqha images build
-
-apps: engine environment  ## build the images of the example applications (APPS="pika java" selects)
-	@$(PY) -m scripts.apps $(APPS)
+##@ Verify a stack
 
 verify: environment  ## verify the reference stack and write the reports (stops after DEADLINE=120 minutes)
 	@rm -rf $(RESULTS)
@@ -57,6 +38,39 @@ nightly:  ## run `make verify` with the nightly profile
 # Shells export their height as LINES; a release series is recognised by its dot.
 matrix: engine environment  ## verify several release series in turn and compare them (LINES="3.10 4.0:khepri" PROFILE=gate)
 	@$(PY) -m scripts.matrix $(if $(findstring .,$(LINES))$(findstring command,$(origin LINES)),$(LINES)) --profile=$(PROFILE) --rmq-topology=$(TOPOLOGY) --rmq-deadline=$(DEADLINE)
+
+report: environment  ## build the Allure report from the latest results (installs npm as root on Debian)
+	@command -v npx >/dev/null || [ "$$(id -u)" != 0 ] || { timeout 60 apt-get update -qq && \
+	   DEBIAN_FRONTEND=noninteractive timeout 300 apt-get install -y -qq --no-install-recommends npm; } >/dev/null </dev/null || true
+	@.venv/bin/rmqha report allure $(RESULTS)
+
+clean:  ## remove the containers, networks and volumes of dead runs
+	@.venv/bin/rmqha clean
+
+##@ Prepare the machine
+
+engine:  ## install Docker Engine and Compose if they are missing (as root on Debian)
+	@scripts/engine.sh
+
+environment:  ## create .venv from requirements.lock
+	@scripts/bootstrap.sh
+
+images: engine environment  ## pull or build the images of the default release series (RMQ_VERSION, RMQ_REGISTRY)
+	@.venv/bin/rmqha images build
+
+apps: engine environment  ## build the images of the example applications (APPS="pika java" selects)
+	@$(PY) -m scripts.apps $(APPS)
+
+sshd:  ## install the OpenSSH server for the tests of remote workers (as root on Debian; its service stays off)
+	@scripts/sshd.sh
+
+shellcheck:  ## install ShellCheck for the tests of upgrade.sh (as root on Debian)
+	@scripts/shellcheck.sh
+
+browser:  ## install Chromium and npm for the tests that open the reports (as root on Debian)
+	@scripts/browser.sh
+
+##@ Test this project
 
 check:  ## run ruff, mypy and the fast tests (needs no engine)
 	@scripts/steps.sh environment "lint fast"
@@ -116,6 +130,8 @@ unit: environment  ## run the tests that need no engine
 fast: environment  ## run the unit tests that are not marked as slow
 	$(PYTEST) tests/unit -q -n auto --dist loadgroup -m "not slow"
 
+##@ Test and measure the harness on real brokers
+
 sabotage: images  ## check that planted defects are detected
 	$(PYTEST) tests/sabotage -v
 
@@ -148,6 +164,8 @@ bench: images  ## measure the harness: start-up time, message rates, ledger, a p
 soak: images  ## repeat a profile unattended, keeping each seed and its evidence (N=10 PROFILE=gate MINUTES=limit)
 	@$(PY) -m scripts.soak --runs $(N) --profile $(PROFILE) $(if $(MINUTES),--minutes $(MINUTES))
 
+##@ Generate files
+
 options: environment  ## generate docs/options.md from the table of settings
 	@$(PY) -m scripts.options
 
@@ -165,11 +183,3 @@ claims: environment  ## generate examples/howto-2016/claims.md, which compares a
 
 picture: environment  ## save the README's picture of a report (RUN=folder of a run; needs Chromium)
 	@$(PY) -m scripts.picture $(RUN)
-
-report: environment  ## build the Allure report from the latest results (installs npm as root on Debian)
-	@command -v npx >/dev/null || [ "$$(id -u)" != 0 ] || { timeout 60 apt-get update -qq && \
-	   DEBIAN_FRONTEND=noninteractive timeout 300 apt-get install -y -qq --no-install-recommends npm; } >/dev/null </dev/null || true
-	@.venv/bin/rmqha report allure $(RESULTS)
-
-clean:  ## remove the containers, networks and volumes of dead runs
-	@.venv/bin/rmqha clean

@@ -27,7 +27,7 @@ prefer_system_build() {
   fi
 }
 
-stamp=$(cat requirements.lock pyproject.toml | sha256sum | cut -d' ' -f1)-$PWD
+stamp=$(cat requirements.lock pyproject.toml | cksum | cut -d' ' -f1)-$PWD
 if [ -x .venv/bin/pytest ] && [ "$(cat .venv/.stamp 2>/dev/null || true)" = "$stamp" ]; then
   say ".venv is up to date"
   exit 0

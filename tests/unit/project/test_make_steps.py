@@ -101,3 +101,33 @@ def test_check_needs_no_engine(tmp_path: Path) -> None:
     assert code == 0
     assert set(steps) == {"environment", "lint", "fast", "total"}
     assert "engine.sh" not in (tmp_path / "calls").read_text()
+
+
+def test_help_begins_with_the_targets_for_users() -> None:
+    output = subprocess.check_output(["make", "help"], cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
+
+    heading, first_target, *_ = output.strip().splitlines()
+    assert heading == "Verify a stack:"
+    assert first_target.split()[0] == "verify"
+
+
+def test_bootstrap_needs_no_gnu_tools(tmp_path: Path) -> None:
+    """Older versions of macOS have no sha256sum."""
+    tools = tmp_path / ".venv/bin"
+    tools.mkdir(parents=True)
+    for name in ("bash", "cat", "cksum", "cut", "dirname", "grep", "head", "rm"):
+        (tools / name).symlink_to(shutil.which(name))
+    for name in ("python", "pytest"):
+        (tools / name).symlink_to(shutil.which("true"))
+    (tools / "pip").write_text(f"#!{tools}/python\n")
+    (tmp_path / "pyproject.toml").touch()
+    (tmp_path / "scripts").mkdir()
+    script = shutil.copy(ROOT / "scripts/bootstrap.sh", tmp_path / "scripts")
+
+    def bootstrap(requirements: str) -> str:
+        (tmp_path / "requirements.lock").write_text(requirements)
+        return subprocess.check_output([script], env={"PATH": str(tools)}, text=True)
+
+    assert "installing" in bootstrap("pika==1.2")
+    assert "up to date" in bootstrap("pika==1.2")
+    assert "installing" in bootstrap("pika==1.3")

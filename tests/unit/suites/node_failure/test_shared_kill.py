@@ -8,7 +8,6 @@ import pytest
 from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
-from tests.mutation.scenarios import SUITES
 
 CONFIRMED_AT = 100.0
 
@@ -16,7 +15,6 @@ CONFIRMED_AT = 100.0
 @pytest.fixture
 def leader_killed(monkeypatch):
     """Return the experiment's module, without the steps that need a cluster."""
-    monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.node_failure.leader_killed")
     steps = ("_declare_queues", "_start_flood", "default_publisher", "unreplicated_queues", "declare_everything")
     for name in (*steps, "_await_reconnected", "await_lasting_service"):

@@ -17,7 +17,6 @@ from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, ge
 from pytest_rmqha.errors import UserInputError
 
 FILE_NAME = "servers.yaml"
-MAX_BYTES = 100_000
 MAX_MIB = 2**50
 REMEDY = "correct it, or write a new folder with rmqha collect"
 MAX_PROBLEMS_SHOWN = 3
@@ -208,14 +207,14 @@ class _RecordReader(YamlReader):
 
     lines: dict[Place, int] = field(default_factory=dict)  # of each value, for errors
     visited: set[yaml.Node] = field(default_factory=set)  # a node is met twice only through a YAML alias
+    max_bytes = 100_000
 
     def read(self, path: Path) -> Collected | None:
         """Return the record, or None if the file is evidently something else."""
-        raw = self._read_bytes(path)
-        text = convert_to_utf8(raw).decode(errors="replace")
+        text = convert_to_utf8(self._read_head(path)).decode(errors="replace")
         has_header = HEADER.search(text) is not None
         try:
-            root = self._parse_within_limit(path, raw)
+            root = self._parse_yaml(self._read_bytes(path))
         except UserInputError:
             is_damaged_record = has_header or _resembles_record(text)
             if is_damaged_record:
@@ -224,19 +223,6 @@ class _RecordReader(YamlReader):
 
         is_record = has_header or _has_shape_of_record(root)
         return self._build_record(root) if is_record else None
-
-    def _read_bytes(self, path: Path) -> bytes:
-        try:
-            with path.open("rb") as file:
-                return file.read(MAX_BYTES + 1)  # the extra byte reveals a file that is too large
-        except OSError as error:
-            raise UserInputError(self.name, error.strerror, "a readable file", "make it readable") from None
-
-    def _parse_within_limit(self, path: Path, raw: bytes) -> yaml.Node | None:
-        if len(raw) > MAX_BYTES:
-            expected = f"a file of at most {MAX_BYTES} bytes"
-            raise UserInputError(self.name, f"{path.stat().st_size} bytes", expected, REMEDY)
-        return self._parse_yaml(self._decode(raw))
 
     def _build_record(self, root: yaml.Node | None) -> Collected:
         values = {} if root is None else self._read_value(root, Collected, place=())
@@ -263,7 +249,8 @@ class _RecordReader(YamlReader):
             return self._read_entries(node, value_kind, place)
         if get_origin(kind) is list:
             [item_kind] = get_args(kind)
-            return self._read_items(node, item_kind, place)
+            items = self._read_sequence(node, _format_place(place))
+            return [self._read_value(item, item_kind, (*place, index)) for index, item in enumerate(items)]
         if isinstance(kind, type) and issubclass(kind, _Record):
             return self._read_fields(node, kind, place)
 
@@ -273,11 +260,6 @@ class _RecordReader(YamlReader):
             choices = [choice for choice in get_args(kind) if choice]
             return self._read_choice(node, choices, _format_place(place))
         return node.value
-
-    def _read_items(self, node: yaml.Node, kind: Any, place: Place) -> list[Any]:
-        if not isinstance(node, yaml.SequenceNode):
-            raise self._reject(place, describe_node(node), "a list")
-        return [self._read_value(item, kind, (*place, index)) for index, item in enumerate(node.value)]
 
     def _read_fields(self, node: yaml.Node, record: type[_Record], place: Place) -> dict[str, Any]:
         values = {}
@@ -294,7 +276,7 @@ class _RecordReader(YamlReader):
         for key, value in node.value:
             what = f"key in {_format_place(place)}"
             if not isinstance(key, yaml.ScalarNode):
-                raise self._make_error(get_line(key), what, describe_node(key), "a name", REMEDY)
+                raise self._reject_node(key, what, "a name", REMEDY)
             if key.value in values:
                 raise self._make_error(
                     get_line(key), what, f"{key.value} twice", "no duplicates", "rename or remove one"

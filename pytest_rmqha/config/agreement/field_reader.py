@@ -10,8 +10,7 @@ import yaml
 
 from pytest_rmqha.config.agreement.dates import parse_dates
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_seconds
-from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.config.source.yaml_reader import YamlReader, get_line, is_null
 
 SECONDS_LIMIT = 1_000_000
 Fields = Mapping[str, yaml.Node]
@@ -24,14 +23,7 @@ class FieldReader(YamlReader):
     scenarios: Collection[str]
 
     def _read_list(self, fields: Fields, name: str) -> list[yaml.Node]:
-        node = fields.get(name)
-        if node is None or is_null(node):
-            return []
-        if not isinstance(node, yaml.SequenceNode):
-            raise self._make_error(
-                get_line(node), name, describe_node(node), "a list", "begin each entry with a dash and a space"
-            )
-        return list(node.value)
+        return self._read_sequence(fields.get(name), name)
 
     def _read_fields(self, node: yaml.Node, name: str, known: Mapping[str, str], required: Collection[str]) -> Fields:
         """Return the fields of an entry of the list ``name``. ``known`` has their descriptions."""
@@ -54,20 +46,18 @@ class FieldReader(YamlReader):
             return seconds
         expected = "a number above 0, up to 999999, or a duration such as 30s or 2m"
         remedy = advise_on_comma(text) or "write it in seconds, or with the unit ms, s, m or h"
-        raise self._make_error(get_line(node), "seconds", f"'{text}'", expected, remedy)
+        raise self._reject_node(node, "seconds", expected, remedy)
 
     def _read_date(self, node: yaml.Node) -> date:
         text = self._read_text(node, "expires")
-
-        def make_error(expected: str, remedy: str) -> UserInputError:
-            return self._make_error(get_line(node), "expires", f"'{text}'", expected, remedy)
-
         try:
             dates = parse_dates(text)  # 03/04/2027 has two readings
         except ValueError:
-            raise make_error("a day that exists", "correct the day or the month") from None
+            raise self._reject_node(node, "expires", "a day that exists", "correct the day or the month") from None
         if not dates:
-            raise make_error("a date with a four-digit year", "write year, month and day, such as 2027-03-31")
+            remedy = "write year, month and day, such as 2027-03-31"
+            raise self._reject_node(node, "expires", "a date with a four-digit year", remedy)
         if len(dates) > 1:
-            raise make_error("a date whose day and month cannot be swapped", f"write {dates[0]} or {dates[1]}")
+            remedy = f"write {dates[0]} or {dates[1]}"
+            raise self._reject_node(node, "expires", "a date whose day and month cannot be swapped", remedy)
         return dates[0]

@@ -22,7 +22,7 @@ from pytest_rmqha.config.agreement.form import (
 )
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.source.quantities import advise_on_comma
-from pytest_rmqha.config.source.yaml_reader import describe_node, get_line
+from pytest_rmqha.config.source.yaml_reader import get_line
 from pytest_rmqha.model.known_failures import MADE_FOR, NO_EXTENT, PLACEHOLDER, Extent, FailureKey, KnownFailure
 
 NUMBER = re.compile(r"[0-9]{1,15}(\.[0-9]+)?(e-[0-9]+)?")  # 50, 0.05 or 5.0e-05
@@ -55,7 +55,7 @@ class KnownFailuresReader(FieldReader):
     def _read_size(self, node: yaml.Node) -> dict[str, int]:
         if not isinstance(node, yaml.MappingNode) or not node.value:
             expected = "counts such as 'brokers: 3'"
-            raise self._make_error(get_line(node), MADE_FOR, describe_node(node), expected, COPY_FROM_DRAFT)
+            raise self._reject_node(node, MADE_FOR, expected, COPY_FROM_DRAFT)
         names = [self._read_text(key, "key") for key, _ in node.value]
         counts = self._read_mapping(node, names, MADE_FOR)
         return {name: self._read_count(count, name) for name, count in counts.items()}
@@ -136,13 +136,13 @@ class KnownFailuresReader(FieldReader):
         text = self._read_text(node, what)
         if not NUMBER.fullmatch(text):
             remedy = advise_on_comma(text) or "write it without a unit or a sign"
-            raise self._make_error(get_line(node), what, f"'{text}'", "a number such as 50 or 0.5", remedy)
+            raise self._reject_node(node, what, "a number such as 50 or 0.5", remedy)
         return float(text)
 
     def _read_count(self, node: yaml.Node, what: str) -> int:
         text = self._read_text(node, what)
         if not COUNT.fullmatch(text):
-            raise self._make_error(get_line(node), what, f"'{text}'", "a whole number", "write only digits")
+            raise self._reject_node(node, what, "a whole number", "write only digits")
         return int(text)
 
     def _read_terms(self, node: yaml.Node) -> KnownFailure:

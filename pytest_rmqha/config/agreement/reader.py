@@ -28,8 +28,7 @@ from pytest_rmqha.config.agreement.known_reader import KnownFailuresReader
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes
-from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.config.source.yaml_reader import get_line, is_null
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.objectives import SITUATIONS, list_metrics
 from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint
@@ -42,23 +41,18 @@ MEGABYTE = 1_000_000
 
 def read_agreement(file: Path, scenarios: Collection[str]) -> AgreementTerms:
     """Read an agreement file. ``scenarios`` holds all valid scenario ids."""
-    try:
-        raw = file.read_bytes()
-    except OSError as error:
-        raise UserInputError(
-            "agreement", str(file), "a readable file", f"make it readable ({error.strerror})"
-        ) from None
-    return _AgreementReader(f"agreement {file.name}", scenarios).read(raw)
+    return _AgreementReader(f"agreement {file.name}", scenarios).read(file)
 
 
 def read_load(file: Path) -> Load | None:
     """Read only the load, for which the scenarios need not be known."""
-    return _AgreementReader(f"agreement {file.name}", ()).read_load(file.read_bytes())
+    return _AgreementReader(f"agreement {file.name}", ()).read_load(file)
 
 
 class _AgreementReader(FieldReader):
-    def read(self, raw: bytes) -> AgreementTerms:
-        root = self._parse_yaml(self._decode(raw))
+    def read(self, file: Path) -> AgreementTerms:
+        raw = self._read_bytes(file)
+        root = self._parse_yaml(raw)
         if root is None:
             raise self._make_error(1, "the file", "nothing", ", ".join(KEYS), "add an entry, or omit --rmq-agreement")
 
@@ -77,8 +71,8 @@ class _AgreementReader(FieldReader):
             made_for=made_for,
         )
 
-    def read_load(self, raw: bytes) -> Load | None:
-        root = self._parse_yaml(self._decode(raw))
+    def read_load(self, file: Path) -> Load | None:
+        root = self._parse_yaml(self._read_bytes(file))
         if root is None:
             return None
         sections = self._read_mapping(root, KEYS, "the file")
@@ -176,7 +170,7 @@ class _AgreementReader(FieldReader):
             remedy = f"write {most} or less, as all brokers share this machine"
         else:
             return count
-        raise self._make_error(get_line(node), field, describe_node(node), f"{least} to {most} {meaning}", remedy)
+        raise self._reject_node(node, field, f"{least} to {most} {meaning}", remedy)
 
     def _read_metric(self, node: yaml.Node, known: Collection[str], suffix: str = "") -> str:
         return self._read_choice(node, known, "measure", f"{', '.join(known)}{suffix}; {SAFETY}")

@@ -13,6 +13,7 @@ import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from typing import ClassVar
 
 import yaml
 
@@ -39,7 +40,6 @@ _TAB_INDENTATION = re.compile(r" *\t\s*[^\s#]")
 _WORD_SEPARATOR = re.compile(r"[\s_-]+")
 """Matches what separates the words in ``max outage``, ``max-outage`` and ``max_outage``."""
 MAX_SHOWN = 60
-MAX_BYTES = 1_000_000
 
 
 class ExcessiveYaml(UserInputError):
@@ -57,25 +57,30 @@ class YamlReader:
     """The steps that all readers share. ``name`` begins each error message, as in "agreement limits.yaml"."""
 
     name: str
+    max_bytes: ClassVar[int] = 1_000_000
 
     def _make_error(self, line: int, what: str, got: str, allowed: str, remedy: str) -> UserInputError:
         excerpt = got if len(got) <= MAX_SHOWN else f"{got[:MAX_SHOWN]} (first {MAX_SHOWN} of {len(got)} characters)"
         return UserInputError(f"{self.name}:{line}: {what}", excerpt, allowed, remedy)
 
-    def _read_file(self, file: Path) -> str:
+    def _reject_node(self, node: yaml.Node, what: str, allowed: str, remedy: str) -> UserInputError:
+        return self._make_error(get_line(node), what, describe_node(node), allowed, remedy)
+
+    def _read_head(self, file: Path) -> bytes:
         try:
-            self._check_size(file.stat().st_size)
-            return self._decode(file.read_bytes())
+            with file.open("rb") as stream:
+                return stream.read(self.max_bytes + 1)  # the extra byte reveals a file that is too large
         except OSError as error:
             raise UserInputError(self.name, error.strerror, "a readable file", "make it readable") from None
 
-    def _check_size(self, size: int) -> None:
-        if size > MAX_BYTES:
+    def _read_bytes(self, file: Path) -> bytes:
+        raw = self._read_head(file)
+        if len(raw) > self.max_bytes:
             remedy = "check that this is the right file, or shorten it"
-            raise UserInputError(self.name, f"{size} bytes", f"at most {MAX_BYTES} bytes", remedy)
+            raise UserInputError(self.name, f"{file.stat().st_size} bytes", f"at most {self.max_bytes} bytes", remedy)
+        return raw
 
     def _decode(self, raw: bytes) -> str:
-        self._check_size(len(raw))
         is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
             return raw.decode("utf-16" if is_utf16 else "utf-8-sig").translate(UNICODE_SPACES)
@@ -84,7 +89,8 @@ class YamlReader:
             got = f"the byte 0x{raw[error.start]:02X}"
             raise self._make_error(line, "text", got, "UTF-8", "save the file as UTF-8") from None
 
-    def _parse_yaml(self, text: str) -> yaml.Node | None:
+    def _parse_yaml(self, raw: bytes) -> yaml.Node | None:
+        text = self._decode(raw)
         with self._explaining_errors(text):
             return parse_nodes(text)
 
@@ -128,7 +134,7 @@ class YamlReader:
         if not isinstance(node, yaml.MappingNode):
             example = next(iter(known))
             remedy = f"write a key such as '{example}:', followed by a space and its value"
-            raise self._make_error(get_line(node), what, describe_node(node), ", ".join(known), remedy)
+            raise self._reject_node(node, what, ", ".join(known), remedy)
 
         values: dict[str, yaml.Node] = {}
         for key, value in node.value:
@@ -147,10 +153,18 @@ class YamlReader:
         if advice := advise_on_comma(text):
             raise self._make_error(get_line(next_key), name, f"'{text}'", "a number without a comma", advice)
 
+    def _read_sequence(self, node: yaml.Node | None, what: str) -> list[yaml.Node]:
+        """Return the entries of a list. A missing or empty value has none."""
+        if node is None or is_null(node):
+            return []
+        if not isinstance(node, yaml.SequenceNode):
+            raise self._reject_node(node, what, "a list", "begin each entry with a dash and a space")
+        return list(node.value)
+
     def _read_text(self, node: yaml.Node, what: str) -> str:
         if not isinstance(node, yaml.ScalarNode) or not node.value.strip():
             remedy = "write a single value, in quotes if it contains a colon"
-            raise self._make_error(get_line(node), what, describe_node(node), "text", remedy)
+            raise self._reject_node(node, what, "text", remedy)
         return " ".join(node.value.split())
 
     def _read_choice(self, node: yaml.Node, known: Collection[str], what: str, allowed: str = "") -> str:
@@ -161,7 +175,7 @@ class YamlReader:
             return by_key[normalise_key(text)]
         close = difflib.get_close_matches(normalise_key(text), by_key, n=1, cutoff=0.5)
         remedy = f"write {by_key[close[0]]}" if close else "use one of these"
-        raise self._make_error(get_line(node), what, f"'{text}'", allowed or ", ".join(known), remedy)
+        raise self._reject_node(node, what, allowed or ", ".join(known), remedy)
 
 
 def normalise_key(text: str) -> str:

@@ -11,10 +11,8 @@ import yaml
 
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_seconds
 from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null, normalise_key
-from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.procedures.campaign.schedule import FAULTS, Repertoire, Schedule, Step
 
-MAX_BYTES = 64_000
 MAX_STEPS = 100
 MAX_REPEAT = 50
 MIN_DURATION = 0.1
@@ -32,23 +30,17 @@ def read_schedule(file: Path, repertoire: Repertoire, checks: Collection[str] | 
 
     If ``checks`` is given, the schedule's ``check`` must be one of them.
     """
-    try:
-        with file.open("rb") as stream:
-            raw = stream.read(MAX_BYTES + 1)
-    except OSError as error:
-        raise UserInputError("schedule", file, "a readable file", f"make it readable ({error.strerror})") from None
-    if len(raw) > MAX_BYTES:
-        raise UserInputError(f"schedule {file.name}", "a larger file", f"at most {MAX_BYTES} bytes", "check the path")
-    return _ScheduleReader(f"schedule {file.name}", repertoire, checks).read(raw)
+    return _ScheduleReader(f"schedule {file.name}", repertoire, checks).read(file)
 
 
 @dataclass(frozen=True)
 class _ScheduleReader(YamlReader):
     repertoire: Repertoire
     checks: Collection[str] | None
+    max_bytes = 64_000
 
-    def read(self, raw: bytes) -> Schedule:
-        root = self._parse_yaml(self._decode(raw))
+    def read(self, file: Path) -> Schedule:
+        root = self._parse_yaml(self._read_bytes(file))
         keys = {} if root is None else self._read_mapping(root, ("steps", "check"), "the file")
         steps = self._read_steps(self._read_entries(keys.get("steps")))
         check = self._read_check(keys.get("check"))
@@ -128,12 +120,12 @@ class _ScheduleReader(YamlReader):
         if seconds is None or seconds < least:
             expected = f"a number of seconds, {least:g} or more, or a duration such as 30s or 2m"
             remedy = advise_on_comma(text) or "write it in seconds, or with the unit ms, s or m"
-            raise self._make_error(get_line(node), key, f"'{text}'", expected, remedy)
+            raise self._reject_node(node, key, expected, remedy)
         return round(seconds, 3)
 
     def _read_repeat(self, node: yaml.Node) -> int:
         text = self._read_text(node, "repeat")
         if not WHOLE_NUMBER.fullmatch(text) or not 1 <= int(text) <= MAX_REPEAT:
             expected = f"a whole number from 1 to {MAX_REPEAT}"
-            raise self._make_error(get_line(node), "repeat", f"'{text}'", expected, "correct it, or omit repeat")
+            raise self._reject_node(node, "repeat", expected, "correct it, or omit repeat")
         return int(text)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
+from pytest_rmqha.config.source.yaml_reader import YamlReader, get_line
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.procedures.upgrade.promql import MetricSelection, find_selection
 
@@ -45,7 +45,7 @@ class _RuleReader(YamlReader):
 
     def read(self) -> tuple[AlertRule, ...]:
         rules = []
-        for document in self._parse_documents(self._read_file(self.file)):
+        for document in self._parse_documents(self._decode(self._read_bytes(self.file))):
             for group in self._iter_groups(document):
                 rules += [self._read_rule(node) for node in self._iter_items(group, "rules")]
         if not rules:
@@ -63,7 +63,7 @@ class _RuleReader(YamlReader):
                 yield from self._iter_groups(resource)
         else:
             remedy = "remove this resource from the file"
-            raise self._make_error(get_line(kind), "kind", describe_node(kind), RESOURCE, remedy)
+            raise self._reject_node(kind, "kind", RESOURCE, remedy)
 
     def _read_rule(self, node: yaml.Node) -> AlertRule:
         kind = "record" if self._find(node, "record") else "alert"
@@ -82,12 +82,10 @@ class _RuleReader(YamlReader):
 
     def _iter_items(self, parent: yaml.Node, key: str) -> Iterator[yaml.Node]:
         node = self._require(parent, key)
-        if is_null(node) or node in self._visited:
+        if node in self._visited:
             return
-        if not isinstance(node, yaml.SequenceNode):
-            raise self._make_error(get_line(node), key, describe_node(node), "a list", "begin each item with '- '")
         self._visited.add(node)
-        for item in node.value:
+        for item in self._read_sequence(node, key):
             if item not in self._visited:
                 self._visited.add(item)
                 yield item
@@ -101,7 +99,7 @@ class _RuleReader(YamlReader):
 
     def _find(self, parent: yaml.Node, key: str) -> yaml.Node | None:
         if not isinstance(parent, yaml.MappingNode):
-            raise self._make_error(get_line(parent), "YAML", describe_node(parent), "a mapping", CHECK_FILE)
+            raise self._reject_node(parent, "YAML", "a mapping", CHECK_FILE)
         values: list[yaml.Node] = [value for name, value in parent.value if name.value == key]
         if len(values) > 1:
             remedy = "remove one; between joined files, put a line with ---"

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from pytest_rmqha.deployment.collected import require_collected
-from pytest_rmqha.deployment.compose_file.reader import from_compose
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.faults import Fault
 from tests.plugin.conftest import CONFTEST, in_session
 from tests.support.doc_blocks import DOCS, Blocks, blocks

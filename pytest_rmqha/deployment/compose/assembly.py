@@ -24,9 +24,7 @@ from pytest_rmqha.deployment.compose.proxies import (
     guess_entry_port,
 )
 from pytest_rmqha.deployment.compose.stand_ins import ProjectServices
-from pytest_rmqha.deployment.compose_file.reader import read_nofile
 from pytest_rmqha.deployment.notes import Notes
-from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Pairs, Topology
 
 _FILES_SUPPLIED_BY_RUN = ("/etc/hosts", "/etc/resolv.conf")
@@ -130,19 +128,11 @@ def _build_balancer_spec(proxy: ProxyCopy, stack: ImportedStack) -> BalancerSpec
         service=proxy.candidate.name,
         hostname=host.name,
         address=host.address,
-        nofile=_read_open_files_limit(proxy.candidate),
+        nofile=proxy.candidate.nofile,
         environment=_list_variables(proxy.candidate, proxy.service),
         program=proxy.program,
         publishes_ports=bool(proxy.candidate.body.get("ports")),
     )
-
-
-def _read_open_files_limit(proxy: Candidate) -> tuple[int, int] | None:
-    try:
-        return read_nofile(proxy.body)
-    except (KeyError, TypeError, ValueError):
-        what = f"ulimits.nofile of service {proxy.name}"
-        raise UserInputError(what, "a malformed value", "a number, or 'soft' and 'hard'", "correct it") from None
 
 
 def _list_variables(original: Candidate, copy: Service) -> Pairs:

@@ -22,11 +22,11 @@ from pytest_rmqha.config.source.config_file import BROKER_TARGETS
 from pytest_rmqha.config.source.deployment import UntestedPart
 from pytest_rmqha.deployment.compose.broker_image import COPIED_FOLDER, read_version
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names, split_image
+from pytest_rmqha.deployment.compose.container_settings import BITNAMI
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE, Copier, is_within
 from pytest_rmqha.deployment.compose.overlay import Overlay
 from pytest_rmqha.deployment.compose.peers import list_configured_peers
-from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
 from pytest_rmqha.deployment.discovery import strip_domain
 from pytest_rmqha.deployment.generated import PLUGINS_FILE
 from pytest_rmqha.deployment.kubernetes.bitnami import (
@@ -63,7 +63,7 @@ _UNTRANSLATED_VARIABLE = re.compile(
 _SCRIPT_VARIABLE = re.compile(
     r"BITNAMI_\w+|RABBITMQ_(?:NODE_(?:NAME|PORT_NUMBER)|ERL_COOKIE|USERNAME|\w*PASSWORD|VHOSTS?|PLUGINS"
     r"|LOAD_DEFINITIONS|DEFINITIONS_FILE|FORCE_BOOT|CLUSTER_(?:PARTITION_HANDLING|REBALANCE\w*)"
-    r"|DISK_FREE_\w+|VM_MEMORY_HIGH_WATERMARK|MANAGE(?:MENT|R)_\w+)"
+    r"|DISK_FREE_\w+|SSL_\w+|VM_MEMORY_HIGH_WATERMARK|MANAGE(?:MENT|R)_\w+)"
 )
 """Matches the variables of Bitnami's scripts, some of which the official image rejects.
 

@@ -17,7 +17,7 @@ from pytest_rmqha.base.advice import (
 )
 from pytest_rmqha.config.source.deployment import BrokerImageNote
 from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
-from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
+from pytest_rmqha.deployment.compose.container_settings import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, parse_version

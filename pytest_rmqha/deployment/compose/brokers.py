@@ -16,9 +16,9 @@ from pytest_rmqha.deployment.compose.broker_image import (
     is_official,
 )
 from pytest_rmqha.deployment.compose.candidate import Candidate
+from pytest_rmqha.deployment.compose.container_settings import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.compose.mounts import is_within
 from pytest_rmqha.deployment.compose.service import rename_files
-from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.generated import MANAGEMENT_PLUGIN, PLUGINS_FILE, make_plugins_file
 from pytest_rmqha.deployment.notes import Notes
 

@@ -17,7 +17,7 @@ from pytest_rmqha.deployment.compose.dockerfile import BuildStage
 from pytest_rmqha.deployment.compose.files import INACTIVE, MISSING
 from pytest_rmqha.deployment.compose.mounts import is_within
 from pytest_rmqha.deployment.compose.service import copy_service, read_build, split_command
-from pytest_rmqha.deployment.compose_file.container_settings import read_extra_hosts
+from pytest_rmqha.deployment.compose.syntax import list_extra_hosts
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
@@ -215,7 +215,7 @@ class Candidate:
         names = [self.name, self.body.get("container_name")]
         if domain := self.body.get("domainname"):
             names.append(f"{self.hostname}.{domain}")
-        for network in self.body.get("networks", {}).values():
+        for network in self.networks.values():
             names.extend(network.get("aliases") or ())
         names += self._list_link_aliases()
         return tuple(dict.fromkeys(str(name) for name in names if name))
@@ -245,8 +245,32 @@ class Candidate:
 
     @property
     def extra_hosts(self) -> Pairs:
-        """Return (name, address) for the entries that the service adds to its hosts file."""
-        return read_extra_hosts(self.body)
+        """Return (name, address) for the entries of ``extra_hosts``, except those for the engine's machine."""
+        return tuple((name, address) for name, address in list_extra_hosts(self.body) if address != "host-gateway")
+
+    @property
+    def networks(self) -> dict[str, Any]:
+        """Return the options of each network that the service names."""
+        return dict(self.body.get("networks", {}))
+
+    @property
+    def network_sysctls(self) -> Pairs:
+        sysctls = self.body.get("sysctls", {})
+        return tuple((key, str(value)) for key, value in sysctls.items() if key.startswith("net."))
+
+    @property
+    def nofile(self) -> tuple[int, int] | None:
+        """Return the soft and the hard limit of open files."""
+        declared = self.body.get("ulimits", {}).get("nofile")
+        if declared is None:
+            return None
+        try:
+            if isinstance(declared, Mapping):
+                return int(declared["soft"]), int(declared["hard"])
+            return int(declared), int(declared)
+        except (KeyError, TypeError, ValueError):
+            what = f"ulimits.nofile of service {self.name}"
+            raise UserInputError(what, "a malformed value", "a number, or 'soft' and 'hard'", "correct it") from None
 
     @property
     def replicas(self) -> str:
@@ -258,7 +282,7 @@ class Candidate:
     @property
     def addresses(self) -> dict[str, str]:
         """Return the stated address in each network."""
-        networks = self.body.get("networks", {})
+        networks = self.networks
         return {name: str(network["ipv4_address"]) for name, network in networks.items() if network.get("ipv4_address")}
 
     @property

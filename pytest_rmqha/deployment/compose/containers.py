@@ -14,12 +14,11 @@ from pytest_rmqha.config.source.deployment import Container
 from pytest_rmqha.config.source.yaml_reader import get_line, parse_nodes
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.compose.candidate import Candidate
+from pytest_rmqha.deployment.compose.container_settings import BITNAMI, SHIPPED_IMAGE_PREFIX, get_nested
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.files import FILES_READ
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE, is_within
 from pytest_rmqha.deployment.compose.peers import list_peers
-from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI, get_nested
-from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.kubernetes.bitnami import DEFAULT_DATA
 from pytest_rmqha.deployment.manual_setup import edits_settings
 

@@ -13,21 +13,21 @@ from pathlib import Path
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.masking.words import find_secrets_in_data
-from pytest_rmqha.deployment.compose.merging import FileMerger
-from pytest_rmqha.deployment.compose.syntax import (
-    Tree,
-    load_file,
-    make_absolute,
-)
-from pytest_rmqha.deployment.compose_file.env_files import (
+from pytest_rmqha.deployment.compose.env_files import (
     PROJECT_VARIABLE,
     derive_project_name,
     find_env_files,
     load_variables,
     read_env_file,
 )
-from pytest_rmqha.deployment.compose_file.interpolation import interpolate_tree
-from pytest_rmqha.deployment.compose_file.secrets import register_project_secrets
+from pytest_rmqha.deployment.compose.interpolation import interpolate_tree
+from pytest_rmqha.deployment.compose.merging import FileMerger
+from pytest_rmqha.deployment.compose.secrets import register_project_secrets
+from pytest_rmqha.deployment.compose.syntax import (
+    Tree,
+    load_file,
+    make_absolute,
+)
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.errors import UserInputError
 

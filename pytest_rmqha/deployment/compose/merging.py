@@ -12,6 +12,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.deployment.compose.env_files import (
+    read_env_file,
+)
+from pytest_rmqha.deployment.compose.interpolation import VARIABLE_NAME, interpolate_tree
+from pytest_rmqha.deployment.compose.secrets import register_project_secrets
 from pytest_rmqha.deployment.compose.syntax import (
     KeyPath,
     Tree,
@@ -21,11 +26,6 @@ from pytest_rmqha.deployment.compose.syntax import (
     load_file,
     make_absolute,
 )
-from pytest_rmqha.deployment.compose_file.env_files import (
-    read_env_file,
-)
-from pytest_rmqha.deployment.compose_file.interpolation import VARIABLE_NAME, interpolate_tree
-from pytest_rmqha.deployment.compose_file.secrets import register_project_secrets
 from pytest_rmqha.errors import UserInputError
 
 MAX_DEPTH = 20  # levels of include and extends; more are taken for a cycle

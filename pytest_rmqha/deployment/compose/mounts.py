@@ -12,8 +12,8 @@ from typing import Any
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, read_file
 from pytest_rmqha.config.source.deployment import Storage
+from pytest_rmqha.deployment.compose.container_settings import ENGINE_SOCKETS, get_nested
 from pytest_rmqha.deployment.compose.files import FOLDER
-from pytest_rmqha.deployment.compose_file.container_settings import ENGINE_SOCKETS, get_nested
 from pytest_rmqha.deployment.generated import make_file
 from pytest_rmqha.deployment.listing import is_file, is_report
 from pytest_rmqha.deployment.notes import Notes
@@ -183,13 +183,23 @@ def classify_mounts(body: Mapping[str, Any], project: Mapping[str, Any]) -> dict
 
 
 def _collect_volumes(body: Mapping[str, Any], project: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a service's mounts by target. Its own override those that it borrows with ``volumes_from``."""
-    volumes = []
-    for entry in body.get("volumes_from", ()):  # SERVICE[:ro]
-        lender = str(entry).partition(":")[0]
-        volumes.extend(project["services"].get(lender, {}).get("volumes", ()))
-    volumes.extend(body.get("volumes", ()))
-    return {volume["target"]: volume for volume in volumes}
+    """Return a service's mounts by target. Its own override those that it borrows."""
+    return {volume["target"]: volume for volume in list_volumes(body, project)}
+
+
+def list_volumes(body: Mapping[str, Any], project: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the mounts that a service borrows with ``volumes_from``, directly or not, and then its own."""
+    lenders = dict(project["services"])
+
+    def walk(borrower: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+        for entry in borrower.get("volumes_from", ()):  # SERVICE[:ro]
+            name, _, mode = str(entry).partition(":")
+            lender = lenders.pop(name, {})  # each only once, because they may form a cycle
+            for volume in walk(lender):
+                yield {**volume, "read_only": True} if mode == "ro" else volume
+        yield from borrower.get("volumes", ())
+
+    return list(walk(body))
 
 
 def _read_declared_files(

@@ -16,7 +16,7 @@ from pytest_rmqha.base.advice import (
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates, mentions
-from pytest_rmqha.deployment.compose_file.container_settings import get_nested
+from pytest_rmqha.deployment.compose.container_settings import get_nested
 from pytest_rmqha.deployment.network import (
     DEFAULT_INTERFACE,
     GATEWAY_OCTET,
@@ -68,9 +68,9 @@ def plan_network(
         interface = _choose_interface(member, _get_override(member, overrides), instances.get(member.name, ()), notes)
         hosts[member.name] = _build_host(member, members, addresses[member.name], interface)
 
-    _require_unique("host name", {service: host.name for service, host in hosts.items()})
+    require_unique("host name", {service: host.name for service, host in hosts.items()})
     address_by_owner = {**addresses, "the VIP": vip} if vip else addresses
-    _require_unique("address", address_by_owner)
+    require_unique("address", address_by_owner)
     return ComposeNetwork(
         hosts=hosts, vip=vip, subnet=str(pool.subnet), gateway=gateway, other_subnets=pool.other_subnets
     )
@@ -88,7 +88,7 @@ def _collect_stated_addresses(
         override = _get_override(member, overrides)
         if address := _find_stated_address(member, members, override, instances.get(member.name, ())):
             addresses[member.name] = address
-        if len(member.body.get("networks", ())) > 1:
+        if len(member.networks) > 1:
             notes.substitute("one network replaces the service's networks.", member.name)
     return addresses
 
@@ -187,18 +187,18 @@ def _build_host(member: Candidate, members: Sequence[Candidate], address: str, i
         if any(mentions(other.configuration, [name]) for other in members):
             names.append(name)
 
-    sysctls = member.body.get("sysctls", {})
     return HostSpec(
         name=member.hostname,
         address=address,
         interface=interface,
         aliases=tuple(name for name in names if name != member.hostname),
         hosts_file="".join(f"{line}\n" for line in hosts_lines),
-        sysctls=tuple((key, str(value)) for key, value in sysctls.items() if key.startswith("net.")),
+        sysctls=member.network_sysctls,
     )
 
 
-def _require_unique(what: str, value_by_owner: Mapping[str, str]) -> None:
+def require_unique(what: str, value_by_owner: Mapping[str, str]) -> None:
+    """Raise UserInputError if two owners have the same value."""
     for value, count in Counter(value_by_owner.values()).items():
         if count > 1:
             owners = " and ".join(owner for owner in value_by_owner if value_by_owner[owner] == value)
@@ -231,7 +231,7 @@ def _may_bypass_networks(member: Candidate, broker: Candidate) -> bool:
 def _list_networks(member: Candidate) -> list[str]:
     """Return the names of a member's networks. Two keys of a project may stand for the same network."""
     names = []
-    for key in member.body.get("networks") or ["default"]:
+    for key in member.networks or ["default"]:
         declared = get_nested(member.project, "networks", key)
         name = get_nested(declared, "external", "name") or get_nested(declared, "name") or key
         names.append(str(name))

@@ -17,11 +17,10 @@ from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, find_file
 from pytest_rmqha.config.source.deployment import Service, StandIn
 from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
+from pytest_rmqha.deployment.compose.container_settings import ENGINE_SOCKETS, SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.compose.mounts import EXECUTABLE_MODE
 from pytest_rmqha.deployment.compose.roles import is_keepalived, names_a_broker
 from pytest_rmqha.deployment.compose.service import rename_files
-from pytest_rmqha.deployment.compose_file.container_settings import ENGINE_SOCKETS
-from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.network import is_host_address, list_vips
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import Overrides, StatedRole, draft_roles

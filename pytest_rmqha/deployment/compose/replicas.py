@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from pytest_rmqha.base.advice import advise
 from pytest_rmqha.config.rabbitmq.broker_environment import YES
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
+from pytest_rmqha.deployment.compose.container_settings import get_nested
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.overlay import RESET, Overlay
 from pytest_rmqha.deployment.compose.peers import asks_service_for_peers, list_peers
-from pytest_rmqha.deployment.compose_file.container_settings import get_nested
 from pytest_rmqha.errors import UserInputError
 
 ASSUMED_NODES = 3

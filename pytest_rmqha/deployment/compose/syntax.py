@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
@@ -35,6 +35,8 @@ _MOUNT_SEPARATOR = re.compile(r"(?<!^[A-Z]):")
 """Matches the colons in ``C:/conf:/etc/rabbitmq:ro``, except that of the Windows drive."""
 _HOST_PATH = re.compile(r"^[.~]|[/\\]")
 """Matches ``./conf``, ``~`` or ``/srv/conf``. Any other source of a mount is the name of a volume."""
+_HOST_SEPARATOR = re.compile("[=:]")
+"""Matches the sign in ``mq1=198.18.0.1`` and in ``mq1:198.18.0.1``. Compose accepts both."""
 
 
 class _Constructor(yaml.constructor.SafeConstructor, yaml.resolver.Resolver):
@@ -183,7 +185,7 @@ def expand_service(declared: Tree, folder: Path) -> Tree:
     """Return a service with the long syntax and absolute paths, so that it can be merged with one of another folder."""
     body = {key: _expand_value(key, value) for key, value in declared.items() if value is not None}
     if "extra_hosts" in body:
-        _require_host_addresses(body["extra_hosts"])
+        list_extra_hosts(body)  # fails for an entry without an address
     if "volumes" in body:
         body["volumes"] = [_expand_mount(mount, folder) for mount in body["volumes"]]
     if "env_file" in body:
@@ -201,7 +203,7 @@ def _expand_value(key: str, value: Any) -> Any:
     match key:
         case "environment" | "labels" | "sysctls":
             return _as_mapping(value)
-        case "ports" | "expose" | "links" | "tmpfs" | "volumes" | "volumes_from" | "env_file":
+        case "ports" | "expose" | "dns" | "links" | "tmpfs" | "volumes" | "volumes_from" | "env_file":
             return _as_list(value)
         case "deploy" | "healthcheck" | "ulimits":
             return dict(value.items())  # fails for anything but a mapping
@@ -217,14 +219,21 @@ def _expand_value(key: str, value: Any) -> Any:
             return value
 
 
-def _require_host_addresses(extra_hosts: Any) -> None:
-    """Raise ValueError unless this is a mapping of names to addresses, or a list of ``NAME=IP`` or ``NAME:IP``."""
-    if isinstance(extra_hosts, dict):
-        has_addresses = None not in extra_hosts.values()
+def list_extra_hosts(body: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return (name, address) from a mapping, or from a list of ``NAME=IP`` or ``NAME:IP``."""
+    declared = body.get("extra_hosts", {})
+    entries: Iterable[Sequence[object]]
+    if isinstance(declared, dict):
+        entries = declared.items()
     else:
-        has_addresses = all("=" in entry or ":" in entry for entry in extra_hosts)
-    if not has_addresses:
-        raise ValueError("an entry of extra_hosts has no address")
+        entries = [_HOST_SEPARATOR.split(entry, maxsplit=1) for entry in declared]
+
+    hosts = []
+    for name, address in entries:
+        if address is None:
+            raise ValueError("an entry of extra_hosts has no address")
+        hosts.append((str(name), str(address).strip("[]")))  # an IPv6 address may be in brackets
+    return hosts
 
 
 def _expand_networks(declared: Any) -> Tree:

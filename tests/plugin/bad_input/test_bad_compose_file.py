@@ -78,7 +78,7 @@ CASES = {
     "brokers of two images": (
         edit_file("image: rmqha/broker:3.10\n    hostname: mq2", "image: rabbitmq:3.13\n    hostname: mq2"),
         (
-            "images of the brokers of topology own: got rmqha/broker:3.10 (mq1), rabbitmq:3.13 (mq2); "
+            "images of the brokers in topology own: got rmqha/broker:3.10 (mq1), rabbitmq:3.13 (mq2); "
             "expected one image for all brokers. To do: use the same image in each service; "
             "mixed versions are not supported."
         ),
@@ -86,7 +86,7 @@ CASES = {
     "no label at all": (
         GOOD.replace("labels: {rmqha.role: broker}", "labels: {}"),
         (
-            "brokers of topology own: got none among lb1, lb2, mq1, mq2; "
+            "brokers in topology own: got none among lb1, lb2, mq1, mq2; "
             "expected at least one service with the label rmqha.role: broker. "
             "To do: add the label to each service that runs RabbitMQ."
         ),
@@ -122,23 +122,23 @@ CASES = {
     "the same address twice": (
         edit_file("198.18.7.12", "198.18.7.11"),
         (
-            "address of mq2 in topology own: got 198.18.7.11; "
-            "expected a unique address, but mq1 already uses this one. To do: give each service its own address."
+            "address of mq1 and mq2 in topology own: got 198.18.7.11; "
+            "expected a unique address. To do: give each its own address."
         ),
     ),
     "the VIP is a balancer's own address": (
         GOOD.replace("198.18.7.20", "198.18.7.21"),
         (
-            "address of the VIP in topology own: got 198.18.7.21; "
-            "expected a unique address, but lb1 already uses this one. To do: give each service its own address."
+            "address of lb1 and the VIP in topology own: got 198.18.7.21; "
+            "expected a unique address. To do: give each its own address."
         ),
     ),
     "the gateway's address": (
         edit_file("198.18.7.12", "198.18.7.1"),
         (
-            "address of mq2 in topology own: got 198.18.7.1; "
-            "expected a unique address, but the gateway already uses this one. "
-            "To do: give each service its own address."
+            "address of the gateway and mq2 in topology own: got 198.18.7.1; "
+            "expected a unique address. "
+            "To do: give each its own address."
         ),
     ),
     "the broadcast address": (
@@ -216,15 +216,15 @@ CASES = {
     "a host name as VIP": (
         GOOD.replace("198.18.7.20", "vip.example"),
         (
-            "label rmqha.vip of topology own: got vip.example; expected an IPv4 address in 198.18.7.0/24. "
+            "label rmqha.vip in topology own: got vip.example; expected an IPv4 address in 198.18.7.0/24. "
             "To do: correct the address."
         ),
     ),
     "the same host name twice": (
         edit_file("hostname: mq2", "hostname: mq1"),
         (
-            "host name of mq2 in topology own: got mq1; expected a unique host name, but mq1 already uses this one. "
-            "To do: give each service its own host name."
+            "host name of mq1 and mq2 in topology own: got mq1; expected a unique host name. "
+            "To do: give each its own host name."
         ),
     ),
     "no host name": (

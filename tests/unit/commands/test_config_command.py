@@ -19,7 +19,7 @@ from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding
-from pytest_rmqha.deployment.compose_file.reader import from_compose
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import exported
 from tests.support.doubles.fake_preflight import engine as engine

@@ -20,7 +20,7 @@ from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.deployment.application import read_application
-from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
+from pytest_rmqha.deployment.compose.container_settings import PROJECT
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.model.expectations import Series
 from tests.support.compositions import ENGINE, IMAGES, LABELS, OFFICIAL, make_composition

@@ -12,7 +12,7 @@ from pytest_rmqha.backends.containers.backend import resolve_series
 from pytest_rmqha.backends.containers.images import store
 from pytest_rmqha.backends.containers.images.store import detect_version, require_series
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose_file.reader import from_compose
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import Settings, resolve

@@ -13,7 +13,7 @@ import yaml
 from pytest_rmqha.backends.common.files import refuse_ram_nodes
 from pytest_rmqha.backends.containers.startup.bring_up import join_manually
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose_file.reader import from_compose
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.topology import Topology

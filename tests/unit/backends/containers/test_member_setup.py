@@ -17,7 +17,7 @@ from pytest_rmqha.backends.containers.member_setup import generate_certificates
 from pytest_rmqha.backends.containers.preflight import preflight
 from pytest_rmqha.config.loading.certificates import find_missing_certificates
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.deployment.compose_file.container_settings import list_read_only_mounts
+from pytest_rmqha.deployment.compose.topology_file import list_read_only_mounts
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")

@@ -13,7 +13,7 @@ from pytest_rmqha.backends.containers.project import find_broker_variables
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose_file.reader import from_compose
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.collection.capabilities import explain_missing

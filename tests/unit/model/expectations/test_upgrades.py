@@ -14,7 +14,7 @@ from pytest_rmqha.backends.containers.backend import resolve_series
 from pytest_rmqha.backends.containers.images import store
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.deployment import BrokerSoftware
-from pytest_rmqha.deployment.compose_file.reader import from_compose
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.series import SERIES
 from pytest_rmqha.model.expectations.upgrades import PATHS, find_upgrade_path, refuse_upgrade

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.compose.files import read_project
-from pytest_rmqha.deployment.compose_file import reader
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.procedures.rollout.steps import list_obstacles, plan_start, plan_steps
 from pytest_rmqha.procedures.rollout.timers import time_health_checks, time_vrrp
@@ -35,7 +35,7 @@ HAPROXY = "listen amqp\n  mode tcp\n  bind :5672\n" + "".join(f"  server mq{n} m
 @pytest.fixture
 def edited(tmp_path):
     """Return the reference configuration with some text replaced in the files that match a pattern."""
-    topology = reader.from_compose(read_project([shipped.topology_file("3node")]), "3node")
+    topology = from_compose(read_project([shipped.topology_file("3node")]), "3node")
 
     def read(pattern="none", old="", new=""):
         folder = shutil.copytree(REFERENCE, tmp_path / str(len([*tmp_path.iterdir()])))

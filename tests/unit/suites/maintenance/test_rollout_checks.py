@@ -15,7 +15,7 @@ from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.compose.files import read_project
-from pytest_rmqha.deployment.compose_file import reader
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
@@ -157,7 +157,7 @@ def test_the_end_state_passes_only_if_it_was_compared(checks, states, restarted,
 @pytest.mark.parametrize("state", ["exited", "restarting"])
 def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monkeypatch, state, removed):
     reference, world = shipped.compose_folder() / "reference", World()
-    topology = reader.from_compose(read_project([shipped.topology_file("3node")]), "3node")
+    topology = from_compose(read_project([shipped.topology_file("3node")]), "3node")
     old, actions = Release(read_configuration(topology, [reference], reference), {}), world.containers.done
     stack = Mock(config_files={"lb1": []}, engine=Mock(state=world.containers.state))
     stack.project.replace.side_effect = lambda member: actions.append(f"recreate {member}")

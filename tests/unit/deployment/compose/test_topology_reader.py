@@ -11,7 +11,7 @@ import yaml
 
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose_file.reader import from_compose
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec
 from pytest_rmqha.settings.settings import Settings, resolve
@@ -113,10 +113,10 @@ def set_key(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        (drop_brokers, "brokers of topology t: got none among lb1, lb2, web; .*rmqha.role: broker"),
-        (set_key("services", to={}), "brokers of topology t: got no services"),
+        (drop_brokers, "brokers in topology t: got none among lb1, lb2, web; .*rmqha.role: broker"),
+        (set_key("services", to={}), "brokers in topology t: got no services"),
         (set_key("services", "a", "hostname", to=None), "host name of service a .*got none.*hostname: a"),
-        (set_key("services", "b", "hostname", to="host40"), "host name of b .*got host40; .*a already uses this one"),
+        (set_key("services", "b", "hostname", to="host40"), "host name of a and b in topology t: got host40"),
         (
             set_key("services", "a", "labels", "rmqha.role", to="brocker"),
             "rmqha.role of service a .*got brocker; .*broker, bal",
@@ -127,7 +127,7 @@ def set_key(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         ),
         (
             set_key("services", "b", "networks", "stack", "ipv4_address", to="198.18.40.40"),
-            "address of b .*40.40; .*a already uses this one",
+            "address of a and b .*40.40; expected a unique address",
         ),
         (
             set_key("services", "b", "networks", "stack", "ipv4_address", to="10.0.0.1"),
@@ -151,8 +151,9 @@ def set_key(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         ),
         (
             set_key("services", "lb1", "networks", "stack", "ipv4_address", to="198.18.40.46"),
-            "address of the VIP .*lb1 already uses this one",
+            "address of lb1 and the VIP .*expected a unique address",
         ),
+        (set_key("services", "lb1", "ulimits", to={"nofile": "many"}), "ulimits.nofile of service lb1 in topology t"),
         (set_key("networks", to={}), "subnet of network stack .*got none"),
         (
             set_key("services", "a", "volumes", to=[{"type": "bind", "source": "/x", "target": "/etc/rabbitmq"}]),
@@ -162,8 +163,8 @@ def set_key(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
             ),
         ),
         (
-            set_key("services", "a", "volumes", to=["./data:/var/lib/rabbitmq"]),
-            "mounts of service a .*got host path ./data mounted at /var/lib/rabbitmq; expected no host path there",
+            set_key("services", "a", "volumes", to=["/data:/var/lib/rabbitmq"]),
+            "mounts of service a .*got host path /data mounted at /var/lib/rabbitmq; expected no host path there",
         ),
         (set_key("services", "lb2", "tmpfs", to=["/etc/haproxy:size=1m"]), "mounts of service lb2 .*got /etc/haproxy"),
         (set_key("services", "lb2", "tmpfs", to="/etc"), "mounts of service lb2 .*got /etc"),
@@ -273,7 +274,7 @@ def test_custom_image_is_kept_and_the_default_image_follows_the_series() -> None
     custom = read_images(a="rabbitmq:3.13", b="rabbitmq:3.13", lb1="mine/lb", lb2="mine/lb")
     assert custom == (("broker", "rabbitmq:3.13"), ("balancer", "mine/lb"))
     with pytest.raises(
-        UserInputError, match=r"images of the balancers of topology two: got mine/lb \(lb1\), rmqha/b \(lb2\)"
+        UserInputError, match=r"images of the balancers in topology two: got mine/lb \(lb1\), rmqha/b \(lb2\)"
     ):
         read_images(lb1="mine/lb", lb2="rmqha/b")
 

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.deployment.compose_file.container_settings import PROJECT, reject_unsafe_mounts
+from pytest_rmqha.deployment.compose.container_settings import PROJECT
+from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.errors import UserInputError
 
 VOLUMES = {
@@ -35,10 +36,21 @@ def compose(**body: Any) -> dict[str, Any]:
     }
 
 
+def read_topology(config: dict[str, Any]) -> None:
+    for name, role, address in [("mq1", "broker", "198.18.7.11"), ("lb1", "balancer", "198.18.7.21")]:
+        config["services"][name] |= {
+            "hostname": name,
+            "labels": {"rmqha.role": role, "rmqha.vip": "198.18.7.30"},
+            "networks": {"stack": {"ipv4_address": address}},
+        }
+    config["networks"] = {"stack": {"ipam": {"config": [{"subnet": "198.18.7.0/24"}]}}}
+    from_compose(config, "own")
+
+
 def find_refusal(config: dict[str, Any]) -> str:
     config["services"].pop("store")
     try:
-        reject_unsafe_mounts("own", config, ("mq1", "lb1"))
+        read_topology(config)
     except UserInputError as error:
         return str(error)
     return ""
@@ -47,7 +59,7 @@ def find_refusal(config: dict[str, Any]) -> str:
 @pytest.mark.parametrize(
     ("mount", "named"),
     [
-        ("./data1:/srv", "./data1 on the host, writable at /srv"),
+        ("/data1:/srv", "/data1 on the host, writable at /srv"),
         ("/dev/log:/dev/log:z", "/dev/log on the host, writable at /dev/log"),
         ({"type": "bind", "source": "/srv/data", "target": "/srv"}, "/srv/data on the host, writable at /srv"),
         (
@@ -91,8 +103,8 @@ def test_run_volumes_and_read_only_mounts_are_allowed(mount: Any) -> None:
     "target", ["/var/lib", "/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia/", "/var/lib/rabbitmq/.erlang.cookie"]
 )
 def test_broker_may_not_mount_host_data_or_a_cookie_even_read_only(target: str) -> None:
-    assert f"got host path ./data1 mounted at {target}; expected no host path there" in find_refusal(
-        compose(volumes=[f"./data1:{target}:ro"])
+    assert f"got host path /data1 mounted at {target.rstrip('/')}; expected no host path there" in find_refusal(
+        compose(volumes=[f"/data1:{target}:ro"])
     )
 
 
@@ -118,7 +130,7 @@ def test_configuration_comes_from_the_folder_alone(target: str, expected: str) -
 def test_inherited_mounts_are_checked_too() -> None:
     config = compose(volumes_from=["store"])
     with pytest.raises(UserInputError, match=r"service mq1 .*got volume production-data, which has a fixed name"):
-        reject_unsafe_mounts("own", config, ("mq1", "lb1"))
+        read_topology(config)
 
     assert "got volumes of container other on the host" in find_refusal(compose(volumes_from=["container:other"]))
     assert find_refusal(compose(volumes_from=["container:other:ro", "reader", "mq1"])) == ""

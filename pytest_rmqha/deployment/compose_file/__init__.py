@@ -1,1 +1,0 @@
-"""Reads Compose projects."""

@@ -314,6 +314,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "容器崩溃后不会重新启动",
         "待每个节点都有 hostname 和数据卷之后，为该服务添加 'restart: unless-stopped'。",
     ),
+    "deployment.removed-variable": (
+        "节点的镜像拒绝某个环境变量",
+        "将该设置移到 rabbitmq.conf 中，并删除该环境变量。",
+    ),
     "deployment.different-cookies": (
         "各节点的 Erlang cookie 不一致",
         "待每个节点都有 hostname 和数据卷之后，为所有节点设置相同的 Erlang cookie。",

@@ -26,7 +26,8 @@ from pytest_rmqha.config.diagnosis.whole_deployment import (
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.data_folders import find_data_mount
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME, get_variable
-from pytest_rmqha.config.source.deployment import Container, Storage
+from pytest_rmqha.config.rabbitmq.removed_variables import list_removed_variables
+from pytest_rmqha.config.source.deployment import Container, Service, Storage
 from pytest_rmqha.model import known_risks
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.severity import Severity
@@ -39,6 +40,7 @@ _STORAGE_PHRASES = {
     Storage.CONTAINER: "its container, so 'docker compose down' and 'up' lose",
     Storage.TMPFS: "a tmpfs, so every stop of its container loses",
 }
+_OFFICIAL_ENTRYPOINT = "docker-entrypoint.sh"
 _FIXED_NODE_NAME = re.compile(r"[^@]*@[^$`]+")
 """Matches ``rabbit@mq1``, but neither ``rabbit`` nor ``rabbit@$HOSTNAME``."""
 _RESET = re.compile(r"^[^#\n]*?\brabbitmqctl(?: -\S+(?: \S+@\S+)?){0,4} (?:force_)?reset\b", re.MULTILINE)
@@ -197,6 +199,39 @@ def find_different_cookies(files: Configuration, _: Context) -> Iterator[Place]:
             detail = "the broker is given no Erlang cookie, so it makes its own, and cannot form a cluster"
             unread = "the content of its volume" if BROKER_HOME in container.sources else ""
             yield make_place(container.line, name, detail, unread=unread)
+
+
+def _may_replace_entrypoint(service: Service) -> bool:
+    build = service.build
+    if build and ("rabbit" not in build.base or "entrypoint" in build.dockerfile.lower()):
+        return True
+    return "entrypoint" in service.settings or any(file.name == _OFFICIAL_ENTRYPOINT for file in service.files)
+
+
+@finder_rule(
+    id="deployment.removed-variable",
+    title="The brokers' image refuses a variable",
+    severity=Severity.NO_START,
+    defect_if=always,
+    message="the official image, since 3.9, exits if a variable that it no longer supports is set",
+    fix="Move the setting to rabbitmq.conf, and remove the variable.",
+    source="docker-entrypoint.sh of the official image",
+    example=Example(
+        before=compose_project("environment: {RABBITMQ_VM_MEMORY_HIGH_WATERMARK: '0.6'}"), after=compose_project()
+    ),
+)
+@once_per_deployment
+def find_removed_variables(files: Configuration, _: Context) -> Iterator[Place]:
+    for name, container in select_broker_containers(files).items():
+        removed = list_removed_variables(dict(files.topology.member(name).environment))
+        if not removed:
+            continue
+        detail = f"since 3.9, the official image refuses to start with {format_list(removed)}"
+        if not _may_replace_entrypoint(files.deployment.services[name]):
+            unread = f"the image {container.unread_image}" if container.unread_image else ""
+            yield make_place(container.line, name, detail, unread=unread)
+        elif _OFFICIAL_ENTRYPOINT in container.start_script:
+            yield make_place(container.line, name, detail, unread="what its own entrypoint does with variables")
 
 
 @finder_rule(

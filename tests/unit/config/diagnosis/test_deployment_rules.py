@@ -321,3 +321,41 @@ def test_idle_timeout_is_a_defect_only_if_the_heartbeat_is_known(tmp_path, image
     (finding,) = find(tmp_path, files, "haproxy.short-idle-timeout")
 
     assert finding.kind == kind
+
+
+WATERMARK = "environment: {RABBITMQ_VM_MEMORY_HIGH_WATERMARK: '0.6'}"
+
+
+def watermark_build(*instructions):
+    return project_with_image("our-mq", "build: .", WATERMARK) | {"Dockerfile": "\n".join(instructions)}
+
+
+@pytest.mark.parametrize(
+    ("files", "kinds"),
+    [
+        (compose_project(WATERMARK), DEFECT),
+        (compose_project(WATERMARK, "command: sh -c 'sleep 5; rabbitmq-server'"), DEFECT),
+        (compose_project("env_file: mq.env") | {"mq.env": "RABBITMQ_DEFAULT_PASS_FILE=/run/secrets/mq\n"}, DEFECT),
+        (watermark_build(f"FROM {OFFICIAL}"), DEFECT),
+        (project_with_image(PRIVATE, WATERMARK), RISK),
+        (compose_project(WATERMARK, "entrypoint: sh -c 'sleep 5; docker-entrypoint.sh rabbitmq-server'"), RISK),
+        (compose_project(WATERMARK, "volumes: [./a.sh:/usr/local/bin/docker-entrypoint.sh]") | {"a.sh": ""}, RISK),
+        (compose_project(WATERMARK, "entrypoint: rabbitmq-server"), NOTHING),
+        (watermark_build(f"FROM {OFFICIAL}", 'ENTRYPOINT ["rabbitmq-server"]'), NOTHING),
+        (watermark_build("FROM debian:12", "RUN apt-get install rabbitmq-server", "CMD rabbitmq-server"), NOTHING),
+        (compose_project("environment: {RABBITMQ_SSL_VERIFY: '', RABBITMQ_SSL_PORT: 5671}"), NOTHING),
+        (project_with_image(BITNAMI, BITNAMI_NAME.replace("}", ", RABBITMQ_VM_MEMORY_HIGH_WATERMARK: 60%}")), NOTHING),
+        (project_with_image(BITNAMI, BITNAMI_NAME.replace("}", ", RABBITMQ_SSL_FAIL_IF_NO_PEER_CERT: no}")), NOTHING),
+    ],
+)
+def test_removed_variable_is_a_defect_only_with_the_official_entrypoint(tmp_path, files, kinds):
+    assert find_kinds(tmp_path, files, "removed-variable") == kinds
+
+
+def test_volume_that_is_borrowed_through_another_service_keeps_the_data(tmp_path):
+    files = compose_project("volumes_from: [middle]", brokers=["rmq1"])
+    files["compose.yaml"] += "  middle: {image: busybox, volumes_from: [store, rmq1]}\n"
+    files["compose.yaml"] += "  store: {image: busybox, volumes: [data:/var/lib/rabbitmq]}\n"
+    files["rmqha.yaml"] = "roles: {store: ignore}\n"
+
+    assert find_kinds(tmp_path, files, "data-not-kept") == NOTHING

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -24,6 +24,7 @@ from pytest_rmqha.results.model import (
     PASSED,
     RESULTS,
     UNDECIDED,
+    AgreedDeviation,
     Check,
     Error,
     Manifest,
@@ -55,16 +56,6 @@ SIGNS: dict[str, str] = {
 
 
 @dataclass(frozen=True)
-class AcceptedFailure:
-    """An accepted failure of one test."""
-
-    nodeid: str
-    reason: str
-    owner: str = ""
-    until: str = ""
-
-
-@dataclass(frozen=True)
 class Document:
     """A run as the HTML and Markdown reports show it, in the language of ``words``."""
 
@@ -72,7 +63,6 @@ class Document:
     words: Words
     overall: OverallResult
     evidence: Evidence
-    deviations: tuple[AcceptedFailure, ...] = ()
 
     @property
     def promises(self) -> list[ScenarioRecord]:
@@ -107,15 +97,9 @@ class Document:
         """The manifest's problems, without those that the section on an upgrade shows."""
         return [problem for problem in collect_problems(self.manifest) if problem.source != "upgrade"]
 
-    @property
-    def unaccepted_problems(self) -> list[RunProblem]:
-        """Those of ``problems`` that no deviation of this document covers."""
-        accepted = {record.nodeid for record in self.manifest.scenarios if self.result(record) == ACCEPTED}
-        return [problem for problem in self.problems if problem.nodeid not in accepted]
-
     @cached_property
     def causes(self) -> list[Cause]:
-        return collect_causes(self.manifest, self.unaccepted_problems)
+        return collect_causes(self.manifest, self.problems)
 
     @cached_property
     def untested(self) -> list[Untested]:
@@ -131,14 +115,19 @@ class Document:
             return record.problems
         return [problem for problem in self.problems if problem.nodeid == record.nodeid]
 
+    def list_deviations(self, record: ScenarioRecord) -> list[AgreedDeviation]:
+        """Return the deviations of the agreement because of which a test is accepted."""
+        if record.outcome != ACCEPTED:
+            return []
+        metrics = {check.metric for check in record.checks if check.accepted}
+        agreed = self.manifest.agreement.deviations
+        return [deviation for deviation in agreed if deviation.scenario in record.ids and deviation.measure in metrics]
+
     def _records(self, kind: str) -> list[ScenarioRecord]:
         records = [record for record in self.manifest.scenarios if record.kind == kind]
         return sorted(records, key=_find_place)
 
     def result(self, record: ScenarioRecord) -> str:
-        """Return the outcome that users see, after the deviations of this document."""
-        if record.outcome == FAILED and any(deviation.nodeid == record.nodeid for deviation in self.deviations):
-            return ACCEPTED
         return name_outcome(record.outcome)
 
     def title(self, name: str) -> str:
@@ -208,8 +197,7 @@ class Document:
         return describe_audit(self.words, self.manifest)
 
     def describe_counts(self) -> str:
-        records = [replace(record, outcome=self.result(record)) for record in self.manifest.scenarios]
-        return describe_counts(self.words, records)
+        return describe_counts(self.words, self.manifest.scenarios)
 
 
 def _find_place(record: ScenarioRecord) -> tuple[int, tuple[str, int]]:
@@ -240,18 +228,11 @@ def describe_counts(words: Words, records: Sequence[ScenarioRecord]) -> str:
     return words("counts", tests=total, kinds=comma.join(by_kind), results=comma.join(by_result))
 
 
-def build_document(
-    manifest: Manifest, folder: Path, lang: str | None, deviations: Sequence[AcceptedFailure] = ()
-) -> Document:
+def build_document(manifest: Manifest, folder: Path, lang: str | None) -> Document:
     """Return the document of the run in ``folder``, by default in the run's language."""
     language = lang or str(manifest.setting("lang"))
     evidence = read_evidence(folder)
-
-    # No deviation excuses the failure of a safety check.
-    unsafe = {record.nodeid for record in manifest.scenarios if record.safety_failures}
-    deviations = [deviation for deviation in deviations if deviation.nodeid not in unsafe]
-
-    result = overall_result(manifest, {deviation.nodeid for deviation in deviations})
+    result = overall_result(manifest)
     if evidence.altered:
         result = _mark_as_altered(result, evidence.altered)
     return Document(
@@ -259,7 +240,6 @@ def build_document(
         words=LANGUAGES.get(language, LANGUAGES["en"]),
         overall=result,
         evidence=evidence,
-        deviations=(*deviations, *_find_applied_deviations(manifest)),
     )
 
 
@@ -268,16 +248,3 @@ def _mark_as_altered(result: OverallResult, files: Sequence[str]) -> OverallResu
     item = OpenItem(OpenReason.ALTERED_EVIDENCE, detail=", ".join(files[:MAX_ALTERED_FILES]))
     state = RunState.FAILED if result.state == RunState.FAILED else RunState.INCOMPLETE
     return replace(result, state=state, open=(item, *result.open))
-
-
-def _find_applied_deviations(manifest: Manifest) -> Iterator[AcceptedFailure]:
-    """Yield the deviations of the agreement that covered a failed check."""
-    for record in manifest.scenarios:
-        if record.outcome != ACCEPTED:
-            continue
-        accepted_metrics = {check.metric for check in record.checks if check.accepted}
-        for deviation in manifest.agreement.deviations:
-            if deviation.scenario in record.ids and deviation.measure in accepted_metrics:
-                yield AcceptedFailure(
-                    nodeid=record.nodeid, reason=deviation.reason, owner=deviation.owner, until=deviation.expires
-                )

@@ -7,7 +7,7 @@ check: it ran with an unsafe setting, so the damage cannot be blamed on the conf
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -138,16 +138,11 @@ class OverallResult:
         return None
 
 
-def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> OverallResult:
-    """Return the result of a run.
-
-    The failure of a test in ``accepted`` (node ids) is only a condition, unless a safety check failed.
-    """
-    unsafe = {record.nodeid for record in manifest.scenarios if record.safety_failures}
-    excused = set(accepted) - unsafe
+def overall_result(manifest: Manifest) -> OverallResult:
+    """Return the result of a run."""
     promises = [record for record in manifest.scenarios if record.kind == PROMISE]
 
-    failed_here = [record for record in promises if record.outcome == FAILED and record.nodeid not in excused]
+    failed_here = [record for record in promises if record.outcome == FAILED]
     failed_earlier = [test for test in manifest.left_out if test.has_failed and test.kind == PROMISE]
     failed_ids = _collect_ids([*failed_here, *failed_earlier])
     open_items = (
@@ -165,7 +160,7 @@ def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> Overal
         state = RunState.FAILED
     elif open_items:
         state = RunState.INCOMPLETE
-    elif any(record.outcome in (ACCEPTED, FAILED) for record in promises):  # any failure left is excused
+    elif any(record.outcome == ACCEPTED for record in promises):
         state = RunState.CONDITIONS
     else:
         state = RunState.PASSED

@@ -173,7 +173,7 @@ def _format_checks(doc: Document) -> Iterator[str]:
                 yield _format_check(doc, record.ids, ACCEPTED, problem.summary)
 
     lines = []
-    for problem in doc.unaccepted_problems:
+    for problem in doc.problems:
         if problem.ids:
             result = UNDECIDED if problem.is_undecided_part else problem.result
             lines.append(_format_check(doc, problem.ids, result, problem.summary))

@@ -277,8 +277,7 @@ def _list_accepted(doc: Document) -> list[str]:
     for record in doc.promises:
         if doc.result(record) != ACCEPTED:
             continue
-        deviations = [deviation for deviation in doc.deviations if deviation.nodeid == record.nodeid]
-        terms = [doc.words("accepted_until", **vars(deviation)) for deviation in deviations]
+        terms = [doc.words("accepted_until", **vars(deviation)) for deviation in doc.list_deviations(record)]
         problems = [problem.message for problem in doc.list_problems(record)]
         texts.append(f"{' '.join(record.ids)} · " + "; ".join([*terms, *problems]))
     return list(dict.fromkeys(texts))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -12,7 +11,7 @@ from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.caveats import list_assumptions, list_substitutions
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
-from pytest_rmqha.report.document import AcceptedFailure, Document, build_document
+from pytest_rmqha.report.document import Document, build_document
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.contents import Contents
 from pytest_rmqha.report.html.cover import build_cover
@@ -25,16 +24,9 @@ from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 
 
-def write(
-    manifest: Manifest,
-    folder: Path,
-    *,
-    lang: str | None = None,
-    into: Path | None = None,
-    deviations: Sequence[AcceptedFailure] = (),
-) -> Document:
+def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Path | None = None) -> Document:
     """Write the document of the run in ``folder``, by default into that folder and in the language of the run."""
-    doc = build_document(manifest, folder, lang, deviations)
+    doc = build_document(manifest, folder, lang)
     file = into or folder / DOCUMENT
     way_to_folder = Path(os.path.relpath(folder, file.parent))
     html = render(

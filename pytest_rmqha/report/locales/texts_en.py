@@ -110,7 +110,7 @@ TEXTS: Mapping[str, str] = {
     "cover_accepted": "Accepted failures",
     "cover_lossy": "Lossy queues",
     "cover_not_tested": "Not tested",
-    "accepted_until": "accepted by {owner} until {until}: {reason}",
+    "accepted_until": "accepted by {owner} until {expires}: {reason}",
     "see_section": "see section {section}",
     "more_in_section": "{n} more in section {section}",
     "evidence_digest": "Checksum of the evidence:",

@@ -104,7 +104,7 @@ TEXTS: Mapping[str, str] = {
     "cover_accepted": "已接受的未通过项",
     "cover_lossy": "允许丢失的队列",
     "cover_not_tested": "未检验",
-    "accepted_until": "由 {owner} 接受，有效期至 {until}：{reason}",
+    "accepted_until": "由 {owner} 接受，有效期至 {expires}：{reason}",
     "see_section": "见第 {section} 节",
     "more_in_section": "另有 {n} 项，见第 {section} 节",
     "evidence_digest": "证据的校验和：",

@@ -14,17 +14,28 @@ from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
 from pytest_rmqha.model.notes import Note
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
-from pytest_rmqha.report.document import AcceptedFailure
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.cover import LINES, build_cover
 from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES
 from pytest_rmqha.results.layout import build_layout, find_layout
-from pytest_rmqha.results.model import Check, Deselected, Manifest, ScenarioRecord, StackHost, StackLayout
+from pytest_rmqha.results.model import (
+    AgreedDeviation,
+    Agreement,
+    Check,
+    Deselected,
+    Manifest,
+    ScenarioRecord,
+    StackHost,
+    StackLayout,
+)
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.summaries import LOSS, make_failed_record, make_record
 
 KILL = make_record("N1", play="kill", outage=4.0, rate=200)
 SLOW = Check("x", "failed", "too slow", 9.0, "s", 5)
+LATE_VIP = replace(SLOW, message="late VIP", metric="failover", accepted=True)
+ACCEPTED = replace(make_record("V1"), outcome="accepted", checks=(LATE_VIP,))
+DEVIATION = AgreedDeviation("V1", "failover", 10, owner="A. Rossi", reason="old switch", expires="2027-01-01")
 KUBERNETES = Description("bus", (), "", "", orchestrator="Kubernetes")
 
 
@@ -70,15 +81,28 @@ def test_cover_has_everything_needed_for_sign_off(tmp_path: Path) -> None:
 
 
 def test_cover_has_the_most_serious_problem_first_and_the_terms_of_a_deviation(tmp_path: Path) -> None:
-    accepted = make_failed_record("V1", replace(SLOW, message="late VIP"))
-    manifest = make_manifest(make_failed_record("G1", SLOW), make_failed_record("N2", LOSS), accepted)
-    deviation = AcceptedFailure(accepted.nodeid, "old switch", "A. Rossi", "2027-01-01")
+    failed = [make_failed_record("G1", SLOW), make_failed_record("N2", LOSS)]
+    manifest = make_manifest(*failed, ACCEPTED, agreement=Agreement(deviations=(DEVIATION,)))
 
-    cover = read_cover(tmp_path, manifest, deviations=[deviation])
+    cover = read_cover(tmp_path, manifest)
 
     assert "Causes, worst first (2) see section 1" in cover
     assert cover.index("my stack/topology.json:21") < cover.index("54 were lost (N2)") < cover.index("too slow (G1)")
     assert "V1 · accepted by A. Rossi until 2027-01-01: old switch; late VIP" in cover
+
+
+@pytest.mark.parametrize("lang", ["en", "zh"])
+def test_only_applied_deviations_are_listed_and_they_stay_text(tmp_path: Path, lang: str) -> None:
+    applied = replace(DEVIATION, reason=f"{HOSTILE_TEXT} old switch")
+    unused = replace(DEVIATION, measure="delivery", owner="B. Bianchi")
+    manifest = make_manifest(ACCEPTED, agreement=Agreement(deviations=(applied, unused)))
+
+    document = ParsedPage(render(tmp_path, manifest, lang=lang))
+
+    assert LANGUAGES[lang]("verdict_conditions") in document.text
+    assert "old switch A. Rossi 2027-01-01" in document.text
+    assert "Bianchi" not in document.text
+    assert not FETCHING_TAGS & set(document.tags)
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])

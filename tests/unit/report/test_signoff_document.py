@@ -14,7 +14,6 @@ import pytest
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.model.notes import Note
-from pytest_rmqha.report.document import AcceptedFailure
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import TEMPLATES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
@@ -163,14 +162,6 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
     assert "the stack did not start" in text and "The run ended before it wrote its checksums" in text
 
 
-def test_accepted_deviations_are_listed(tmp_path: Path) -> None:
-    failing = measured(outcome="failed")
-    deviation = AcceptedFailure(failing["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
-    text = render_document(tmp_path, old_manifest("old", failing), deviations=[deviation]).text
-    assert "SAFE, with conditions" in text
-    assert "N1 a synchronised replica takes over from a killed queue leader moved in March A. Rossi 2025-03-31" in text
-
-
 @pytest.mark.parametrize("lang", ["en", "zh"])
 def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
     """This covers every place where a run's folder holds user text."""
@@ -206,9 +197,7 @@ def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
         versions={"pytest-rmqha": HOSTILE_TEXT},
     )
     manifest["settings"]["config"] = {"value": HOSTILE_TEXT, "source": "option"}
-    read = render_document(
-        tmp_path, manifest, lang=lang, deviations=[AcceptedFailure("d", HOSTILE_TEXT, HOSTILE_TEXT, HOSTILE_TEXT)]
-    )
+    read = render_document(tmp_path, manifest, lang=lang)
 
     assert not FETCHING_TAGS & set(read.tags)
     assert read.text.count("<script>alert(\"q\")</script> & 'x' {ids} \ufffd[31m") > 20

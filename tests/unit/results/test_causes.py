@@ -7,7 +7,7 @@ import pytest
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.model.severity import Severity
-from pytest_rmqha.report.document import AcceptedFailure, build_document
+from pytest_rmqha.report.document import build_document
 from pytest_rmqha.results.causes import CauseKind, collect_causes
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
 from pytest_rmqha.results.problems import collect_problems
@@ -145,7 +145,7 @@ def test_nothing_is_advised_for_demonstrations_or_harness_errors():
 
 
 def test_accepted_failure_is_no_cause(tmp_path):
-    document = build_document(build_manifest(OPEN, SLOW), tmp_path, "en", [AcceptedFailure(SLOW.nodeid, "agreed")])
+    document = build_document(build_manifest(OPEN, replace(SLOW, outcome="accepted")), tmp_path, "en")
 
     assert [cause.ids for cause in document.causes] == [["G9"]]
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +18,8 @@ from tests.support.run_folders import measured, old_manifest
 SUITES = Path(__file__).resolve().parents[3] / "suites"
 
 
-def result_of(data: dict[str, Any], accepted: Collection[str] = ()) -> OverallResult:
-    return overall_result(parse(data), accepted)
+def result_of(data: dict[str, Any]) -> OverallResult:
+    return overall_result(parse(data))
 
 
 def test_run_passes_if_every_promise_ran_and_passed() -> None:
@@ -49,8 +48,7 @@ def test_scenario_passes_when_all_its_tests_pass() -> None:
 
 
 def test_accepted_deviation_makes_the_pass_conditional() -> None:
-    failing = measured(outcome="failed")
-    result = result_of(old_manifest("old", failing), {failing["nodeid"]})
+    result = result_of(old_manifest("old", measured(outcome="accepted"), exit_status=0))
     assert (result.state, result.failed, result.verdict) == ("conditions", (), "conditions")
 
 

@@ -9,7 +9,6 @@ from itertools import permutations
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.report.document import AcceptedFailure, build_document
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.exit_code import NO_VERDICT, UNSAFE, get_exit_code
 from pytest_rmqha.results.model import SAFETY_CHECKS, Check
@@ -39,18 +38,6 @@ def test_no_order_of_merges_hides_a_failure(checker):
         nested = merge([merge(runs[:2], "first"), merge(runs[2:], "second")], "nested")
         assert get_exit_code(merge(runs, "flat")) == get_exit_code(nested) == UNSAFE
         assert merge_workers(runs)[0][0].safety_failures
-
-
-@pytest.mark.parametrize(
-    ("checker", "verdict"), [*((name, "not_safe") for name in sorted(SAFETY_CHECKS)), ("served_again", "conditions")]
-)
-def test_a_deviation_cannot_accept_a_safety_failure(tmp_path, checker, verdict):
-    run = failing(checker)
-
-    document = build_document(run, tmp_path, "en", [AcceptedFailure("t.py::test", "agreed later")])
-
-    assert document.verdict == overall_result(run, {"t.py::test"}).verdict == verdict
-    assert document.result(run.scenarios[0]) == ("failed" if verdict == "not_safe" else "accepted")
 
 
 @pytest.mark.parametrize("number", [1, 2, 3])

@@ -70,7 +70,7 @@ def _find_title(words: Words, manifest: Manifest, cause: Cause) -> str:
         return words(f"cause_{cause.kind}", promise=promise)
     if len(cause.ids) > 1:
         promise = words("and_more", shown=promise, n=len(cause.ids) - 1)
-    return words(f"cause_{cause.kind}", promise=promise, ids=_format_list(words, cause.ids, MAX_IDS))
+    return words(f"cause_{cause.kind}", promise=promise, ids=words.format_list(cause.ids, MAX_IDS))
 
 
 def name_scenario(words: Words, manifest: Manifest, name: str, nodeid: str) -> str:
@@ -101,7 +101,7 @@ def _quote_lines(words: Words, manifest: Manifest, cause: Cause) -> list[QuotedL
 
     lines = []
     for (text, why), positions in positions_by_line.items():
-        lines.append(QuotedLine(_format_list(words, list(positions), MAX_SHOWN), text, why))
+        lines.append(QuotedLine(words.format_list(list(positions), MAX_SHOWN), text, why))
     return lines
 
 
@@ -153,9 +153,4 @@ def _name_fault(words: Words, manifest: Manifest, effect: Effect) -> str:
 
 
 def _add_ids(words: Words, text: str, ids: Sequence[str]) -> str:
-    return words("with_ids", text=text, ids=_format_list(words, ids, MAX_IDS))
-
-
-def _format_list(words: Words, items: Sequence[str], most: int) -> str:
-    shown = ", ".join(items[:most])
-    return words("and_more", shown=shown, n=len(items) - most) if len(items) > most else shown
+    return words("with_ids", text=text, ids=words.format_list(ids, MAX_IDS))

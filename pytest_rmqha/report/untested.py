@@ -23,10 +23,7 @@ def describe_untested(words: Words, item: Untested, most_names: int) -> str:
     names = item.names or item.ids
     if not names:
         return text
-    shown = ", ".join(names[:most_names])
-    if len(names) > most_names:
-        shown = words("and_more", shown=shown, n=len(names) - most_names)
-    return f"{shown}: {text}"
+    return f"{words.format_list(names, most_names)}: {text}"
 
 
 def describe_general_limits(words: Words, items: Sequence[Untested]) -> str:

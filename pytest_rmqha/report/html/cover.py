@@ -298,9 +298,7 @@ def _format_notes(doc: Document, kind: str) -> list[str]:
 
 
 def _format_note(doc: Document, note: Note) -> str:
-    names = ", ".join(note.names[:MAX_NAMES])
-    if len(note.names) > MAX_NAMES:
-        names = doc.words("and_more", shown=names, n=len(note.names) - MAX_NAMES)
+    names = doc.words.format_list(note.names, MAX_NAMES)
     text = doc.words.note(note.text)
     return f"{names}: {text}" if names else text
 

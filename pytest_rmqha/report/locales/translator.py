@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
@@ -37,6 +37,11 @@ class Words:
     def count(self, key: str, number: int) -> str:
         """Return a number with its noun. The singular has the key ``KEY_one``."""
         return self(f"{key}_one" if number == 1 else key, n=number)
+
+    def format_list(self, items: Sequence[str], most: int) -> str:
+        """Format the first ``most`` items, and count the rest."""
+        shown = ", ".join(items[:most])
+        return self("and_more", shown=shown, n=len(items) - most) if len(items) > most else shown
 
     def seconds(self, value: float) -> str:
         return self("seconds", n=f"{value:.1f}")

@@ -17,7 +17,7 @@ from typing import Any
 
 import allure
 import allure_commons
-from allure_commons.model2 import StatusDetails
+from allure_commons.model2 import Label, StatusDetails
 
 from pytest_rmqha.base.masking.known import mask_file, mask_within
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed
@@ -42,6 +42,8 @@ MEDIA_TYPES = {
 STEPS = {"inject": "inject “{}” and confirm its effect", "heal": "heal “{}” and confirm that it is gone"}
 PASSED = (None, "passed")  # a successful fixture teardown has no status
 SHOWN_LABELS = frozenset({"epic", "feature", "story", "tag", "severity"})
+UNCOUNTED_SUITE = "Skipped: deselected or interrupted"
+"""Has the tests that began but have no record, and that the summary therefore does not count."""
 UNSAFE_IN_FILE_NAME = re.compile(r"[^A-Za-z0-9_.-]+")
 """Matches the brackets in ``kill[leader]``."""
 ERROR_MESSAGE = r"^(?:\w+\.)*(?:{class_names})\b[\s\S]*"
@@ -76,14 +78,14 @@ class SecretFilter:
 
 
 class ScenarioFilter:
-    """Removes the harness's labels and uneventful fixtures from scenarios. Other tests are not changed."""
+    """Gives each scenario a suite, and removes the harness's labels and uneventful fixtures from it."""
 
     def __init__(self) -> None:
-        self.scenarios: set[str] = set()
+        self.chapters: dict[str, str] = {}  # by the UUID of the result
 
     @allure_commons.hookimpl(tryfirst=True)
     def report_result(self, result: Any) -> None:
-        if result.uuid not in self.scenarios:
+        if result.uuid not in self.chapters:
             return
         result.labels = [label for label in result.labels if label.name in SHOWN_LABELS]
         if result.status in PASSED and not result.descriptionHtml:
@@ -91,9 +93,13 @@ class ScenarioFilter:
             result.status = "skipped"
             result.statusDetails = StatusDetails(message="The run ended during this test.")
 
+        # The first page has a bar for each suite.
+        suite = UNCOUNTED_SUITE if result.status == "skipped" else self.chapters[result.uuid]
+        result.labels.append(Label("suite", suite))
+
     @allure_commons.hookimpl(tryfirst=True)
     def report_container(self, container: Any) -> None:
-        if self.scenarios.intersection(container.children):
+        if any(child in self.chapters for child in container.children):
             container.befores = [fixture for fixture in container.befores if _has_content(fixture)]
             container.afters = [fixture for fixture in container.afters if _has_content(fixture)]
 
@@ -133,7 +139,7 @@ def is_active() -> bool:
     return _find_result() is not None
 
 
-def begin_scenario(title: str) -> bool:
+def begin_scenario(title: str, chapter: str) -> bool:
     """Mark the current test as a scenario. Return False if it is marked already or Allure is not active."""
     result = _find_result()
     if result is None:
@@ -142,9 +148,9 @@ def begin_scenario(title: str) -> bool:
     manager = allure_commons.plugin_manager
     if not manager.has_plugin(ScenarioFilter.__name__):
         manager.register(ScenarioFilter(), ScenarioFilter.__name__)
-    scenarios = manager.get_plugin(ScenarioFilter.__name__).scenarios
-    is_new = result.uuid not in scenarios
-    scenarios.add(result.uuid)
+    chapters = manager.get_plugin(ScenarioFilter.__name__).chapters
+    is_new = result.uuid not in chapters
+    chapters[result.uuid] = chapter
     result.name = title
     return is_new
 

@@ -30,6 +30,7 @@ RESULT_FILE = f"{IDENTITY}-result.json"
 GLOBALS_FILE = f"{IDENTITY}-globals.json"
 DOCUMENT_FILE = f"{IDENTITY}-attachment.html"
 RUN_LABEL = "run"
+FURTHER_RESULTS = "Allure also counts the verdict, any skipped tests, and those that each shard or worker repeats."
 STATUSES = {
     RunVerdict.SAFE: "passed",
     RunVerdict.CONDITIONS: "passed",
@@ -131,6 +132,7 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
         "tested stack": f"{content.describe_stack(doc)}; {content.describe_configuration(doc)}",
         "messages lost": f"{loss.value} ({loss.detail})" if loss.detail else loss.value,
         "longest outage": "; ".join(outages),
+        "tests": f"{doc.describe_counts()}. {FURTHER_RESULTS}",
         "run": f"{doc.manifest.run}, {content.describe_period(doc)}",
         "summary": " | ".join(cover.sentences),
     }

@@ -170,6 +170,8 @@ def pytest_runtest_makereport(
 
     final_record = record_phase(item, call)
     report = yield
+    if call.when == "teardown":
+        allure_view.begin(item)  # a test that ended in its setup was never called
     if final_record is not None:
         _end_scenario(item, final_record)
     elif is_unsuccessful(item):

@@ -109,6 +109,8 @@ def test_allure_shows_the_verdict(page: Page, build_reports: BuildReports, verdi
     expect(find_value(page, "tested_stack")).to_contain_text("topology 3node")
     expect(find_value(page, "messages_lost")).to_contain_text(LOST_MESSAGES[verdict])
     expect(find_value(page, "longest_outage")).to_contain_text("from a single failure")
+    expect(page.locator(".widget", has_text="Suites").get_by_text("1 Node failure")).to_be_visible()
+    expect(page.get_by_text("Allure also counts the verdict")).to_be_visible()
     passed_share = page.locator(".chart__caption").text_content()
     assert (passed_share == "100%") == (verdict == "SAFE")
 
@@ -132,6 +134,7 @@ def test_allure_shows_the_plot_of_a_failure(page: Page, build_reports: BuildRepo
     page.goto(build_reports("NOT SAFE").allure.as_uri())
 
     page.locator(".side-nav").get_by_text("Suites").click()
+    page.locator(".node__name", has_text="1 Node failure").click()
     page.get_by_text("N1: ").click()
     page.get_by_text("timeline.svg").click()
 

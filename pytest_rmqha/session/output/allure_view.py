@@ -29,19 +29,19 @@ def begin(item: pytest.Item) -> None:
     marks = item.stash[MARKS]
     titles = {scenario.id: scenario.title for scenario in marks.scenarios}
     heading = "; ".join(f"{name}: {title}" for name, title in titles.items())
-    if not allure.begin_scenario(heading):
+    number = marks.scenarios[0].chapter
+    chapter_title = CHAPTERS[number] if marks.ids[0] in CATALOGUE else "User-defined scenarios"
+    chapter = f"{number} {chapter_title}"
+    if not allure.begin_scenario(heading, chapter):
         return
 
-    number = marks.scenarios[0].chapter
-    chapter = CHAPTERS[number] if marks.ids[0] in CATALOGUE else "User-defined scenarios"
-    allure.label(ids=marks.ids, chapter=f"{number} {chapter}", titles=titles, kind=marks.kind)
+    allure.label(ids=marks.ids, chapter=chapter, titles=titles, kind=marks.kind)
     shard = item.config.stash[SETTINGS].shard
     if shard and marks.runs_in_every_shard:
         allure.distinguish(str(shard))
 
 
 def finish(item: pytest.Item, record: ScenarioRecord) -> None:
-    begin(item)  # a test whose setup failed was never called
     if not allure.is_active():
         return
     if step := record.upgrade:

@@ -44,6 +44,24 @@ def test_one(request):
 @pytest.mark.rmq_scenario("N2")
 def test_two(): import os; os._exit(9)
 """
+WITH_DESELECTIONS = """
+from pytest_rmqha.session.runtest.inapplicable import deselect
+
+@pytest.fixture
+def publisher(request): deselect(request.node, "requires a publisher")
+
+@pytest.mark.rmq_scenario("N1")
+def test_kill(): holds()
+
+@pytest.mark.rmq_scenario("P2")
+def test_cut(): broken()
+
+@pytest.mark.rmq_scenario("N2")
+def test_deselected_in_call(request): deselect(request.node, "requires a publisher")
+
+@pytest.mark.rmq_scenario("N5")
+def test_deselected_in_setup(publisher): holds()
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -87,6 +105,18 @@ def test_results_have_the_verdict_and_its_document(session, monkeypatch, ending,
     check_verdict(word, status)
     [document] = Path("reports").glob("*/verdict.html")
     assert read_attached_document() == document.read_bytes()
+
+
+def test_each_chapter_is_a_suite_and_uncounted_tests_have_their_own(session):
+    terminal = session(WITH_DESELECTIONS, ALLUREDIR)
+
+    suites = []
+    for result in read_test_results(RESULTS):
+        suites += [label["value"] for label in result["labels"] if "suite" in label["name"].lower()]
+    counts, _, explanation = read_environment(RESULTS)["tests"].partition(". ")
+    assert sorted(suites) == ["1 Node failure", "3 Partitions", *["Skipped: deselected or interrupted"] * 2]
+    assert counts.startswith("2 tests") and counts in terminal.outlines
+    assert "also counts the verdict" in explanation
 
 
 def test_stack_that_does_not_start_is_undecided(session):

@@ -15,6 +15,7 @@ from enum import IntEnum
 from typing import TypeVar
 
 from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.model.subjects import NO_SUBJECTS, Subjects
@@ -245,7 +246,7 @@ def _run_checker(checker: Checker, history: History) -> Verdict:
         trace = []
         for entry in traceback.format_exception(error)[-TRACEBACK_ENTRIES:]:
             trace.extend(entry.rstrip().splitlines())
-        reason = f"the checker crashed: {type(error).__name__}: {error}"
+        reason = f"the checker crashed: {format_error(error)}"
         return Verdict(Outcome.UNDECIDED, get_checker_name(checker), reason, evidence=tuple(trace))
 
     if isinstance(answer, Verdict):

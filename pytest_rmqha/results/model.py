@@ -54,6 +54,7 @@ WAIT_CHECKS = STALL_CHECKS | {"quiet_clients_are_served_within", "new_connection
 """These limit how long the load's clients wait. Chance decides which client an outage delays most."""
 NO_RECOVERY = "no recovery until the fault was repaired"
 """What reports say in place of the length of an outage that has ``needed_repair`` set."""
+NO_MESSAGE = "an exception was raised without a message"
 IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False, "upgrade_first": False}
 """How the runs behaved that were stored before these settings existed."""
 DERIVED_LISTS = ("problems", "untested", "known_failures")
@@ -176,11 +177,11 @@ class Error:
 
     @property
     def summary(self) -> str:
-        message = ": ".join(part for part in (self.type, self.message) if part)
-        return "; ".join((message, *self.findings))
+        return "; ".join((self.message or NO_MESSAGE, *self.findings))
 
     def __str__(self) -> str:
-        return self.summary + format_locations(self.locations)
+        message = ": ".join(part for part in (self.type, self.message) if part)
+        return "; ".join((message, *self.findings)) + format_locations(self.locations)
 
 
 @dataclass(frozen=True)

@@ -10,6 +10,7 @@ from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.results.model import (
     FAILED,
+    NO_MESSAGE,
     WAIT_CHECKS,
     Check,
     Error,
@@ -20,9 +21,6 @@ from pytest_rmqha.results.model import (
 )
 from pytest_rmqha.results.ranking import RatedProblem, rate_problems, sort_problems
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
-
-VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "LoadNotStarted", "UnsupportedSetting", "")
-"""The exception types whose message is shown without the type."""
 
 
 def collect_problems(manifest: Manifest) -> list[RunProblem]:
@@ -83,14 +81,9 @@ def _add_harm(problem: RunProblem, check: Check) -> RunProblem:
 
 
 def describe_problem(problem: Check | Error) -> str:
-    """Return the message, after the type of an exception that is not a verdict. Without one, return a name instead."""
     if isinstance(problem, Check):
         return problem.message or f"the check {problem.name} did not pass"
-    if not problem.message:
-        return f"{problem.type or 'an exception'} was raised without a message"
-    if problem.type in VERDICT_ERRORS:
-        return problem.message
-    return f"{problem.type}: {problem.message}"
+    return problem.message or NO_MESSAGE
 
 
 def _list_further_errors(record: ScenarioRecord) -> list[RunProblem]:

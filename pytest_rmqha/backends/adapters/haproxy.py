@@ -13,7 +13,7 @@ from http.client import HTTPException
 from typing import Protocol, TypeVar, runtime_checkable
 
 from pytest_rmqha.backends.adapters.polled_page import PolledPage
-from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.base.waiting import format_error, truncate
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.balancers import UNRESOLVED
 
@@ -151,7 +151,7 @@ class StatisticsPage:
         try:
             response = self._page.read()
         except (OSError, HTTPException) as error:
-            raise ToolFailed(f"statistics page of {self.host}: {type(error).__name__}") from error
+            raise ToolFailed(f"statistics page of {self.host}: {format_error(error)}") from error
         if response.status != HTTPStatus.OK:
             raise ToolFailed(f"statistics page of {self.host}: HTTP {response.status}")
         self.last_reading.text = response.text

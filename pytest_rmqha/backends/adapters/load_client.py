@@ -21,6 +21,7 @@ from pytest_rmqha.backends.adapters.debug_log import log_request
 from pytest_rmqha.backends.adapters.frames import STDOUT, FramedSocket, receive_frame
 from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.workload.load import PREFIX
 
@@ -177,7 +178,7 @@ class Wire:
         except ValueError as error:
             reason = f"it sent something that is not a JSON line: {error}"
         except Exception as error:  # pending requests must fail immediately, whatever ended this thread
-            reason = f"its message could not be processed: {type(error).__name__}: {error}"
+            reason = f"its message could not be processed: {format_error(error)}"
 
         with self._lock:
             self.closed = reason

@@ -9,6 +9,7 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -70,7 +71,7 @@ def note_untested_power_cuts(config: pytest.Config, obstacle: str) -> None:
 
 def describe_repetition(name: str, error: BaseException) -> Note:
     """Return the note that the experiment ``name`` is a second attempt, with the error that ended the first."""
-    cause, _, _ = clean(f"{type(error).__name__}: {error}").partition("\n")
+    cause, _, _ = clean(format_error(error)).partition("\n")
     return Note(REPEATED, f"run a second time, because the harness failed before the first fault ({cause})", (name,))
 
 

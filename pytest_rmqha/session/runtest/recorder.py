@@ -12,6 +12,7 @@ import pytest
 
 from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, defer_failures
 from pytest_rmqha.checkers.verdict import CLEANS_UP, Outcome, Verdict, recording
 from pytest_rmqha.errors import (
@@ -128,7 +129,8 @@ def to_error(error: BaseException) -> Error:
     name = type(error).__name__
     further_errors = tuple(map(_first_line, get_further_errors(error)))
     if not isinstance(error, DiagnosedError):
-        return Error(name, _first_line(error), further_errors=further_errors)
+        message = format_error(error) if str(error) else ""
+        return Error(name, _first_line(message), further_errors=further_errors)
     return Error(
         type=name,
         message=_first_line(error.args[0] if error.args else ""),

@@ -214,12 +214,12 @@ def test_reports_say_that_an_experiment_was_repeated(session, test):
     assert result.ret == 0
     result.stdout.fnmatch_lines(
         [
-            "repeated: *: run a second time, because the harness failed before the first fault (NoAnswer: GET nodes*",
+            "repeated: *: run a second time, because the harness failed before the first fault (GET nodes*",
             "* 1 experiment was repeated, because the harness failed before its first fault.*",
         ]
     )
     [document] = Path("reports").glob("*/verdict.html")
-    assert "NoAnswer: GET nodes: ReadTimeout" in document.read_text(encoding="utf-8")
+    assert "GET nodes: ReadTimeout" in document.read_text(encoding="utf-8")
     assert 'errors="0" failures="0"' in Path("junit.xml").read_text()
 
 

@@ -100,9 +100,9 @@ def test_stack_failures_are_distinguished_from_harness_errors(session: Session) 
             " 1. Promise not kept: *",
             "    Seen: *: 3 confirmed messages were never delivered (N1, V11)",
             " 2. Undecided: * (N2)",
-            "    Seen: NotHealed: the pause is still there",
+            "    Seen: the pause is still there",
             " 3. Undecided: * (N3)",
-            "    Seen: NotHealed: the cut is still there",
+            "    Seen: the cut is still there",
             "3 tests: 3 promise tests; 1 failed, 2 undecided",
         ]
     )

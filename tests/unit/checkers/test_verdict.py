@@ -66,7 +66,7 @@ def test_a_checker_that_crashes_is_undecided_and_the_others_still_run() -> None:
     def crashes(history: History) -> Verdict:
         raise ZeroDivisionError("by zero")
 
-    with recording() as verdicts, pytest.raises(NoVerdict, match="crashed: ZeroDivisionError: by zero"):
+    with recording() as verdicts, pytest.raises(NoVerdict, match="crashed: by zero"):
         verify(EMPTY, crashes, make_checker(Outcome.HELD))
 
     assert [verdict.outcome for verdict in verdicts] == [Outcome.UNDECIDED, Outcome.HELD]

@@ -81,7 +81,7 @@ def test_shared_suspect_line_is_shown_once_and_failures_come_first(
         "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 V1 failed::G2: a client stayed connected 80.4 s"
     )
     assert "%0AV1: a client stayed connected never" in first
-    assert second == "::warning title=N2 undecided::ToolFailed: no, engine: x"
+    assert second == "::warning title=N2 undecided::no, engine: x"
 
 
 def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -84,10 +84,10 @@ EXPECTED_PROBLEMS = {
     "exceptions": [
         "54 were lost",
         "rmq2 did not rejoin",
-        "AssertionError was raised without a message",
+        "an exception was raised without a message",
         "the stall was not measured",
         "the stall was not measured",
-        "TimeoutError was raised without a message",
+        "an exception was raised without a message",
         "no loss was seen",
         "Also: rmq3 crashed",
     ],

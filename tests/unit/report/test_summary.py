@@ -8,6 +8,7 @@ import pytest
 
 from pytest_rmqha.results.model import Deselected, Error
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
+from pytest_rmqha.session.runtest.recorder import to_error
 from tests.support.summaries import LIMIT, LOSS, make_failed_record, make_record, read_first_row, summarise
 
 
@@ -71,10 +72,21 @@ def test_a_stack_that_did_not_start_is_one_row_and_one_failure() -> None:
 
 
 def test_an_exception_that_is_not_a_check_is_shown_too() -> None:
-    lines = summarise(make_failed_record("N1", LOSS, exception=Error("KeyError", "'q'")))
+    lines = summarise(make_failed_record("N1", LOSS, exception=Error("KeyError", "not found: q")))
 
     assert "    Seen: queue leader killed: 54 were lost (N1)" in lines
-    assert "    Seen: queue leader killed: KeyError: 'q' (N1)" in lines
+    assert "    Seen: queue leader killed: not found: q (N1)" in lines
+
+
+def test_only_the_verbose_summary_names_the_class_of_an_error() -> None:
+    error = to_error(KeyError("q"))
+    record = replace(make_record("N1"), outcome="harness", exception=error)
+
+    summary = "\n".join(summarise(record))
+
+    assert "KeyError" not in summary + error.summary
+    assert "Seen: not found: q" in summary
+    assert "KeyError" in "\n".join(summarise(record, verbose=True))
 
 
 def test_text_is_wrapped_without_breaking_a_path() -> None:

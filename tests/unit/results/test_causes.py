@@ -140,7 +140,7 @@ def test_nothing_is_advised_for_demonstrations_or_harness_errors():
 
     summary = "\n".join(summarise(replace(LOST, kind=DEMONSTRATION), make_record("N1"), harness))
 
-    assert "Seen: ToolFailed: no answer" in summary and "Seen: own was seen" in summary
+    assert "Seen: no answer" in summary and "Seen: own was seen" in summary
     assert "Fix:" not in summary
 
 

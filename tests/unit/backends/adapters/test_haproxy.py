@@ -135,5 +135,5 @@ def test_frozen_or_dead_haproxy_is_a_tool_failure() -> None:
             StatisticsPage("127.0.0.1", "u", "p", port=port, timeout=0.03).states()
     with socket.socket() as dead:  # its port is taken, and nobody listens there
         dead.bind(("127.0.0.1", 0))
-        with pytest.raises(ToolFailed, match="ConnectionRefusedError"):
+        with pytest.raises(ToolFailed, match="Connection refused"):
             StatisticsPage("127.0.0.1", "u", "p", port=dead.getsockname()[1]).states()

@@ -68,7 +68,7 @@ def test_time_out_before_the_first_fault_ends_in_a_verdict(inner: InnerRun) -> N
     outcome, details = inner.outcomes[REPEATED]
 
     assert outcome == "passed", details[:3000]
-    assert re.search(rf"repeated: {REPEATED}: run a second time.*NoAnswer", inner.output, re.DOTALL)
+    assert re.search(rf"repeated: {REPEATED}: run a second time", inner.output)
 
 
 @pytest.mark.slow

@@ -15,6 +15,8 @@ from pytest_rmqha.backends.adapters.debug_log import log_request
 from pytest_rmqha.base import dialling
 from pytest_rmqha.client.tls import find_certificate
 
+NO_RESPONSE = "no response in time"
+
 
 def is_refusal(error: BaseException | None) -> bool:
     """Return whether a request failed because the connection was refused, rather than hanging or breaking."""
@@ -23,6 +25,15 @@ def is_refusal(error: BaseException | None) -> bool:
             return True
         error = error.__cause__ or error.__context__
     return False
+
+
+def describe_failure(error: requests.RequestException) -> str:
+    """Say why a request failed. The library's own message has the names of classes and a tunnel's address."""
+    if isinstance(error, requests.ReadTimeout):
+        return NO_RESPONSE
+    if isinstance(error, requests.ConnectTimeout):
+        return "no connection in time"
+    return "connection refused" if is_refusal(error) else "the connection failed"
 
 
 def locate(host: str, port: int, timeout: float) -> tuple[str, int]:

@@ -17,6 +17,7 @@ import pika.exceptions
 from pika.adapters.blocking_connection import BlockingChannel
 
 from pytest_rmqha.base import dialling
+from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.errors import QueueTimeout, ToolFailed
 
@@ -65,7 +66,7 @@ class AmqpEndpoint:
         except Empty:
             raise QueueTimeout(f"queue {queue} did not respond at {self.host} within {TIMEOUT:g} s") from None
         if isinstance(reply, Exception):
-            raise ToolFailed(f"queue {queue} at {self.host}: {type(reply).__name__} {reply}") from reply
+            raise ToolFailed(f"queue {queue} at {self.host}: {format_error(reply)}") from reply
         return reply
 
     def _query(self, vhost: str, queue: str, query: Query) -> tuple[int, int] | Exception:

@@ -44,11 +44,11 @@ class Proxies:
             consumer = type("Consumer", (APIConsumer,), {"host": host, "port": port})
             response = getattr(consumer, method.lower())(path, **options)
         except requests.RequestException as error:
-            raise ToolFailed(f"{what}: {type(error).__name__}") from error
+            raise ToolFailed(f"{what}: {http.describe_failure(error)}") from error
         except (InvalidToxic, NotFound, ProxyExists) as error:
             if method == "DELETE" and isinstance(error, NotFound):
                 return None
-            raise ToolFailed(f"{what}: {type(error).__name__} {str(error)[:QUOTED_CHARACTERS]}") from error
+            raise ToolFailed(f"{what}: {str(error)[:QUOTED_CHARACTERS]}") from error
 
         if response.status_code >= HTTPStatus.BAD_REQUEST:
             raise ToolFailed(f"{what}: {response.status_code} {response.text[:QUOTED_CHARACTERS]}")

@@ -131,7 +131,7 @@ def test_refused_request_is_a_tool_failure(page: StatisticsPage) -> None:
 def test_frozen_or_dead_haproxy_is_a_tool_failure() -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         port = mute.getsockname()[1]
-        with pytest.raises(ToolFailed, match="TimeoutError"):
+        with pytest.raises(ToolFailed, match="timed out"):
             StatisticsPage("127.0.0.1", "u", "p", port=port, timeout=0.03).states()
     with socket.socket() as dead:  # its port is taken, and nobody listens there
         dead.bind(("127.0.0.1", 0))

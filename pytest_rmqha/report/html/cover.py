@@ -277,8 +277,7 @@ def _list_accepted(doc: Document) -> list[str]:
     for record in doc.promises:
         if doc.result(record) != ACCEPTED:
             continue
-        deviations = [deviation for deviation in doc.deviations if deviation.nodeid == record.nodeid]
-        terms = [doc.words("accepted_until", **vars(deviation)) for deviation in deviations]
+        terms = [doc.words("accepted_until", **vars(deviation)) for deviation in doc.list_deviations(record)]
         problems = [problem.message for problem in doc.list_problems(record)]
         texts.append(f"{' '.join(record.ids)} · " + "; ".join([*terms, *problems]))
     return list(dict.fromkeys(texts))
@@ -299,9 +298,7 @@ def _format_notes(doc: Document, kind: str) -> list[str]:
 
 
 def _format_note(doc: Document, note: Note) -> str:
-    names = ", ".join(note.names[:MAX_NAMES])
-    if len(note.names) > MAX_NAMES:
-        names = doc.words("and_more", shown=names, n=len(note.names) - MAX_NAMES)
+    names = doc.words.format_list(note.names, MAX_NAMES)
     text = doc.words.note(note.text)
     return f"{names}: {text}" if names else text
 

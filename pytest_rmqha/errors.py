@@ -194,11 +194,8 @@ class RecordedNote(str):
 
 
 def describe_error(error: BaseException) -> str:
-    """Return the message of an error. Name its class only if the harness has failed, or if there is no message."""
-    name = type(error).__name__
-    if isinstance(error, AssertionError | NoVerdict | StackNotUp):
-        return str(error) or name
-    return f"{name}: {error}"
+    """Return the message of an error, or its class if it has none."""
+    return str(error) or type(error).__name__
 
 
 def add_further_error(error: BaseException, label: str, other: BaseException) -> None:

@@ -73,7 +73,7 @@ def name_check(verdict: Verdict) -> str:
 def _to_verdict(error: BaseException) -> Verdict:
     """Return the verdict on an episode that was aborted, or after which the stack was not healthy."""
     if not isinstance(error, DiagnosedError):
-        return Verdict(Outcome.UNDECIDED, RAN, f"{type(error).__name__}: {format_error(error)}")
+        return Verdict(Outcome.UNDECIDED, RAN, format_error(error))
     message = str(error.args[0] if error.args else "").partition("\n")[0]
     if not isinstance(error, InvariantNotUpheld):
         return Verdict(Outcome.UNDECIDED, RAN, message)

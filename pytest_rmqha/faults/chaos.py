@@ -18,7 +18,7 @@ from functools import partial
 
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
-from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match
+from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match, format_error
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed, add_further_error
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.allowed_logs import AllowedLog
@@ -170,7 +170,7 @@ class Chaos:
             is_interrupt = not isinstance(error, Exception)
             if is_interrupt or isinstance(error, NotHealed | InvariantNotUpheld):
                 raise
-            raise NotHealed(f"healing “{fault}” failed: {type(error).__name__}: {error}") from error
+            raise NotHealed(f"healing “{fault}” failed: {format_error(error)}") from error
         self._forget(fault)
         self._record(EventKind.FAULT_GONE, fault, after=self._clock() - began)
 
@@ -227,7 +227,7 @@ class Chaos:
             self._record(EventKind.NOTE, fault, text=f"not injected: {type(error).__name__}")
             if isinstance(error, FaultNotInjected):
                 raise
-            raise FaultNotInjected(f"injecting “{fault}” failed: {type(error).__name__}: {error}") from error
+            raise FaultNotInjected(f"injecting “{fault}” failed: {format_error(error)}") from error
         self._confirmed.append(fault)
         self._record(
             EventKind.FAULT_SEEN,

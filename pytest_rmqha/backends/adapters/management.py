@@ -141,7 +141,7 @@ class Management:
             response = http.request(method, url, auth=self._auth, json=body, timeout=(connect_timeout, read_timeout))
         except requests.RequestException as error:
             error_class = Refused if http.is_refusal(error) else NoAnswer
-            raise error_class(f"{method} {url}: {type(error).__name__}") from error
+            raise error_class(f"{method} {url}: {http.describe_failure(error)}") from error
 
         if response.status_code == HTTPStatus.NOT_FOUND:
             raise _explain_not_found(f"{method} {url}", path, response)

@@ -55,6 +55,7 @@ FORMATION_LOCK_CODE = SOURCE + "v3.9.0/deps/rabbit/src/rabbit_peer_discovery_cla
 """See ``lock/1``, which returns ``not_supported`` in 3.8."""
 FEATURE_FLAGS_CODE = SOURCE + "v4.2.0/deps/rabbit/src/rabbit_core_ff.erl"
 """``khepri_db`` is experimental in 4.0 and 4.1, stable (so enabled on a blank node) in 4.2, and required from 4.3."""
+MACHINE_UPGRADE_ISSUE = "https://github.com/rabbitmq/rabbitmq-server/issues/17504"
 
 QUORUM_MEMBERS = 3
 """A new quorum queue's size (``quorum_cluster_size`` in rabbit_quorum_queue.erl, 3.9 to 4.3). 3.8 uses all nodes."""
@@ -186,6 +187,8 @@ class Series:
     """Whether a blank node uses this metadata store by default."""
     forms_alone_in_time = _FactValue[bool]()
     """Whether a blank node that reaches no peer forms its own cluster within seconds rather than minutes."""
+    flags_change_queue_commands = _FactValue[bool]()
+    """Whether a feature flag can make channels send commands that a quorum queue's older state machine discards."""
     delivery_limit = _FactValue[int | None]()
     """The default delivery limit of quorum queues, or None if there is none."""
     home_argument = _FactValue[str]()
@@ -251,6 +254,7 @@ class Series:
             "store_is_by_default": Fact(self.store == self._default_store, FEATURE_FLAGS_CODE),
             "home_argument": Fact(home_argument, LEADER_LOCATOR_CODE),
             "forms_alone_in_time": Fact(releases.LONG_PEER_DISCOVERY.is_missing_from(name), PEER_DISCOVERY_CODE),
+            "flags_change_queue_commands": Fact(releases.FLAGGED_QUEUE_COMMANDS.is_in(name), MACHINE_UPGRADE_ISSUE),
             "configured_like": Fact(self._choose_shipped_configuration(), NOTES_4_3 if khepri else FORMATION_LOCK_CODE),
         }
 

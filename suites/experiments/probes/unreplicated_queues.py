@@ -35,7 +35,7 @@ ACCEPTED = "accepted"
 BROKER_REFUSAL = re.compile(r"\(4\d\d[,)]")
 # NOT_FOUND - home node 'rabbit@rmq2' of durable queue 'orders' in vhost '/' is down or inaccessible
 UNAVAILABLE = re.compile(r"NOT_FOUND.*(down or inaccessible|process is stopped by supervisor)", re.DOTALL)
-HTTP_TIMEOUT = "ReadTimeout"  # the HTTP library's exception, as the management adapter quotes it
+HTTP_TIMEOUT = "no response in time"  # as the management adapter words it
 API_TIMEOUT = 5.0
 
 

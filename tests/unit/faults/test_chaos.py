@@ -184,15 +184,13 @@ def test_failed_heal_is_reported_beside_the_error_of_the_block(world: World) -> 
     with pytest.raises(InvariantNotUpheld, match="1 lost") as caught, world.chaos.inject(cut):
         raise InvariantNotUpheld("1 lost")
 
-    assert caught.value.__notes__ == [
-        "The fault was not healed either: NotHealed: healing “cut” failed: ToolFailed: no engine"
-    ]
+    assert caught.value.__notes__ == ["The fault was not healed either: healing “cut” failed: no engine"]
     assert world.chaos.unhealed == [cut]
 
 
 def test_failed_heal_raises_if_the_block_succeeded(world: World) -> None:
     with (
-        pytest.raises(NotHealed, match="healing “cut” failed: ToolFailed: no engine"),
+        pytest.raises(NotHealed, match="healing “cut” failed: no engine"),
         world.chaos.inject(world.fault("cut", heal=fail(ToolFailed("no engine")))),
     ):
         pass
@@ -241,7 +239,7 @@ def test_heal_all_tries_each_before_it_raises(world: World) -> None:
 
     with pytest.raises(NotHealed, match="no b") as caught:
         world.chaos.heal_all()
-    assert caught.value.__notes__ == ["Another heal failed: healing “a” failed: ToolFailed: no a"]
+    assert caught.value.__notes__ == ["Another heal failed: healing “a” failed: no a"]
 
 
 def test_one_fault_can_be_healed_before_its_block_ends(world: World) -> None:

@@ -224,8 +224,7 @@ def test_interrupt_gets_a_note_about_an_unhealed_fault(world: World, stack: Fake
 
     (note,) = caught.value.__notes__
     assert re.match(
-        "The stack was also unhealthy afterwards: NotHealed: "
-        "timed out after .* s waiting for recovery from the fault “cut”",
+        "The stack was also unhealthy afterwards: timed out after .* s waiting for recovery from the fault “cut”",
         note,
     )
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
@@ -508,7 +507,7 @@ def test_dead_load_client_does_not_hide_unexpected_log_lines(stack: FakeStack, c
         client.fails["reset"] = ToolFailed("the load client is gone")
 
     assert stack.needs_rebuild
-    assert caught.value.__notes__ == ["Also: ToolFailed: the load client is gone"]
+    assert caught.value.__notes__ == ["Also: the load client is gone"]
 
 
 def test_scenario_that_ignores_a_failed_injection_is_undecided(world: World, stack: FakeStack) -> None:

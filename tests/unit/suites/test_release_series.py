@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.adapters.http import NO_RESPONSE
 from pytest_rmqha.backends.adapters.queue_depth import QueueTimeout
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
@@ -57,7 +58,7 @@ def test_expected_behaviour_does_not_excuse_a_failure(suite: Any, version: str) 
         (REFUSED, True, True),
         (QueueTimeout("no response"), True, True),
         (ToolFailed("no response"), True, False),
-        ("PUT http://198.18.40.40:15672/api/queues/v/plain: ReadTimeout", True, True),
+        (f"PUT http://198.18.40.40:15672/api/queues/v/plain: {NO_RESPONSE}", True, True),
         (QueueTimeout("no response"), False, False),
         ("accepted", True, False),
         ("(406, 'PRECONDITION_FAILED - inequivalent arg')", True, False),

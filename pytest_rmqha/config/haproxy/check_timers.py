@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from pytest_rmqha.config.haproxy.parser import DEFAULT_FALL, DEFAULT_INTER, Section, get_word, parse_duration
+from pytest_rmqha.config.haproxy.parser import (
+    DEFAULT_FALL,
+    DEFAULT_INTER,
+    DEFAULT_RISE,
+    Section,
+    get_word,
+    parse_duration,
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -17,6 +24,7 @@ class CheckTimers:
     agent_interval: float  # 0 without an agent
     timeout: float
     fall: int
+    rise: int
 
     @property
     def cycle(self) -> float:
@@ -41,12 +49,14 @@ def read_check_timers(sections: Iterable[Section]) -> dict[str, CheckTimers]:
             interval = parse_duration(server.value_of("inter")) or DEFAULT_INTER
             agent_interval = parse_duration(server.value_of("agent-inter")) or DEFAULT_INTER
             fall = server.value_of("fall")
+            rise = server.value_of("rise")
             server_timers = CheckTimers(
                 interval=interval,
                 fast_interval=parse_duration(server.value_of("fastinter")) or interval,
                 agent_interval=agent_interval if server.find_last("agent-check") else 0.0,
                 timeout=timeout or interval,
                 fall=int(fall) if fall.isdecimal() else DEFAULT_FALL,
+                rise=int(rise) if rise.isdecimal() else DEFAULT_RISE,
             )
             for name in server.names:
                 timers[f"{section.name}/{name}"] = server_timers

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from pytest_rmqha.config.keepalived.rise_time import NUMBER
 from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance
@@ -25,17 +25,13 @@ def compute_election_times(balancers: Mapping[str, Vrrp], vip: str) -> dict[str,
     times = {}
     for service, instance in instances.items():
         times[service] = MISSED_ADVERTISEMENTS * read_advertisement_interval(instance)
-        if _may_preempt(instance, list(instances.values())):
+        if any(instance.preempts(peer) for peer in instances.values()):
             times[service] += _read_seconds(instance, "preempt_delay", default=0.0)
     return times
 
 
 def read_advertisement_interval(instance: VrrpInstance) -> float:
     return _read_seconds(instance, "advert_int", default=1.0)
-
-
-def _may_preempt(instance: VrrpInstance, peers: Sequence[VrrpInstance]) -> bool:
-    return any(instance.preempts(peer) for peer in peers)
 
 
 def _read_seconds(instance: VrrpInstance, keyword: str, *, default: float) -> float:

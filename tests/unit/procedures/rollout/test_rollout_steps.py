@@ -157,4 +157,4 @@ def test_the_longer_timers_of_the_two_configurations_count(edited):
 
 
 def test_haproxys_defaults_apply_and_a_stack_without_keepalived_has_no_vrrp_timer(project):
-    assert (time_health_checks(project()), time_vrrp(project())) == (6, 0)
+    assert (time_health_checks(project()), time_vrrp(project())) == (8, 0)

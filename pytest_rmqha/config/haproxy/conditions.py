@@ -52,18 +52,10 @@ class ClientTraits:
 
 
 @dataclass(frozen=True)
-class _NamedTerm:
-    """A reference to an ACL, such as ``office`` or ``!LOCALHOST``."""
+class _ConditionTerm:
+    """A term, which holds if any of its tests does. An ACL has a test for each of its lines."""
 
-    acl: str
-    is_negated: bool
-
-
-@dataclass(frozen=True)
-class _InlineTerm:
-    """A test in braces, such as ``{ src 10.0.0.0/8 }``."""
-
-    test: list[str]
+    tests: Sequence[Sequence[str]]
     is_negated: bool
 
 
@@ -84,7 +76,7 @@ def may_be_met(words: Sequence[str], section: Section, client: ClientTraits) -> 
 def _evaluate_condition(words: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
     results = []
     for alternative in _split_alternatives(words):
-        term_results = [_evaluate_term(term, section, client) for term in _parse_terms(alternative)]
+        term_results = [_evaluate_term(term, section, client) for term in _parse_terms(alternative, section)]
         results.append(_all(term_results))
     return _any(results)
 
@@ -100,7 +92,7 @@ def _split_alternatives(words: Iterable[str]) -> list[list[str]]:
     return groups
 
 
-def _parse_terms(words: Sequence[str]) -> Iterator[_NamedTerm | _InlineTerm]:
+def _parse_terms(words: Sequence[str], section: Section) -> Iterator[_ConditionTerm]:
     """Yield the terms of one alternative. A ``!`` may be attached to its term, or be a word of its own."""
     remaining = iter(words)
     is_negated = False
@@ -114,9 +106,10 @@ def _parse_terms(words: Sequence[str]) -> Iterator[_NamedTerm | _InlineTerm]:
         if name == "{":
             test = _take_braced_words(remaining)
             if test is not None:
-                yield _InlineTerm(test, is_negated)
+                yield _ConditionTerm([test], is_negated)
         else:
-            yield _NamedTerm(name, is_negated)
+            tests = [acl.words[2:] for acl in section.find_all("acl", name)]
+            yield _ConditionTerm(tests or [[name]], is_negated)  # an ACL such as LOCALHOST is predefined
         is_negated = False
 
 
@@ -133,21 +126,9 @@ def _take_braced_words(remaining: Iterator[str]) -> list[str] | None:
     return None
 
 
-def _evaluate_term(term: _NamedTerm | _InlineTerm, section: Section, client: ClientTraits) -> bool | None:
-    match term:
-        case _NamedTerm():
-            result = _evaluate_acl(term.acl, section, client)
-        case _InlineTerm():
-            result = _evaluate_test(term.test, section, client)
+def _evaluate_term(term: _ConditionTerm, section: Section, client: ClientTraits) -> bool | None:
+    result = _any(_evaluate_test(test, section, client) for test in term.tests)
     return _not(result) if term.is_negated else result
-
-
-def _evaluate_acl(name: str, section: Section, client: ClientTraits) -> bool | None:
-    """Evaluate a named ACL, which matches if any of its lines does."""
-    tests = [acl.words[2:] for acl in section.find_all("acl", name)]
-    if not tests:
-        return _CONSTANTS.get(name)
-    return _any(_evaluate_test(test, section, client) for test in tests)
 
 
 def _evaluate_test(test: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
@@ -247,11 +228,6 @@ def list_tests(words: Sequence[str], section: Section) -> Iterator[tuple[Sequenc
         return
     is_inverted = keywords[0] == "unless"
     for alternative in _split_alternatives(words[words.index(keywords[0]) + 1 :]):
-        for term in _parse_terms(alternative):
-            tests: list[Sequence[str]]
-            if isinstance(term, _InlineTerm):
-                tests = [term.test]
-            else:
-                tests = [acl.words[2:] for acl in section.find_all("acl", term.acl)] or [[term.acl]]
-            for test in filter(None, tests):
+        for term in _parse_terms(alternative, section):
+            for test in filter(None, term.tests):
                 yield test, term.is_negated != is_inverted

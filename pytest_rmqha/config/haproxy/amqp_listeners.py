@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from pytest_rmqha.config.haproxy.binds import find_link, list_bind_lines, list_serving_backends
+from pytest_rmqha.config.haproxy.binds import iter_paths, list_bind_lines, name_serving_backends
 from pytest_rmqha.config.haproxy.conditions import ClientTraits
-from pytest_rmqha.config.haproxy.parser import Section, list_backends, mentions_port
+from pytest_rmqha.config.haproxy.parser import Section, collect_backends, list_backends, mentions_port
 
 
 class AmqpListener(NamedTuple):
@@ -24,37 +24,26 @@ class AmqpListener(NamedTuple):
 def list_amqp_listeners(
     sections: Sequence[Section], broker_ports: Collection[int], entry: Section | None, client: ClientTraits
 ) -> list[AmqpListener]:
-    """Return the listeners, the tested ones first. The test clients connect to ``entry``, or anywhere if it is None.
-
-    A backend that only a computed name can select is left out, because it may have no clients.
-    """
+    """Return the listeners, the tested ones first. The test clients connect to ``entry``, or anywhere if it is None."""
     listeners = []
     for frontend in dict.fromkeys(bind.section for bind in list_bind_lines(sections)):
-        start = AmqpListener(proxies=(), is_tested=entry is None or frontend is entry)
-        for listener in _follow(start, frontend, sections, client):
-            addresses = [[server.address] for server in listener.backend.servers]
-            if mentions_port(addresses, broker_ports):
-                listeners.append(listener)
+        for path in iter_paths(frontend, sections):
+            hops = list(zip(path[::2], path[1::2], strict=True))
+            addresses = [[server.address] for server in path[-1].servers]
+            if mentions_port(addresses, broker_ports) and all(_is_in_use(*hop, sections) for hop in hops):
+                is_served = all(backend.name in name_serving_backends(start, client) for start, backend in hops)
+                listeners.append(AmqpListener(path, is_tested=is_served and entry in (None, frontend)))
     return sorted(listeners, key=lambda listener: not listener.is_tested)
 
 
-def _follow(
-    so_far: AmqpListener, frontend: Section, sections: Sequence[Section], client: ClientTraits
-) -> Iterator[AmqpListener]:
-    """Continue through a frontend to each section that has servers outside HAProxy."""
-    names = list_backends(frontend)
-    backends = [section for section in sections if section.is_backend and section.name in names]
-    if frontend.side == "listen":
-        backends.append(frontend)
-    serving = list_serving_backends(frontend, sections, client)
-    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
-
-    for backend in backends:
-        if backend.is_disabled:
-            continue
-        listener = AmqpListener((*so_far.proxies, frontend, backend), so_far.is_tested and backend in serving)
-        links = [find_link(server.address, unvisited) for server in backend.servers]
-        if None in links:
-            yield listener
-        for inner_frontend in dict.fromkeys(link.section for link in links if link):
-            yield from _follow(listener, inner_frontend, unvisited, client)
+def _is_in_use(frontend: Section, backend: Section, sections: Sequence[Section]) -> bool:
+    """Return whether the frontend is meant to send AMQP clients to the backend."""
+    if backend.is_disabled:
+        return False
+    if backend is frontend:
+        return frontend.side == "listen"
+    if backend.name in list_backends(frontend):
+        return True
+    # The name is computed, perhaps for other services. It counts if nothing else gives the backend its clients.
+    has_other_clients = backend.is_frontend or backend.name in collect_backends(sections)
+    return not has_other_clients and not frontend.is_http

@@ -21,13 +21,20 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, may_be_met
-from pytest_rmqha.config.haproxy.parser import Section, list_backends, read_sections
+from pytest_rmqha.config.haproxy.parser import (
+    COMPUTED_PART,
+    Section,
+    list_backend_rules,
+    list_backends,
+    read_sections,
+    select_backends,
+)
+from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS as DEFAULT_AMQP_PORTS
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, join_haproxy_configs
-from pytest_rmqha.model.topology import AMQP, ServiceEndpoint
+from pytest_rmqha.model.topology import ServiceEndpoint
 
 WILDCARD_HOSTS = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
-DEFAULT_AMQP_PORTS = (AMQP.port, 5671)
 MANAGEMENT_PORT = 15672
 DEFAULT_MANAGEMENT_PORTS = (MANAGEMENT_PORT, 15671)
 _HTTPS_REDIRECT = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
@@ -235,21 +242,17 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
         )
 
 
-def _find_reachable_backends(section: Section, client: ClientTraits) -> set[str]:
-    """Return the backends that may serve these clients, up to the first rule that is certain to match."""
+def name_serving_backends(frontend: Section, client: ClientTraits) -> set[str]:
+    """Return the names in the rules that may apply to these clients, and the frontend's own if none is certain to."""
     names = set()
-    for rule in section.find_all("use_backend"):
-        if len(rule.words) < 2:
-            continue
-        backend = rule.words[1]
-        if may_be_met(rule.words, section, client):
-            names.add(backend)
-        if is_met(rule.words, section, client):
+    for rule in list_backend_rules(frontend):
+        applies = is_met(rule.words, frontend, client)
+        if applies is not False:
+            names.add(rule.words[1])
+        if applies and not COMPUTED_PART.search(rule.words[1]):  # a computed name may select no backend
             return names
-
-    default = section.find_last("default_backend")
-    if default and len(default.words) > 1:
-        names.add(default.words[1])
+    if frontend.side == "listen":
+        names.add(frontend.name)
     return names
 
 
@@ -263,10 +266,11 @@ def _may_redirect(section: Section, port: int | None) -> bool:
 
 def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
     """Collect the servers behind a frontend, following those that point to another bind of the same HAProxy."""
-    reachable = _find_reachable_backends(frontend, ClientTraits(port=port))
+    reachable = name_serving_backends(frontend, ClientTraits(port=port))
+    # Only a stated name counts, because a computed one does not show that this port is meant for the brokers.
     backends = [section for section in sections if section.is_backend and section.name in reachable]
-    proxies = [frontend, *backends]
-    has_backends_for_other_clients = reachable != set(list_backends(frontend))
+    proxies = dict.fromkeys([frontend, *backends])
+    has_backends_for_other_clients = not reachable.issuperset(list_backends(frontend))
     chain = _Chain(
         servers=[],
         by_request=has_backends_for_other_clients,
@@ -286,25 +290,21 @@ def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Sectio
     return chain
 
 
+def iter_paths(frontend: Section, sections: Sequence[Section]) -> Iterator[tuple[Section, ...]]:
+    """Yield each way from a frontend to servers outside HAProxy: a frontend and a backend for each bind on it."""
+    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
+    for backend in (frontend, *select_backends(list_backends(frontend), unvisited)):
+        links = [find_link(server.address, unvisited) for server in backend.servers]
+        if None in links:
+            yield frontend, backend
+        for inner_frontend in dict.fromkeys(link.section for link in links if link):
+            for inner_path in iter_paths(inner_frontend, unvisited):
+                yield frontend, backend, *inner_path
+
+
 def list_destinations(frontend: Section, sections: Sequence[Section]) -> list[Section]:
     """Return the sections with servers to which a frontend may send any client, also through other binds of HAProxy."""
-    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
-    backends = [section for section in unvisited if section.is_backend]
-    names = list_backends(frontend)
-    is_dynamic = any("%[" in name for name in names)  # use_backend %[req.hdr(host)] can choose any backend
-    if not is_dynamic:
-        backends = [backend for backend in backends if backend.name in names]
-
-    destinations = []
-    for proxy in (frontend, *backends):
-        links = [find_link(server.address, unvisited) for server in proxy.servers]
-        has_outside_server = None in links
-        if has_outside_server:
-            destinations.append(proxy)
-        for link in links:
-            if link is not None:
-                destinations += list_destinations(link.section, unvisited)
-    return destinations
+    return [path[-1] for path in iter_paths(frontend, sections)]
 
 
 class Listener(NamedTuple):
@@ -334,19 +334,6 @@ def find_inner_listener(server: str, sections: Sequence[Section]) -> Listener | 
     """Return the listener of the same HAProxy to which a server's address points, if any."""
     link = find_link(server, sections)
     return Listener(link.section, link.line, _parse_port(link.address)) if link else None
-
-
-def list_serving_backends(frontend: Section, sections: Sequence[Section], client: ClientTraits) -> list[Section]:
-    """Return the sections whose servers may get these clients of a frontend."""
-    backends = [section for section in sections if section.is_backend]
-    names = _find_reachable_backends(frontend, client)
-    if any("%[" in name for name in names):  # use_backend %[req.ssl_sni] can choose any backend
-        return backends
-
-    is_always_diverted = any(is_met(rule.words, frontend, client) for rule in frontend.find_all("use_backend"))
-    if frontend.side == "listen" and not is_always_diverted:
-        names.add(frontend.name)
-    return [backend for backend in backends if backend.name in names]
 
 
 def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:

@@ -79,7 +79,7 @@ Lines = Sequence[tuple[int, str]]
 """The number and text of each line."""
 SECONDS = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 """The seconds in each unit of time. A duration without a unit is in milliseconds."""
-DEFAULT_AMQP_PORTS = (5671, 5672)
+DEFAULT_AMQP_PORTS = (5672, 5671)
 PROXIES = ("frontend", "backend", "listen")
 _HEADING = re.compile(
     r"global|defaults|frontend|backend|listen|userlist|peers|resolvers|mailers|cache|program|ring|http-errors"
@@ -88,6 +88,8 @@ _HEADING = re.compile(
 """Matches a keyword that starts a section."""
 _DURATION = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
 """Matches ``30s``, and ``5000`` without a unit."""
+COMPUTED_PART = re.compile(r"[%$].*")
+"""Matches the part of a backend's name that the files do not show, as in ``mq_%[ssl_fc_sni]`` or ``mq_${SITE}``."""
 # HAProxy's defaults for a server. The interval is in seconds.
 DEFAULT_INTER = 2.0
 DEFAULT_FALL = 3
@@ -262,6 +264,10 @@ class BackendServer:
     def is_checked(self) -> bool:
         has_own_check = self.find_last("check", "no-check") == "check"
         return has_own_check or "track" in self.options or "agent-check" in self.options
+
+    @property
+    def is_disabled(self) -> bool:
+        return self.find_last("disabled", "enabled") == "disabled"
 
     @property
     def is_backup(self) -> bool:
@@ -463,7 +469,7 @@ def _find_connected_sections(with_port: Sequence[Section], candidates: Sequence[
     used_checks: set[str] = set()
     for section in with_port:
         used_backends.update(_select_amqp_backends(section, backends_with_port))
-        used_checks.update(_list_health_checks(section))
+        used_checks.update(server.value_of("healthcheck") for server in section.servers)  # HAProxy 3.4 and later
 
     connected = []
     for section in candidates:
@@ -491,31 +497,36 @@ def _has_amqp_port(section: Section, broker_ports: Collection[int]) -> bool:
 
 
 def find_unused_backends(sections: Sequence[Section]) -> list[Section]:
-    """Return the backends that no frontend refers to, or nothing if a backend is chosen dynamically."""
+    """Return the backends that no frontend can select."""
     frontends = [section for section in sections if section.is_frontend]
-    used_names = collect_backends(frontends)
-    is_dynamic = any(name.startswith(("%[", "$")) for name in used_names)  # %[req.hdr(host)] or $BACKEND
-    if not frontends or is_dynamic:
+    if not frontends:
         return []
-    return [section for section in sections if section.kind == "backend" and section.name not in used_names]
+    used = set(select_backends(collect_backends(frontends), sections))
+    return [section for section in sections if section.kind == "backend" and section not in used]
 
 
-def _list_health_checks(section: Section) -> Iterator[str]:
-    """Yield the names of the ``healthcheck`` sections that the servers use (HAProxy 3.4 and later)."""
-    for _, words in (*section.find_all("default-server"), *section.find_all("server")):
-        yield from (name for key, name in itertools.pairwise(words) if key == "healthcheck")
+def list_backend_rules(frontend: Section) -> list[Directive]:
+    """Return the lines that name a backend as their second word, in the order in which HAProxy tries them."""
+    rules = frontend.find_all("use_backend")
+    if default := frontend.find_last("default_backend"):
+        rules.append(default)
+    return [rule for rule in rules if len(rule.words) > 1]
+
+
+def select_backends(names: Collection[str], sections: Iterable[Section]) -> list[Section]:
+    """Return the backends that these names may select. A computed name may select any that starts as it does."""
+    prefixes = tuple(COMPUTED_PART.sub("", name) for name in names if COMPUTED_PART.search(name))
+    backends = [section for section in sections if section.is_backend]
+    return [backend for backend in backends if backend.name in names or backend.name.startswith(prefixes)]
 
 
 def list_backends(section: Section) -> list[str]:
-    """Return the backends to which a frontend may send a client."""
-    rules = section.find_all("use_backend")
-    if default := section.find_last("default_backend"):
-        rules.append(default)
-    return [rule.words[1] for rule in rules if len(rule.words) > 1]
+    """Return the names in a frontend's rules, as they are written."""
+    return [rule.words[1] for rule in list_backend_rules(section)]
 
 
 def collect_backends(frontends: Iterable[Section]) -> set[str]:
-    """Return the backends to which any of the frontends may send a client."""
+    """Return the names in the rules of all these frontends."""
     names: set[str] = set()
     for frontend in frontends:
         names.update(list_backends(frontend))

@@ -19,7 +19,14 @@ from pytest_rmqha.config.haproxy.binds import (
     parse_port_range,
 )
 from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met, list_tests, may_be_met
-from pytest_rmqha.config.haproxy.parser import BackendServer, Section, find_option_value, get_word, read_sections
+from pytest_rmqha.config.haproxy.parser import (
+    BackendServer,
+    Section,
+    find_option_value,
+    get_word,
+    list_backend_rules,
+    read_sections,
+)
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
 from pytest_rmqha.config.source.route import PortRoute, RouteServer
@@ -74,11 +81,11 @@ def _follow_bind(route: PortRoute, bind: BindLine, sections: Sequence[Section]) 
 
     unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
     backends = {section.name: section for section in unvisited if section.is_backend}
-    for rule in frontend.find_all("use_backend"):
+    for rule in list_backend_rules(frontend):
         is_selected = _is_selected_by_port(rule.words, frontend, ClientTraits(tls=bind.terminates_tls, port=route.port))
         if is_selected is False:
             continue
-        backend = backends.get(get_word(rule.words, 1))
+        backend = backends.get(rule.words[1])
         if backend is None:
             yield route  # a name that is computed for each request, so the servers are unknown
         elif is_selected:
@@ -88,10 +95,7 @@ def _follow_bind(route: PortRoute, bind: BindLine, sections: Sequence[Section]) 
             yield from _follow_backend(_add_condition(route, rule.words, frontend), backend, unvisited)
         if backend is None or _may_catch_any_client(rule.words, frontend):
             route = replace(route, is_selective=True)
-
-    default = frontend.find_last("default_backend")
-    backend = backends.get(get_word(default.words, 1)) if default else None
-    yield from _follow_backend(route, backend or frontend, unvisited)
+    yield from _follow_backend(route, frontend, unvisited)
 
 
 def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:
@@ -152,7 +156,7 @@ def _select_servers(backend: Section, port: int) -> list[BackendServer]:
     for rule in backend.find_all("use-server"):
         if _is_selected_by_port(rule.words, backend, ClientTraits(port=port)):
             return [server for server in backend.servers if get_word(rule.words, 1) in server.names]
-    return [server for server in backend.servers if server.find_last("disabled", "enabled") != "disabled"]
+    return [server for server in backend.servers if not server.is_disabled]
 
 
 def _pass_server(route: PortRoute, server: BackendServer) -> PortRoute:

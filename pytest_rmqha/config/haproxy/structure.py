@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.config.haproxy.parser import Section, SectionLine, get_word, iter_condition_depths
+from pytest_rmqha.config.haproxy.parser import Section, SectionLine, get_word, iter_condition_depths, list_backend_rules
 
 _LITERAL_NAME = re.compile(r"[\w.:-]+")
 """Matches ``brokers``, but not ``mq_%[dst_port]``, ``${BACKEND}`` or the numeric id ``#3``."""
@@ -25,11 +25,8 @@ def find_undefined_backends(sections: Sequence[Section]) -> Iterator[tuple[int, 
     for section in sections:
         if not section.is_frontend or section.is_disabled or section.lines[0].number not in certain_numbers:
             continue
-        references = section.find_all("use_backend")
-        if default := section.find_last("default_backend"):
-            references.append(default)
-        for number, words in references:
-            name = get_word(words, 1)
+        for number, words in list_backend_rules(section):
+            name = words[1]
             if number in certain_numbers and _LITERAL_NAME.fullmatch(name) and name not in defined:
                 yield number, name
 

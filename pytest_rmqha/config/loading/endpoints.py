@@ -365,5 +365,5 @@ def _find_foreign_servers(section: Section, brokers: _KnownBrokers, *, serves_ra
         elif owner is _ServerOwner.OTHER_SERVICE:
             foreign.append(server)
     if has_brokers:
-        return [server for server in foreign if "backup" in server.options]
+        return [server for server in foreign if server.is_backup]
     return foreign

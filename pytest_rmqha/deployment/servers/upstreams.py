@@ -123,7 +123,7 @@ def _read_servers(proxy: DraftMember, section: Section, default_port: int) -> li
                 port=port,
                 backend=section.name,
                 where=config.where(server.line),
-                is_disabled="disabled" in server.options,
+                is_disabled=server.is_disabled,
             )
         )
     return servers

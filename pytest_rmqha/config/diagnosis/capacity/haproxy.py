@@ -8,7 +8,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from pytest_rmqha.config.diagnosis.capacity.limits import UNLIMITED, Chain, Choice, Limit, LimitLine, Pool
-from pytest_rmqha.config.haproxy.binds import Listener, find_inner_listener, list_serving_backends
+from pytest_rmqha.config.haproxy.binds import (
+    Listener,
+    find_inner_listener,
+    name_serving_backends,
+)
 from pytest_rmqha.config.haproxy.conditions import ClientTraits
 from pytest_rmqha.config.haproxy.parser import (
     BackendServer,
@@ -16,6 +20,7 @@ from pytest_rmqha.config.haproxy.parser import (
     Section,
     find_option_value,
     iter_condition_depths,
+    select_backends,
 )
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.topology import BrokerSpec
@@ -83,7 +88,7 @@ class HaproxyLimits:
 
     def _list_backends(self, listener: Listener) -> list[Section]:
         client = ClientTraits(port=listener.port, may_send_names=True, usable_servers=self._usable_servers)
-        backends = list_serving_backends(listener.section, self.sections, client)
+        backends = select_backends(name_serving_backends(listener.section, client), self.sections)
         amqp_backends = [backend for backend in backends if backend in self.amqp_sections]
         return amqp_backends or backends
 
@@ -122,8 +127,7 @@ class HaproxyLimits:
     def _list_slots(self, backend: Section) -> list[_Slot]:
         slots = []
         for server in backend.servers:
-            is_disabled = server.find_last("disabled", "enabled") == "disabled"
-            if not is_disabled and server.value_of("weight") != "0":
+            if not server.is_disabled and server.value_of("weight") != "0":
                 slots += [_Slot(server=server, broker=broker) for broker in self._identify_brokers(server)]
         return slots
 

@@ -100,3 +100,40 @@ def test_edit_drafts_no_second_writing_check(tmp_path):
 
     with pytest.raises(NotEditable, match="copy that one"):
         make_changes(tmp_path, "haproxy.read-only-check")
+
+
+@pytest.mark.parametrize("name", ["mq_%[ssl_fc_sni]", "%[ssl_fc_sni]", '"mq_${SITE}"'])
+def test_backend_that_a_computed_name_selects_has_its_findings(name, tmp_path):
+    write_pair(tmp_path, [(HAPROXY, "", f"backend mq_a\n{SERVERS}frontend more\nbind :5680\nuse_backend {name}\n")])
+
+    assert describe(tmp_path) == [("backend mq_a", 22, "")]
+
+
+def test_only_backend_has_one_finding_if_its_name_is_computed(tmp_path):
+    split = "frontend in\nbind :5672\nuse_backend mq_%[ssl_fc_sni]\nbackend mq_a"
+    write_pair(tmp_path, [FIRST_LACKS_IT, (HAPROXY, "listen amqp\n    bind :5672", split)])
+
+    assert [subject for subject, _, _ in describe(tmp_path)] == ["backend mq_a"]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "use_backend %[req.ssl_sni]\n",
+        f"use_backend web_%[req.ssl_sni]\nbackend mq_a\n{SERVERS}",
+        f"mode http\nuse_backend %[req.hdr(host)]\nbackend mq_a\n{SERVERS}",
+    ],
+)
+def test_computed_name_of_another_service_makes_no_amqp_listener(lines, tmp_path):
+    write_pair(tmp_path, [(HAPROXY, "", f"frontend web\nbind :443\ntimeout client 5s\n{lines}")])
+
+    assert describe(tmp_path, "haproxy.short-idle-timeout") == []
+    assert describe(tmp_path) == []
+
+
+def test_clients_take_the_default_backend_if_a_computed_name_selects_none(tmp_path):
+    split = "frontend in\nbind :5672\nuse_backend mq_%[ssl_fc_sni]\ndefault_backend amqp\nbackend amqp"
+    rule = (HAPROXY, "listen amqp\n    bind :5672", split)
+    write_pair(tmp_path, [FIRST_LACKS_IT, rule, (HAPROXY, "", f"backend mq_a\n{SERVERS}")])
+
+    assert describe(tmp_path) == [("backend amqp", 13, "V12"), ("backend mq_a", 25, "")]

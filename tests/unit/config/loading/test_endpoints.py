@@ -234,6 +234,7 @@ def test_servers_without_a_frontend_are_not_awaited() -> None:
         )
 
     assert find_unrelated("old") == {"new/b1", "new/b2"}
+    assert find_unrelated("ne%[ssl_fc_sni]") == {"old/a"}
     assert find_unrelated("%[dst_port,map_int(/etc/haproxy/ports.map)]") == frozenset()
 
 

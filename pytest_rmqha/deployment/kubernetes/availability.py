@@ -12,20 +12,24 @@ from pytest_rmqha.config.diagnosis.redundancy import ADD_BROKERS
 from pytest_rmqha.config.diagnosis.rules.deployment_pods import (
     ADD_SERVICE,
     FORCED_BOOT,
+    HIGH_WATERMARK,
     HOST_PATH,
     KEEPS_DATA,
     NOT_SPREAD,
     SHARED_CLAIM,
     STARTS_AGAIN,
+    WATERMARK_KEY,
 )
+from pytest_rmqha.config.diagnosis.rules.rabbitmq import _parse_size
 from pytest_rmqha.config.rabbitmq.broker_environment import find_node_folder, get_variable
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Orchestration
 from pytest_rmqha.deployment.kubernetes.commands import list_command_lines
 from pytest_rmqha.deployment.kubernetes.resources import Manifests
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import find_mount
-from pytest_rmqha.deployment.kubernetes.workload import STATEFUL_SET, BrokerWorkload
+from pytest_rmqha.deployment.kubernetes.workload import ERLANG_PORTS, STATEFUL_SET, BrokerWorkload
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.model.severity import Severity
@@ -47,7 +51,6 @@ REMOVE_ORDER = (
     "Remove this line. The field cannot be changed in place: delete the StatefulSet with --cascade=orphan, which "
     "keeps its pods, and the operator creates it again."
 )
-PORTS_OPEN_DURING_BOOT = ("4369", "25672")
 _NEEDS_BOOT = re.compile(
     r"\b(?:check_(?:running|port_connectivity|port_listener|protocol_listener|virtual_hosts|alarms|local_alarms)"
     r"|node_health_check|await_startup|cluster_status|status|list_\w+)\b|\bapi/"
@@ -145,17 +148,16 @@ def _check_folder(workload: BrokerWorkload, folder: PurePosixPath) -> Verdict | 
         reason = f"no volume holds {folder}, {LOSES_MESSAGES}"
         return _fail(KEEPS_DATA, reason, workload.container["volumeMounts"], USE_CLAIM)
 
-    if workload.controller["volumeClaimTemplates"].items and _has_claim(workload, volume_name):
-        return None  # a claim takes the place of a volume with the same name
+    if volume_name in workload.claim_names:
+        return None
     storage = workload.resource.spec["persistence"]["storage"]
     if workload.is_operated and volume_name == OPERATOR_VOLUME and storage and storage.read_bytes() == 0:
         fix = "Request storage, such as 10Gi. The operator cannot add it to an existing cluster, so create a new one."
         return _fail(KEEPS_DATA, f"each pod keeps its data in an emptyDir, {LOSES_MESSAGES}", storage, fix)
 
-    volume = workload.pod["volumes"].find_item(volume_name)
+    volume = workload.find_volume(volume_name)
     if volume is None and mount is not None and volume_name != OPERATOR_VOLUME:
-        claims = [claim["metadata"]["name"].text for claim in workload.controller["volumeClaimTemplates"].items]
-        remedy = mount.value["name"].advise_spelling(claims, workload.resource.folder)
+        remedy = mount.value["name"].advise_spelling(workload.claim_names, workload.resource.folder)
         raise mount.value["name"].reject("the name of a volume or of a claim template, or the pod cannot start", remedy)
     if volume is not None and _is_ephemeral(volume):
         kind = next((key for key in EPHEMERAL_VOLUMES if volume[key].is_written), "name")
@@ -166,10 +168,6 @@ def _check_folder(workload: BrokerWorkload, folder: PurePosixPath) -> Verdict | 
             USE_CLAIM,
         )
     return None
-
-
-def _has_claim(workload: BrokerWorkload, name: str) -> bool:
-    return any(claim["metadata"]["name"].text == name for claim in workload.controller["volumeClaimTemplates"].items)
 
 
 def _is_ephemeral(volume: Value) -> bool:
@@ -212,7 +210,7 @@ def _needs_running_broker(probe: Value, container: Value) -> bool | None:
     if port := probe["tcpSocket"]["port"] or probe["httpGet"]["port"]:
         named_port = container["ports"].find_item(port.text)
         number = named_port["containerPort"].text if named_port else port.text
-        return number not in PORTS_OPEN_DURING_BOOT
+        return number not in ERLANG_PORTS  # these are open during the boot
     command = " ".join(" ".join(probe["exec"]["command"].texts).split())
     if _ONLY_PINGS.fullmatch(command):
         return False
@@ -255,16 +253,29 @@ def _selects(selector: Value, labels: Mapping[str, str]) -> bool:
     return True
 
 
+def _has_high_watermark(workload: BrokerWorkload, files: MemberFiles) -> bool:
+    """Return whether the absolute memory watermark is at or above the container's limit."""
+    watermark = _parse_size(read_settings(files).get_value(WATERMARK_KEY) or "")
+    try:
+        own_limit = workload.container["resources"]["limits"]["memory"]
+        limit = own_limit.read_bytes() if own_limit else workload.memory_limit
+    except UserInputError:  # a placeholder, which the copy does not need
+        return False
+    return watermark is not None and 0 < limit <= watermark
+
+
 def _list_risks(workload: BrokerWorkload, files: MemberFiles, node_names: Mapping[str, str]) -> Iterator[Note]:
     names = (str(workload.resource),)
     if len(node_names) > 1 and not _is_spread(workload):
         yield Note(KNOWN_RISK, NOT_SPREAD, names)
     if _forces_boot(workload):
         yield Note(KNOWN_RISK, FORCED_BOOT, names)
+    if _has_high_watermark(workload, files):
+        yield Note(KNOWN_RISK, HIGH_WATERMARK, names)
 
     for folder in _list_data_folders(files, node_names):
         mount = find_mount(workload.container, folder)
-        volume = workload.pod["volumes"].find_item(mount.volume) if mount else None
+        volume = workload.find_volume(mount.volume) if mount else None
         if volume is not None and volume["hostPath"]:
             yield Note(KNOWN_RISK, HOST_PATH, names)
         if volume is not None and volume["persistentVolumeClaim"] and len(node_names) > 1:

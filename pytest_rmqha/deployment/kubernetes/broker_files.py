@@ -186,7 +186,7 @@ class PodFiles:
     def _list_folders(self, files: Sequence[ConfigFile]) -> Iterator[ConfigFile]:
         """Yield a writable folder for each further volume, such as one for data or logs."""
         for mount in self._mounts:
-            volume = self._workload.pod["volumes"].find_item(mount.volume)
+            volume = self._workload.find_volume(mount.volume)
             is_read_only = volume is not None and any(volume[key] for key in ("configMap", "secret", "projected"))
             is_in_image = any(mount.path.is_relative_to(folder) for folder in (BROKER_HOME, SETTINGS_FOLDER))
             if not is_read_only and not is_in_image and find_file_at(files, str(mount.path)) is None:

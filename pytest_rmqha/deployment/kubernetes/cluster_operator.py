@@ -62,6 +62,7 @@ def read_operated_workload(resource: Resource, references: References) -> Broker
             "RABBITMQ_NODENAME": "rabbit@$(MY_POD_NAME).$(K8S_SERVICE_NAME).$(MY_POD_NAMESPACE)",
         },
         files=tuple(_list_files(resource, references)),
+        memory_limit=_read_memory_limit(spec),
     )
 
 
@@ -105,12 +106,16 @@ def _make_default_user(spec: Value, references: References) -> ConfigFile:
     return _make_drop_in(name, DEFAULT_USER)
 
 
+def _read_memory_limit(spec: Value) -> int:
+    if not spec["resources"]:
+        return DEFAULT_MEMORY_LIMIT
+    limit = spec["resources"]["limits"]["memory"]
+    return limit.read_bytes() if limit else 0
+
+
 def _derive_memory(spec: Value) -> dict[str, int]:
     """Return the setting for the broker's total memory: the limit of its container, less some headroom."""
-    resources = spec["resources"]
-    if resources and not resources["limits"]["memory"]:
-        return {}
-    limit = resources["limits"]["memory"].read_bytes() if resources else DEFAULT_MEMORY_LIMIT
+    limit = _read_memory_limit(spec)
     return {"total_memory_available_override_value": limit - min(limit // 5, MAX_HEADROOM)} if limit else {}
 
 

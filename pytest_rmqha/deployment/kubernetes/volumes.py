@@ -110,7 +110,7 @@ class Volumes:
 
     def _read_volume(self, name: str) -> dict[PurePosixPath, ConfigFile]:
         if name not in self._files:
-            volume = self._workload.pod["volumes"].find_item(name)
+            volume = self._workload.find_volume(name)
             self._files[name] = dict(self._list_files(volume)) if volume else {}
         return self._files[name]
 

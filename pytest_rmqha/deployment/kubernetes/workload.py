@@ -50,6 +50,8 @@ class BrokerWorkload:
     """Those that the operator sets, before the container's own. They may refer to ``$(MY_POD_NAME)``."""
     files: tuple[ConfigFile, ...] = ()
     """Those that the operator generates."""
+    memory_limit: int = 0
+    """The bytes to which the operator limits the broker's container, or 0. The container's own limit replaces it."""
 
     @property
     def is_operated(self) -> bool:
@@ -87,6 +89,14 @@ class BrokerWorkload:
     @property
     def pod_names(self) -> list[str]:
         return [f"{self.pod_prefix}-{ordinal}" for ordinal in range(count_replicas(self.replicas))]
+
+    @property
+    def claim_names(self) -> list[str]:
+        return [claim["metadata"]["name"].text for claim in self.controller["volumeClaimTemplates"].items]
+
+    def find_volume(self, name: str) -> Value | None:
+        """Return one of the pod's volumes, unless a claim template of the same name takes its place."""
+        return None if name in self.claim_names else self.pod["volumes"].find_item(name)
 
     def list_dns_names(self, pod_name: str) -> list[str]:
         """Return the names by which the other pods find this one, the fully qualified one last."""

@@ -356,6 +356,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
             "然后才用 volumeClaimTemplates 替换该卷，将所有节点一起重建，再导入定义。"
         ),
     ),
+    "deployment.high-memory-watermark": (
+        "内存水位线无法保护节点的 Pod",
+        "将水位线降至容器内存上限的一半左右，或提高该上限。",
+    ),
     "deployment.misnamed-service": (
         "Pod 在 DNS 中没有名称",
         "添加一个选中这些 Pod 的无头 Service，其名称须与 serviceName 一致。",

@@ -31,6 +31,11 @@ NOT_SPREAD = (
 FORCED_BOOT = "a pod forces its broker to boot, which the copy does not do, and which can discard its peers' newer data"
 HOST_PATH = "the data is in a hostPath, so a pod that moves to another node starts empty"
 SHARED_CLAIM = "all pods share one claim, so their replicas are lost together with its volume"
+WATERMARK_KEY = "vm_memory_high_watermark.absolute"
+HIGH_WATERMARK = (
+    "the memory watermark is not below the container's memory limit. A broker can use more than its watermark, "
+    "so a large backlog may get it killed"
+)
 ADD_SERVICE = "Add a headless Service that selects these pods, and has the name in serviceName."
 
 
@@ -130,6 +135,34 @@ def find_forced_boot(files: Configuration, _: Context) -> Iterator[Place]:
 @once_per_deployment
 def find_pods_without_own_claim(files: Configuration, _: Context) -> Iterator[Place]:
     return _iter_risks(files, HOST_PATH, SHARED_CLAIM)
+
+
+def _with_watermark(size: str) -> FileTexts:
+    return text_file(
+        "rabbitmq.yaml",
+        "apiVersion: rabbitmq.com/v1beta1",
+        "kind: RabbitmqCluster",
+        "metadata: {name: rmq}",
+        "spec:",
+        "  resources: {limits: {memory: 2Gi}}",
+        f"  rabbitmq: {{additionalConfig: {WATERMARK_KEY} = {size}}}",
+    )
+
+
+@finder_rule(
+    id="deployment.high-memory-watermark",
+    title="The memory watermark does not protect the brokers' pods",
+    severity=Severity.OUTAGE,
+    risk_if=always,
+    source="rabbitmq.com/docs/memory",
+    message="the watermark only blocks publishers, and a broker that exceeds its container's limit is killed",
+    fix="Lower the watermark to about half of the container's memory limit, or raise that limit.",
+    example=Example(before=_with_watermark("2GiB"), after=_with_watermark("1GiB")),
+)
+@once_per_deployment
+def find_high_watermark(files: Configuration, context: Context) -> Iterator[Place]:
+    for risk in _iter_risks(files, HIGH_WATERMARK):
+        yield Place.at_setting(context.settings.values[WATERMARK_KEY], risk.detail)
 
 
 def _with_headless_service(name: str) -> FileTexts:

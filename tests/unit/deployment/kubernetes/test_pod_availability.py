@@ -115,3 +115,35 @@ def test_two_replicas_are_undecided_if_a_hook_may_mirror_their_queues(tmp_path):
     changes = [("replicas: 3", "replicas: 2"), ("pause_minority", "autoheal"), ("          env:\n", hook)]
     files = load(copy_resources(tmp_path, "statefulset", *changes))
     assert check_redundancy(files, replace(Series("3.13"), may_mirror=False)).outcome is Outcome.UNDECIDED
+
+
+@pytest.mark.parametrize(
+    "source", ["persistentVolumeClaim: {claimName: a}", "hostPath: {path: /srv}", "configMap: {name: absent}"]
+)
+def test_claim_template_takes_the_place_of_a_volume_with_its_name(tmp_path, source):
+    assert inspect(tmp_path, "statefulset", add_volume(f"{{name: data, {source}}}")) == ([], ())
+
+
+@pytest.mark.parametrize(
+    ("example", "resources", "watermark", "is_risk"),
+    [
+        ("operator", "{limits: {memory: 1Gi}}", "3GB", True),
+        ("operator", "null", "2GiB", True),  # the operator's default limit
+        ("operator", "{}", "3GB", False),
+        ("statefulset", "{limits: {memory: 1Gi}}", "1024MiB", True),
+        ("statefulset", "{limits: {memory: 1Gi}}", "600MB", False),
+        ("statefulset", "{limits: {memory: $MEMORY}}", "3GB", False),
+        ("statefulset", "null", "3GB", False),
+    ],
+)
+def test_watermark_that_reaches_the_memory_limit_is_a_risk(tmp_path, example, resources, watermark, is_risk):
+    setting = f"vm_memory_high_watermark.absolute = {watermark}"
+    if example == "operator":
+        changes = [("heartbeat = 20", setting), ("  replicas:", f"  resources: {resources}\n  replicas:")]
+    else:
+        changes = [("heartbeat = 20", setting), (PROBE, f"{PROBE}\n          resources: {resources}")]
+
+    failures, risks = inspect(tmp_path, example, *changes)
+
+    assert failures == []
+    assert ["watermark" in risk.text for risk in risks] == ([True] if is_risk else [])

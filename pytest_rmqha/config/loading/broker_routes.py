@@ -86,11 +86,12 @@ def resolve(host: str, topology: Topology) -> list[str]:
     if host in own_addresses:
         return [host]
     name = host.lower().removesuffix(".")
-    addresses = [address for known, address in _list_names(topology) if known.lower() == name]
+    addresses = [address for known, address in list_names(topology) if known.lower() == name]
     return [address for address in dict.fromkeys(addresses) if address in own_addresses]
 
 
-def _list_names(topology: Topology) -> Iterator[tuple[str, str]]:
+def list_names(topology: Topology) -> Iterator[tuple[str, str]]:
+    """Yield each name that the stack's files resolve, with its address."""
     for member in topology.members:
         for name in (member.service, member.hostname, member.hostname.partition(".")[0]):
             yield name, member.address

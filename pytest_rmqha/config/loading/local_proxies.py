@@ -1,11 +1,17 @@
-"""Finds the *local proxies*: those that offer AMQP only on loopback, to the applications on their own host."""
+"""Finds the proxies that do not offer AMQP on the addresses of their hosts.
+
+A *local proxy* offers it only on loopback, to the applications on its own host. A *foreign VIP* is an address that
+something outside the files, such as Pacemaker, gives to one proxy at a time.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS, read_binds
+from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS, WILDCARD_HOSTS, read_binds
+from pytest_rmqha.config.keepalived.vrrp import is_ipv4
+from pytest_rmqha.config.loading.broker_routes import list_names
 from pytest_rmqha.config.loading.nginx_routes import read_nginx_routes
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -51,6 +57,25 @@ def describe_local_proxies(topology: Topology, members: Mapping[str, Files]) -> 
     """Return the assumption about the local proxies, if there are any."""
     services = ", ".join(find_local_proxies(topology, members))
     return (f"{services}: {ASSUMPTION}",) if services else ()
+
+
+def find_foreign_vip(topology: Topology, members: Mapping[str, Files]) -> list[ProxyPort]:
+    """Return the proxies' public AMQP ports if all are on one address that no host has, which is their ``host``."""
+    if topology.vip or not topology.is_sealed:  # a Compose file that runs as it is written may have further networks
+        return []
+    addresses_by_name = dict(list_names(topology))
+    brokers = [members[broker.service] for broker in topology.brokers]
+    ports = []
+    for proxy in topology.balancers:
+        for port in _read_ports(proxy, members[proxy.service], brokers):
+            resolved = port._replace(host=addresses_by_name.get(port.host, port.host))
+            if resolved.is_amqp and not resolved.is_on_loopback:
+                ports.append(resolved)
+
+    if len({port.host for port in ports}) != 1:
+        return []
+    own_addresses = {*WILDCARD_HOSTS, *(member.address for member in topology.members)}
+    return [port for port in ports if is_ipv4(port.host) and port.host not in own_addresses]
 
 
 def _read_ports(proxy: BalancerSpec, files: Files, brokers: Sequence[Files]) -> Iterator[ProxyPort]:

@@ -17,7 +17,7 @@ from pytest_rmqha.config.haproxy.binds import FAMILY, WILDCARD_HOSTS, Bind, read
 from pytest_rmqha.config.haproxy.parser import Section, SectionLine, find_amqp_sections, get_word, read_sections
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths
-from pytest_rmqha.config.loading.local_proxies import ProxyPort, find_local_proxies
+from pytest_rmqha.config.loading.local_proxies import ProxyPort, find_foreign_vip, find_local_proxies
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, read_listeners
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
@@ -101,8 +101,7 @@ class SiteSettings:
 
 
 def _format_position(file: ConfigFile, line: int) -> str:
-    source, number = file.place(line)
-    return f"{source.short_origin}:{number}" if number else source.short_origin
+    return locate_line(file, line, fix="").position
 
 
 def locate_line(file: ConfigFile, line: int, why: str = "", *, fix: str) -> Location:
@@ -156,6 +155,9 @@ def read_site_settings(
 
     for service, ports in find_local_proxies(topology, members).items():
         _add_local_proxy(site, service, topology.member(service).address, ports)
+    for port in find_foreign_vip(topology, members):
+        why = f"no host of the copy has {port.host}, which something like Pacemaker may manage"
+        site.obstacles.append(locate_line(port.file, port.line, why, fix="Replace the address with * for this run."))
 
     if _is_client_certificate_required(all_binds, verifying_listeners):
         _note_trust_files(site)

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.base.advice import Draft, VerifyCommand
 from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT
+from pytest_rmqha.config.loading.local_proxies import find_foreign_vip
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
@@ -133,6 +134,12 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
     services = _build_services(members, service_names, export)
     topology = _build_topology(members, service_names, network, hosts)
     _note_defaults(members, topology)
+    if ports := find_foreign_vip(topology, {name: member.files for member, name in service_names.items()}):
+        members.notes.assume(
+            f"Clients use {ports[0].host}, the only address at which the proxies accept AMQP. No host has it, so "
+            "something that is not in the folder, such as Pacemaker, manages it. A run cannot reach it: add "
+            "keepalived.conf if the servers have one, or bind * to test the proxies without that address."
+        )
     version = _choose_version(members, exported_version)
 
     used_paths = {*members.used, listing.folder / FILE_NAME}

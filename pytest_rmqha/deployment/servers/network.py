@@ -120,8 +120,6 @@ def _infer_addresses(
     # keepalived's unicast_peer normally lists the other proxies, so the partners' files have this one's address.
     addresses = [peer for peer in partners_peers if peer not in own_peers]
 
-    if not vips:  # then it can only accept clients on its own address
-        addresses += list_amqp_hosts(members, proxy)
     addresses += _list_exclusive_binds(members, vips, proxy, partners)
 
     files_list_every_host = len(set(partners_peers)) == len(members.proxies)
@@ -138,7 +136,10 @@ def _list_exclusive_binds(
     for partner in partners:
         foreign_addresses.add(partner.address)
         foreign_addresses.update(list_bound_hosts(members, partner))
-    return [address for address in list_bound_hosts(members, proxy) if address not in foreign_addresses]
+    bound = list_bound_hosts(members, proxy)
+    if not vips:  # then it accepts clients on its own address
+        bound = list_amqp_hosts(members, proxy) + bound
+    return [address for address in bound if address not in foreign_addresses]
 
 
 def _create_pool(members: Members, vips: Mapping[str, int | None], client_vip: str | None) -> AddressPool:

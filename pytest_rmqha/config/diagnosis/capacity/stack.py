@@ -11,6 +11,7 @@ from pytest_rmqha.config.diagnosis.capacity.rabbitmq import AccountLimits, read_
 from pytest_rmqha.config.haproxy.binds import find_listener
 from pytest_rmqha.config.haproxy.parser import find_amqp_sections, read_sections
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.local_proxies import find_foreign_vip
 from pytest_rmqha.config.loading.origin import is_user_supplied
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
@@ -70,6 +71,7 @@ class _StackReader:
         self.files = files
         self.topology = files.topology
         self.proxies = files.topology.balancers if files.services.amqp_at_vip else ()
+        self.has_vip = bool(files.topology.vip or find_foreign_vip(files.topology, files.members))
         self.broker_limits = {name: read_node_limit(read_settings(own)) for name, own in files.brokers.items()}
         self.haproxies = dict(self._iter_haproxies())
 
@@ -100,7 +102,7 @@ class _StackReader:
         for entry in self.files.entry_ports:
             if entry.port != main_port:
                 yield f"on port {entry.port}", self.read_port(entry.port)
-        if not self.topology.vip and len(self.proxies) > 1:
+        if not self.has_vip and len(self.proxies) > 1:
             limits = [self._read_without_proxy(proxy, main_port) for proxy in self.proxies]
             yield "with one proxy down", Chain(tuple(limits))
 
@@ -110,7 +112,7 @@ class _StackReader:
 
         proxies = tuple(self._read_proxy(proxy, port, down.service) for proxy in self.proxies)
         # Any proxy may hold the VIP, and then serves every client. Without a VIP, they share the clients.
-        entry_point = Chain(proxies) if self.topology.vip else Pool(proxies)
+        entry_point = Chain(proxies) if self.has_vip else Pool(proxies)
         return Chain((entry_point, brokers))
 
     def _read_without_proxy(self, down: BalancerSpec, port: int) -> Limit:

@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.config.diagnosis.capacity.limits import count_clients
+from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.describe import describe, format_description
@@ -387,3 +390,37 @@ def test_old_haproxy_files_do_not_make_a_proxy(tmp_path: Path) -> None:
     files = {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": "defaults\n", "old/mq.cfg": make_haproxy()}
 
     assert not write_and_load(tmp_path, files).topology.balancers
+
+
+PROXY_HOSTS = f"{NET}.1 lb1\n{NET}.2 lb2\n{NET}.99 bus\n"
+
+
+def load_proxies_without_keepalived(folder: Path, bind: str, hosts: str = PROXY_HOSTS) -> Configuration:
+    haproxy = make_haproxy(bind=bind, more="global\n  maxconn 500")
+    files = {"hosts": HOSTS + hosts, "lb1/haproxy.cfg": haproxy, "lb2/haproxy.cfg": haproxy}
+    return Configuration.of_deployment(write_and_load(folder, files))
+
+
+@pytest.mark.parametrize(("host", "hosts"), [(f"{NET}.99", PROXY_HOSTS), (f"{NET}.99", ""), ("bus", PROXY_HOSTS)])
+def test_bound_address_of_no_host_is_taken_for_a_foreign_vip(tmp_path: Path, host: str, hosts: str) -> None:
+    files = load_proxies_without_keepalived(tmp_path, f"{host}:5670", hosts)
+
+    assert any(f"{NET}.99" in text and "Pacemaker" in text for text in files.deployment.assumptions)
+    assert count_clients(read_client_limits(files).overall) == 500
+    assert {obstacle.text for obstacle in files.site.obstacles} == {f"bind {host}:5670"}
+
+
+@pytest.mark.parametrize("bind", ["*:5670", "0.0.0.0:5670", f"{NET}.1:5670", f"{NET}.99:5671,:5670"])
+def test_proxies_that_listen_on_their_hosts_have_no_foreign_vip(tmp_path: Path, bind: str) -> None:
+    files = load_proxies_without_keepalived(tmp_path, bind)
+
+    assert not any("Pacemaker" in text for text in files.deployment.assumptions)
+    assert count_clients(read_client_limits(files).overall) == 1000
+    assert files.site.obstacles == []
+
+
+def test_nginx_port_is_found_although_an_http_upstream_has_the_same_name(tmp_path: Path) -> None:
+    stream = "stream { upstream mq { server mq1:5672; } server { listen 5670; proxy_pass mq; } }\n"
+    http = "http { upstream mq { server mq1:15672; } }\n"
+
+    assert write_and_load(tmp_path, {"nginx.conf": stream + http}).topology.entry_port == 5670

@@ -8,11 +8,12 @@ from pathlib import Path
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.short_paths import shorten_path, shorten_paths
 from pytest_rmqha.base.text_layout import format_table, get_width, wrap
+from pytest_rmqha.config.loading.local_proxies import find_foreign_vip
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.model.notes import format_list
-from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, HostSpec, Topology
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, HostSpec
 
 COLUMNS = ("host", "address", "interface", "services")
 MAX_IGNORED = 10
@@ -46,7 +47,7 @@ def describe(deployment: Deployment) -> Description:
     return Description(
         folder=str(deployment.folder),
         rows=tuple(rows),
-        entry_point=_describe_entry_point(topology),
+        entry_point=_describe_entry_point(deployment),
         joined_by=topology.joined_by,
         version=deployment.version,
         definitions=deployment.imported.origin.name if deployment.imported else "",
@@ -79,12 +80,16 @@ def _name_programs(member: BrokerSpec | BalancerSpec, deployment: Deployment) ->
     return proxy
 
 
-def _describe_entry_point(topology: Topology) -> str:
+def _describe_entry_point(deployment: Deployment) -> str:
+    topology = deployment.topology
     if topology.vip:
         return f"VIP {topology.vip}"
     if not topology.balancers:
         brokers = ", ".join(f"{broker.service} ({broker.address})" for broker in topology.brokers)
         return f"list of brokers: {brokers}"
+
+    if ports := find_foreign_vip(topology, {name: service.files for name, service in deployment.services.items()}):
+        return f"{ports[0].host}, which nothing in the folder manages"
 
     port = f":{topology.entry_port}" if topology.entry_port else ""
     proxies = ", ".join(f"{proxy.service} ({proxy.address}{port})" for proxy in topology.balancers)

@@ -187,6 +187,8 @@ class Deployment:
     """The definitions to import once the cluster has formed."""
     version: str = ""
     """The RabbitMQ version that the files state, if any."""
+    is_image_assumed: bool = False
+    """Whether the files state neither the brokers' image nor their version."""
     needs_cookie: bool = True
     """Whether the run generates the Erlang cookie. Otherwise the services bring their own."""
     assumptions: tuple[str, ...] = ()

@@ -20,7 +20,7 @@ from pytest_rmqha.config.diagnosis.rules.deployment_pods import (
     STARTS_AGAIN,
     WATERMARK_KEY,
 )
-from pytest_rmqha.config.diagnosis.rules.rabbitmq import _parse_size
+from pytest_rmqha.config.diagnosis.rules.rabbitmq import parse_size
 from pytest_rmqha.config.rabbitmq.broker_environment import find_node_folder, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
@@ -255,7 +255,7 @@ def _selects(selector: Value, labels: Mapping[str, str]) -> bool:
 
 def _has_high_watermark(workload: BrokerWorkload, files: MemberFiles) -> bool:
     """Return whether the absolute memory watermark is at or above the container's limit."""
-    watermark = _parse_size(read_settings(files).get_value(WATERMARK_KEY) or "")
+    watermark = parse_size(read_settings(files).get_value(WATERMARK_KEY) or "")
     try:
         own_limit = workload.container["resources"]["limits"]["memory"]
         limit = own_limit.read_bytes() if own_limit else workload.memory_limit

@@ -123,6 +123,7 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
         services={name: _build_service(image.image, files, pod_files.hidden_folders) for name, files in pods.items()},
         imported=imported,
         version=image.version,
+        is_image_assumed=not workload.image and not source.overrides.version,
         assumptions=image_notes.assumptions + notes.assumptions,
         substitutions=image_notes.substitutions + notes.substitutions,
         ignored=tuple(_list_ignored(workload, references)),

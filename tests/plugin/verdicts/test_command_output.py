@@ -171,3 +171,13 @@ def test_refusal_names_the_option_as_it_was_typed(rmqha):
 
     assert result.code == WRONG_USE
     assert result.err.startswith("rmqha upgrade: --to: got 3.13")
+
+
+@pytest.mark.slow
+def test_series_is_called_assumed_if_the_operator_chooses_the_image(tmp_path):
+    resource = "apiVersion: rabbitmq.com/v1beta1\nkind: RabbitmqCluster\nmetadata: {name: bus}\nspec: {replicas: 3}\n"
+    (tmp_path / "cluster.yaml").write_text(resource)
+
+    result = machine.run("rmqha", ["verify", str(tmp_path), "--plan"], tmp_path, os.environ, machine.keep_interpreter)
+
+    assert re.search(r"broker image: \S+ \(assumed\)\nRabbitMQ series: .*, assumed\n", result.out), result.text

@@ -75,7 +75,7 @@ _ALL_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104 - only compared, never boun
 _HEARTBEAT = r"\s*heartbeat\s*="  # heartbeat = 10
 _STRATEGY = r"\s*cluster_partition_handling\b"  # cluster_partition_handling = autoheal
 _DECIMAL = re.compile(r"\d*\.?\d+")  # 0.4
-_SIZE = re.compile(r"(\d+)\s*(?:([kmgtp])(i?b)?)?")  # 512, 1g, 1gb, 1gib
+_SIZE = re.compile(r"(\d+)\s*(?:([kmgtp])(i?b?))?")  # 512, 1g, 1gb, 1gi, 1gib
 _SIZE_EXPONENTS = {"k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
 
 
@@ -573,7 +573,7 @@ def allows_little_memory(line: str, _: Context) -> bool:
     value = _parse_value(line)
     if _parse_key(line).endswith("relative"):
         return not _DECIMAL.fullmatch(value) or float(value) < MIN_MEMORY_SHARE
-    size = _parse_size(value)
+    size = parse_size(value)
     return size is None or size < MIN_MEMORY
 
 
@@ -596,13 +596,13 @@ def _requires_large_disk(match: Match) -> bool:
     example=changed_setting("disk_free_limit.absolute", before="9TB", after="500MB"),
 )
 def requires_much_disk(line: str, _: Context) -> bool:
-    size = _parse_size(_parse_value(line))
+    size = parse_size(_parse_value(line))
     if _parse_key(line).endswith("relative"):
         return True  # a multiple of the machine's memory, which is unknown here
     return size is None or size > FREE_DISK
 
 
-def _parse_size(text: str) -> int | None:
+def parse_size(text: str) -> int | None:
     """Return bytes, as RabbitMQ reads a size: ``1GB`` is 1000 MB; ``1GiB`` and ``1G`` are 1024 MiB."""
     match = _SIZE.fullmatch(text.lower())
     if match is None:
@@ -648,7 +648,7 @@ def _get_number(match: Match, key: str) -> int:
 def _get_size(match: Match, key: str) -> int | None:
     """Return the bytes that the matched line sets, or None if it does not set this key to a size."""
     setting = match.context.settings.values.get(key)
-    return _parse_size(setting.value) if setting and setting.line == match.number else None
+    return parse_size(setting.value) if setting and setting.line == match.number else None
 
 
 def _parse_key(line: str) -> str:

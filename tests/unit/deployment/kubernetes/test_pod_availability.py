@@ -131,6 +131,7 @@ def test_claim_template_takes_the_place_of_a_volume_with_its_name(tmp_path, sour
         ("operator", "null", "2GiB", True),  # the operator's default limit
         ("operator", "{}", "3GB", False),
         ("statefulset", "{limits: {memory: 1Gi}}", "1024MiB", True),
+        ("statefulset", "{limits: {memory: 1Gi}}", "1Gi", True),
         ("statefulset", "{limits: {memory: 1Gi}}", "600MB", False),
         ("statefulset", "{limits: {memory: $MEMORY}}", "3GB", False),
         ("statefulset", "null", "3GB", False),

@@ -407,6 +407,7 @@ def test_bound_address_of_no_host_is_taken_for_a_foreign_vip(tmp_path: Path, hos
 
     assert any(f"{NET}.99" in text and "Pacemaker" in text for text in files.deployment.assumptions)
     assert count_clients(read_client_limits(files).overall) == 500
+    assert describe(files.deployment).entry_point == f"{NET}.99, which nothing in the folder manages"
     assert {obstacle.text for obstacle in files.site.obstacles} == {f"bind {host}:5670"}
 
 
